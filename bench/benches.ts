@@ -4,6 +4,7 @@ import { clusterBench } from "./cluster/cluster.ts";
 import { controllerBench } from "./cluster/controller.ts";
 import { encryptionBench } from "./cluster/encryption.ts";
 import { expansionBench } from "./cluster/expansion.ts";
+import { filesBench } from "./cluster/files.ts";
 import { growthBench } from "./cluster/growth.ts";
 import { healingBench } from "./cluster/healing.ts";
 import { paxosBench } from "./cluster/paxos.ts";
@@ -47,6 +48,7 @@ export const BENCHES: readonly Bench[] = [
   s3Bench,
   swiftBench,
   volumesBench,
+  filesBench,
   tlsBench,
   encryptionBench,
   budgetBench,

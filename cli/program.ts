@@ -36,6 +36,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   "Data and users:": {
     s3: async () => (await import("./commands/s3/s3.ts")).registerS3,
     volume: async () => (await import("./commands/volume/volume.ts")).registerVolume,
+    fs: async () => (await import("./commands/fs/fs.ts")).registerFs,
     user: async () => (await import("./commands/gateway/user.ts")).registerUser,
     kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
     webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
@@ -47,6 +48,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
     gateway: async () => (await import("./commands/gateway/gateway.ts")).registerGateway,
     nbd: async () => (await import("./commands/nbd/nbd.ts")).registerNbd,
+    nfs: async () => (await import("./commands/nfs/nfs.ts")).registerNfs,
     monitor: async () => (await import("./commands/monitor/monitor.ts")).registerMonitor,
     controller: async () => (await import("./commands/cluster/controller.ts")).registerController,
   },
@@ -105,7 +107,7 @@ export async function createProgram(
       outputError: (text, write) => write(wrapHanging(formatUsageError(text), helpWidth())),
     })
     .configureHelp(HELP)
-    .description("Kelp, a Ceph-style object store with an S3 API and a ZooKeeper-compatible core.")
+    .description("Kelp: Ceph-style object, block and file storage on a ZooKeeper-compatible core.")
     .version(version, "-V, --version", "print the version")
     .helpOption("-h, --help", "print this help")
     .helpCommand("help [command]", "print help for a command")

@@ -4,7 +4,7 @@ import { parseSync, Visitor } from "rolldown/utils";
 import { analyse } from "scslre";
 import { expect, test } from "vitest";
 
-const PRODUCT_FOLDERS = ["block", "cli", "cluster", "crush", "gateway", "monitor", "osd"];
+const PRODUCT_FOLDERS = ["block", "cli", "cluster", "crush", "fs", "gateway", "monitor", "osd"];
 
 function findUnsafePatterns(path: string, source: string): string[] {
   const problems: string[] = [];

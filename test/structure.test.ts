@@ -17,7 +17,7 @@ const cluster = (names: string): string[] => names.split(" ").map((name) => `clu
 const COMMON = cluster("base wire config net auth runtime map message zookeeper coordination");
 
 const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client placement-bench")];
-const DAEMONS = ["monitor", "osd", "gateway", "block"];
+const DAEMONS = ["monitor", "osd", "gateway", "block", "fs"];
 
 const LAYERS: Layers = {
   crush: [],
@@ -39,6 +39,7 @@ const LAYERS: Layers = {
   osd: [...COMMON, ...cluster("kv client")],
   gateway: [...COMMON, ...cluster("client")],
   block: [...COMMON, ...cluster("client")],
+  fs: [...COMMON, ...cluster("client")],
   admin: [...DAEMONS, ...LIBRARIES],
   dashboard: [
     "admin",

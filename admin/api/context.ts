@@ -31,6 +31,7 @@ import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
 import { ApiError } from "./errors.ts";
+import type { FileSystemService } from "./file-system-service.ts";
 import { SignIns } from "./sign-ins.ts";
 import type { VolumeService } from "./volume-service.ts";
 
@@ -79,6 +80,7 @@ export class AdminContext {
   readonly #controller: ControllerClient;
   readonly #firstReads: Promise<void>[] = [];
   #storage: Storage | undefined;
+  #fileSystems: FileSystemService | undefined;
   #volumes: VolumeService | undefined;
 
   constructor(options: ContextOptions) {
@@ -154,11 +156,18 @@ export class AdminContext {
 
   /** Loads the volume library on first use, because most clusters have no volumes. */
   async openVolumes(): Promise<VolumeService> {
-    const options = { ...this.options, zookeeper: this.zookeeper, controller: this.#controller };
+    const options = { ...this.options, zookeeper: this.zookeeper };
     const { VolumeService } = await import("./volume-service.ts");
     this.#volumes ??= new VolumeService(options);
     await this.#volumes.loaded;
     return this.#volumes;
+  }
+
+  async openFileSystems(): Promise<FileSystemService> {
+    const { FileSystemService } = await import("./file-system-service.ts");
+    this.#fileSystems ??= new FileSystemService({ ...this.options, zookeeper: this.zookeeper });
+    await this.#fileSystems.loaded;
+    return this.#fileSystems;
   }
 
   /** Resolves once this process holds no volume lock. */

@@ -2,6 +2,7 @@
 import { isVolumeError, type VolumeErrorCode } from "../../block/volume/errors.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { FileSystemError } from "../../fs/catalog/environment.ts";
 import { toS3Error } from "../../gateway/s3/s3-error.ts";
 import { KeyStoreError } from "../../gateway/store/key-store.ts";
 import { toServiceError } from "../../gateway/store/operation.ts";
@@ -34,7 +35,7 @@ const USER_STATUS: Readonly<Record<UserErrorCode, number>> = {
 
 const KEY_STATUS = { INVALID: 400, NOT_FOUND: 404, EXISTS: 409 } as const;
 
-const VOLUME_STATUS: Readonly<Record<VolumeErrorCode, number>> = {
+const SERVICE_STATUS: Readonly<Record<VolumeErrorCode, number>> = {
   INVALID: 400,
   NOT_FOUND: 404,
   EXISTS: 409,
@@ -56,7 +57,8 @@ export function toErrorResponse(
   if (error instanceof KeyStoreError) {
     return { status: KEY_STATUS[error.code], code: error.code, message };
   }
-  if (isVolumeError(error)) return { status: VOLUME_STATUS[error.code], code: error.code, message };
+  if (isVolumeError(error) || error instanceof FileSystemError)
+    return { status: SERVICE_STATUS[error.code], code: error.code, message };
   if (isClusterError(error, "CONFIG_INVALID")) return { status: 400, code: "INVALID", message };
   if (isClusterError(error)) return { status: 503, code: error.code, message: error.explain() };
   if (isZooKeeperError(error)) return { status: 503, code: error.code, message };

@@ -21,6 +21,7 @@ import { limitConnections, serializePipelinedRequests } from "./connections.ts";
 import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
 import { ApiError, invalidRequest, toErrorResponse } from "./errors.ts";
+import { addFileSystemRoutes } from "./file-system-routes.ts";
 import { addKmsRoutes } from "./kms-routes.ts";
 import { addLiveFeed } from "./live-feed.ts";
 import { addPrometheusRoutes } from "./prometheus-routes.ts";
@@ -69,6 +70,7 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   addKmsRoutes(routes);
   addWebhookRoutes(routes);
   addVolumeRoutes(routes);
+  addFileSystemRoutes(routes);
   addClusterRoutes(routes);
   addCoordinatorRoutes(routes);
   addPrometheusRoutes(routes);

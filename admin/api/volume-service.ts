@@ -1,7 +1,6 @@
 /** The admin API's connection to the volumes, and the bounds on what its requests can start. */
 import { hostname } from "node:os";
-import { BlockConnection, processIo } from "../../block/connect/connect.ts";
-import { ensureBlockPool } from "../../block/connect/pools.ts";
+import { BlockConnection } from "../../block/connect/connect.ts";
 import {
   checkComplete,
   checkName,
@@ -15,7 +14,7 @@ import type { Volumes } from "../../block/volume/volumes.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
-import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { processIo } from "../../cluster/client/service-connection.ts";
 import { RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type {
@@ -36,7 +35,6 @@ const MAX_RUNNING_MEASUREMENTS = 2;
 
 interface ServiceOptions {
   readonly zookeeper: ZooKeeperClient;
-  readonly controller: ControllerClient;
   readonly keyring: Keyring;
   readonly log: Log;
   readonly fail: (error: unknown) => void;
@@ -49,7 +47,6 @@ export class VolumeService {
   readonly loaded: Promise<unknown>;
   readonly #connection: BlockConnection;
   readonly #volumes: Volumes;
-  readonly #ensurePool: (author: string) => Promise<unknown>;
   readonly #work: VolumeWorkQueue;
   readonly #changes = new Set<Promise<unknown>>();
   /** Running and waiting measurements, by volume ID and revision. */
@@ -57,13 +54,12 @@ export class VolumeService {
   readonly #measurementSlots = new Semaphore(MAX_RUNNING_MEASUREMENTS);
   #isDraining = false;
 
-  constructor({ zookeeper, controller, keyring, log, fail }: ServiceOptions) {
+  constructor({ zookeeper, keyring, log, fail }: ServiceOptions) {
     const io = processIo({ keyring, log, fail });
     const label = `admin API on ${hostname()}`;
     this.#connection = new BlockConnection({ zookeeper, io, log, label, fail });
     const { client, volumes } = this.#connection;
     this.#volumes = volumes;
-    this.#ensurePool = (author) => ensureBlockPool({ client, controller, author, newId: io.newId });
     this.#work = new VolumeWorkQueue(volumes, log);
     const { release: onChange, released } = new Latch();
     this.servers = new RegistrationWatch({
@@ -137,7 +133,7 @@ export class VolumeService {
       // An invalid request must not create the pool.
       checkName("volume", name);
       checkSize(size, DEFAULT_OBJECT_SIZE);
-      await this.#ensurePool(author);
+      await this.#connection.ensurePools(author);
       return await volumes.create(name, { size });
     });
   }

@@ -12,7 +12,7 @@ import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { PATHS, SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";
+import { PATHS, SERVER_PATHS, SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";
 import { appendRecovery } from "../../cluster/coordination/recoveries.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
@@ -100,6 +100,8 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
     const epoch = await continueMap(access);
     await appendRecovery(client, { zxid, mapEpoch: map.epoch });
     await invalidateCredentialCaches(client);
+    // A credential that was issued after the snapshot is still valid, but cannot create these.
+    for (const path of Object.values(SERVER_PATHS).flat()) await ensurePath(client, path);
     const userCount = (await readUserNames({ client })).length;
     const missing = findMissingOsds(map, extracts);
     const lastWritten = client.lastZxid;

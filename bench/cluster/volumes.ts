@@ -5,11 +5,16 @@
  * RBD behind qemu-nbd, in alternating rounds. `snapshots` measures snapshots, clones and trim.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
-import { assertDefined } from "../../cluster/base/assert.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";
+import {
+  type Comparison,
+  compareRates,
+  ratioOf,
+  startKelp,
+  withKelpPerStore,
+} from "../load/ceph-comparison.ts";
 import { type FioJob, runFio } from "../load/fio.ts";
-import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
+import { withLocalKelp } from "../load/local-kelp.ts";
 import { processesWith, residentMiB, sampleDuring, waitUntilIdle } from "../load/processes.ts";
 import {
   type Bench,
@@ -52,11 +57,7 @@ const SIZES = {
 };
 type Sizes = typeof SIZES.full;
 
-interface Workload extends Pick<FioJob, "mode" | "blockSize"> {
-  readonly title: string;
-  /** Minimum ratio to RBD, for each blob store that has a target. */
-  readonly targets: Readonly<Record<string, number>>;
-}
+type Workload = Comparison & Pick<FioJob, "mode" | "blockSize">;
 
 const WORKLOADS: readonly Workload[] = [
   { title: "1 MiB read", mode: "read", blockSize: MIB, targets: { leveldb: 1, files: 1 } },
@@ -104,26 +105,14 @@ async function compareWithRbd(sizes: Sizes, progress: Progress): Promise<Measure
     sizes.usesCeph && hasCeph()
       ? await CephCluster.start((cluster) => cluster.addImage(sizes.mib))
       : undefined;
-  const compare = async (
-    stores: readonly string[],
-    kelps: Map<string, Server>,
-  ): Promise<Measurement[]> => {
-    const [store, ...remaining] = stores;
-    if (store === undefined) return await runWorkloads(kelps, ceph, sizes, progress);
-    return await withLocalKelp(async (kelp) => {
-      const url = await startKelp(kelp, store);
+  return await withKelpPerStore(
+    sizes.usesCeph ? ["leveldb", "files"] : ["leveldb"],
+    async (kelp, { nbd }) => {
       await kelp.run("volume", "create", "bench", `--size=${sizes.mib}M`);
-      return await compare(
-        remaining,
-        kelps.set(store, { uri: `${url}/bench`, pids: processesWith(kelp.directory) }),
-      );
-    });
-  };
-  try {
-    return await compare(sizes.usesCeph ? ["leveldb", "files"] : ["leveldb"], new Map());
-  } finally {
-    await ceph?.close();
-  }
+      return { uri: `${nbd}/bench`, pids: processesWith(kelp.directory) };
+    },
+    (kelps) => runWorkloads(kelps, ceph, sizes, progress),
+  ).finally(() => ceph?.close());
 }
 
 async function runWorkloads(
@@ -135,27 +124,11 @@ async function runWorkloads(
   const servers = [...kelps.values(), ...(ceph === undefined ? [] : [ceph])];
   const size = sizes.mib * MIB;
   const measurements: Measurement[] = [];
-  const measure = async (
-    { title, targets }: Omit<Workload, "mode" | "blockSize">,
-    job: FioJob,
-    rounds: number,
-  ) => {
+  const measure = async (comparison: Comparison, job: FioJob, rounds: number) => {
     const rates = await alternate(servers, job, { ...sizes, rounds }, (step) =>
-      progress(`${title}, ${step}`),
+      progress(`${comparison.title}, ${step}`),
     );
-    const cephRates = ceph && rates.at(-1);
-    for (const [position, store] of [...kelps.keys()].entries()) {
-      const own = assertDefined(rates[position], store);
-      measurements.push({ what: `${title}, Kelp ${store}`, ...summarize(own), unit: "/s" });
-      if (cephRates === undefined) continue;
-      const atLeast = targets[store];
-      measurements.push({
-        ...ratioOf(`${title}, Kelp ${store} vs RBD`, own, cephRates),
-        ...(atLeast && { atLeast }),
-      });
-    }
-    if (cephRates !== undefined)
-      measurements.push({ what: `${title}, RBD`, ...summarize(cephRates), unit: "/s" });
+    measurements.push(...compareRates(comparison, [...kelps.keys()], "RBD", rates));
   };
   const nbdPids = processesWith("nbd\0run").filter((pid) =>
     servers.some(({ pids }) => pids.includes(pid)),
@@ -209,7 +182,7 @@ async function alternate(
 
 function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement[]> {
   return withLocalKelp(async (kelp) => {
-    const url = await startKelp(kelp, "leveldb");
+    const { nbd: url } = await startKelp(kelp, "leveldb");
     const volume = (line: string) => kelp.run("volume", ...line.split(" "));
     // Every snapshot contributes an equal slice of the data that is read.
     const slice = Math.ceil(sizes.mib / 4 / (sizes.snapshots + 1)) * MIB;
@@ -275,21 +248,4 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
       },
     ];
   });
-}
-
-/** Starts the same daemons as for Ceph, and returns the NBD URL. */
-async function startKelp(kelp: LocalKelp, blobStore: string): Promise<string> {
-  const layout = ["--monitors=1", "--osds=3", "--hosts=3", `--blob-store=${blobStore}`];
-  const { nbd }: ConnectionInfo = JSON.parse(
-    await kelp.run("up", "--detach", "--json", "--port=0", ...layout),
-  );
-  return assertDefined(nbd, "the NBD URL");
-}
-
-function ratioOf(what: string, rates: readonly number[], others: readonly number[]): Measurement {
-  return {
-    what,
-    ...summarize(rates.map((rate, round) => rate / (others[round] ?? Number.NaN))),
-    unit: "x",
-  };
 }

@@ -1,7 +1,7 @@
 /**
  * Runs Ceph from Debian's packages on loopback: a monitor, a manager and three OSDs with three
- * replicas, behind RGW or qemu-nbd. Settings are the defaults, except that cephx, request logging
- * and the RBD cache are off and `tcp_nodelay` is on, to match Kelp.
+ * replicas, behind RGW, qemu-nbd or NFS-Ganesha. Settings are the defaults, except that cephx,
+ * request logging and the RBD cache are off and `tcp_nodelay` is on, to match Kelp.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -25,7 +25,7 @@ const POLL_MS = 50;
 
 interface Ports {
   readonly monitor: number;
-  /** For RGW or qemu-nbd. */
+  /** For RGW, qemu-nbd or NFS-Ganesha. */
   readonly gateway: number;
 }
 
@@ -116,6 +116,22 @@ export class CephCluster {
     return { uri: `nbd://127.0.0.1:${port}` };
   }
 
+  /** Creates a CephFS, and resolves when NFS-Ganesha is serving it as /bench. Needs root. */
+  async addFileSystem(): Promise<{ address: string; mountAddress: string }> {
+    const port = this.#ports.gateway;
+    const [mountPort = 0] = await freePorts(1);
+    for (const pool of ["metadata", "data"]) await this.#run("ceph", "osd", "pool", "create", pool);
+    await this.#run("ceph", "fs", "new", "bench", "metadata", "data");
+    await this.#startDaemon("ceph-mds", "a");
+    // Ganesha serves NFSv3 only if it can register. This exits if an rpcbind is running already.
+    this.#spawn("rpcbind", "-f");
+    const base = join(this.#directory, "ganesha");
+    await writeFile(`${base}.conf`, renderGaneshaConf(this.#directory, port, mountPort));
+    const files = ["-f", `${base}.conf`, "-L", `${base}.log`, "-p", `${base}.pid`];
+    await waitUntilListening(mountPort, this.#spawn("ganesha.nfsd", "-F", ...files));
+    return { address: `127.0.0.1:${port}`, mountAddress: `127.0.0.1:${mountPort}` };
+  }
+
   async #addOsd(id: string): Promise<void> {
     const uuid = randomUUID();
     await this.#run("ceph", "osd", "new", uuid, id);
@@ -177,6 +193,22 @@ function renderCephConf(directory: string, fsid: string, ports: Ports): string {
   };
   const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}`);
   return ["[global]", ...lines, ""].join("\n");
+}
+
+function renderGaneshaConf(directory: string, port: number, mountPort: number): string {
+  return `
+    NFS_CORE_PARAM {
+      Protocols = 3; NFS_Port = ${port}; MNT_Port = ${mountPort}; Mount_Path_Pseudo = true;
+      Enable_NLM = false; Enable_RQUOTA = false; Enable_UDP = false;
+    }
+    NFSv4 { Graceless = true; RecoveryRoot = "${directory}"; }
+    CEPH { Ceph_Conf = "${directory}/ceph.conf"; }
+    EXPORT {
+      Export_Id = 1; Path = "/"; Pseudo = "/bench"; Protocols = 3; Squash = None;
+      CLIENT { Clients = 127.0.0.1; Access_Type = RW; }
+      FSAL { Name = CEPH; }
+    }
+  `;
 }
 
 async function waitUntilListening(port: number, daemon: ChildProcess): Promise<void> {

@@ -30,6 +30,8 @@ export async function waitUntilIdle(pids: readonly number[], maxWaitMs: number):
 
 export const residentMiB = (pid: number) => readMiB(pid, "status", /^VmRSS:\s+(\d+)/m);
 
+export const peakResidentMiB = (pid: number) => readMiB(pid, "status", /^VmHWM:\s+(\d+)/m);
+
 /** Anonymous resident memory: heap, buffers and LevelDB's allocations. */
 export const anonymousMiB = (pid: number) => readMiB(pid, "status", /^RssAnon:\s+(\d+)/m);
 

@@ -1,5 +1,6 @@
-/** Prometheus metrics of the NBD server. Requests are counted in plain numbers until a scrape. */
+/** Prometheus metrics of the NBD server. */
 import { boundHistogram, counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
+import { REQUEST_SECONDS_BUCKETS, tallyRequests } from "../../cluster/runtime/request-metrics.ts";
 import { COMMAND } from "../nbd/protocol.ts";
 import type { NbdServer } from "../nbd/server.ts";
 import type { RequestObserver } from "../nbd/transmission.ts";
@@ -33,7 +34,7 @@ export const NBD_REQUEST_METRICS = {
     name: "nbd_request_seconds",
     help: "Time from receiving the header of a request until its reply is ready.",
     labels: ["command"],
-    buckets: [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 60],
+    buckets: REQUEST_SECONDS_BUCKETS,
   }),
 };
 
@@ -52,30 +53,8 @@ export const NBD_SERVER_METRICS = {
 
 /** Registers the metrics and returns the function that records each request. */
 export function addRequestMetrics(metrics: Metrics): RequestObserver {
-  const { requests, bytes, errors, seconds } = metrics.add(NBD_REQUEST_METRICS);
-  const createTally = (command: string) => ({
-    labels: { command },
-    requestCount: 0,
-    byteCount: 0,
-    observe: seconds.bind({ command }),
-  });
-  const tallies = new Map([...COMMAND_NAMES].map(([type, name]) => [type, createTally(name)]));
-  const unknown = createTally("unknown");
-  metrics.beforeScrape(() => {
-    for (const tally of [...tallies.values(), unknown]) {
-      requests.add(tally.requestCount, tally.labels);
-      bytes.add(tally.byteCount, tally.labels);
-      tally.requestCount = 0;
-      tally.byteCount = 0;
-    }
-  });
-  return ({ command, length }, latencyMs, error) => {
-    const tally = tallies.get(command) ?? unknown;
-    tally.requestCount += 1;
-    tally.observe(latencyMs / 1_000);
-    if (error === undefined) tally.byteCount += length;
-    else errors.add(1, { error, ...tally.labels });
-  };
+  const tally = tallyRequests(metrics, NBD_REQUEST_METRICS, "command", COMMAND_NAMES);
+  return ({ command, length }, latencyMs, error) => tally(command, length, latencyMs, error);
 }
 
 export function addServerMetrics(metrics: Metrics, server: NbdServer): void {

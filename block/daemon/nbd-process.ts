@@ -1,21 +1,23 @@
 /** Assembles and starts an NBD server process. It keeps no local state. */
 import { randomBytes } from "node:crypto";
-import { requireHostNames, toCertificateHosts } from "../../cluster/auth/https-certificate.ts";
+import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { processIo } from "../../cluster/client/service-connection.ts";
 import {
   announceService,
+  formatServiceUrl,
   joinCluster,
   type ServiceOptions,
   serveMetrics,
 } from "../../cluster/coordination/service-daemon.ts";
-import { formatAddress, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
+import { limitConnections } from "../../cluster/net/limited-network.ts";
+import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
-import { BlockConnection, processIo } from "../connect/connect.ts";
+import { BlockConnection } from "../connect/connect.ts";
 import { checkListenAddress, NbdServer } from "../nbd/server.ts";
 import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";
-import { limitConnections } from "./network.ts";
 import { PendingWorkSweep } from "./sweep.ts";
 
 export const NBD_SESSION_TIMEOUT_MS = 10_000;
@@ -61,13 +63,7 @@ export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdSe
   shutdown.register({ name: "NBD port", phase: "stop accepting", close: () => server.close() });
   const httpAddress = await serveMetrics(options, { metrics, whyNotReady: () => undefined });
   const name = toHex(randomBytes(8));
-  const url = formatUrl(options, address);
+  const url = formatServiceUrl(options.tls ? "nbds" : "nbd", options, address);
   announceService("nbd", options, zookeeper, { name, address, publicUrl: url, httpAddress });
   return { name, address, url, metrics, httpAddress };
-}
-
-function formatUrl({ tls, publicHost, host }: RunNbdOptions, address: string): string {
-  const bound = parseAddress(address);
-  const [name = host] = toCertificateHosts([publicHost, bound.host]);
-  return `${tls ? "nbds" : "nbd"}://${formatAddress(name, bound.port)}`;
 }

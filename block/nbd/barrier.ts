@@ -6,7 +6,7 @@
  * They must not overwrite what the client writes next.
  */
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
-import { MAX_STALL_MS } from "./budget.ts";
+import { MAX_STALL_MS } from "../../cluster/net/budget.ts";
 
 const POLL_MS = 20;
 /** A socket that the client has closed answers a reply with a TCP reset within this time. */

@@ -7,6 +7,8 @@
  */
 import type { Log } from "../../cluster/base/log.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { Group } from "../../cluster/net/budget.ts";
+import type { Channel } from "../../cluster/net/channel.ts";
 import type { Attachment } from "../volume/attachment.ts";
 import { isVolumeError, VolumeError } from "../volume/errors.ts";
 import {
@@ -20,8 +22,6 @@ import {
 } from "../volume/record.ts";
 import type { Volumes } from "../volume/volumes.ts";
 import type { Writer } from "./barrier.ts";
-import type { Group } from "./budget.ts";
-import type { Channel } from "./channel.ts";
 
 const MAX_OPEN_EXPORTS = 128;
 const MAX_GROUP_CONNECTIONS = 128;

@@ -1,10 +1,10 @@
 /** The handshake phase of a connection: fixed newstyle negotiation, with STARTTLS. */
 import type { TLSSocket } from "node:tls";
 import { describePrincipal, type Principal } from "../../cluster/base/principal.ts";
+import type { Channel } from "../../cluster/net/channel.ts";
 import { describePeer, type TlsPolicy } from "../../cluster/net/tls.ts";
 import { limitTlsWrites } from "../../cluster/net/tls-writes.ts";
 import { isVolumeError } from "../volume/errors.ts";
-import type { Channel } from "./channel.ts";
 import type { ExportInfo, Exports, OpenExport } from "./exports.ts";
 import {
   ALLOCATION_CONTEXT,

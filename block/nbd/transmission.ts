@@ -5,12 +5,18 @@
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import {
+  type Account,
+  type Group,
+  MAX_STALL_MS,
+  type MemoryBudget,
+} from "../../cluster/net/budget.ts";
+import type { Channel } from "../../cluster/net/channel.ts";
+import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import { isVolumeError } from "../volume/errors.ts";
 import { type Writer, type WriterState, waitForWriters } from "./barrier.ts";
-import { type Account, type Group, MAX_STALL_MS, type MemoryBudget } from "./budget.ts";
-import type { Channel } from "./channel.ts";
 import { checkRequest, estimateCost, executeRequest, OPERATION_COST } from "./commands.ts";
 import type { Session } from "./negotiation.ts";
 import {
@@ -25,8 +31,6 @@ import {
 } from "./protocol.ts";
 
 const ERROR_LOG_INTERVAL_MS = 10_000;
-/** Each part of a batch has its own stall timeout, since a busy server is slow to encrypt all of it. */
-const SEND_PART_SIZE = 4 << 20;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export type RequestObserver = (request: Request, latencyMs: number, error?: ErrorName) => void;
@@ -56,21 +60,17 @@ export class Transmission implements Account, Writer {
   readonly #session: Session;
   readonly #options: TransmissionOptions;
   readonly #requestOptions: RequestOptions;
+  readonly #replies: ReplyQueue;
   readonly #header = Buffer.alloc(REQUEST_HEADER_SIZE);
   /** The IDs of the volume's attachments when the connection was opened. */
   readonly #knownAttachments: readonly string[];
   /** The positions of the requests that are executing, in ascending order. */
   readonly #running = new Set<number>();
   #requestCount = 0;
-  #batchCount = 0;
   /** When the server stopped reading the socket, to wait for memory or for older connections. */
   #pausedSinceMs = NEVER;
   /** The write whose payload is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
-  /** The write to the socket that has not completed. */
-  #sending: { readonly cost: number; sinceMs: number } | undefined;
-  #batch: Uint8Array[] = [];
-  #batchCost = 0;
   /** Set once no more requests are accepted. */
   #closeReason: string | undefined;
   #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
@@ -82,6 +82,7 @@ export class Transmission implements Account, Writer {
     this.#session = session;
     this.#options = options;
     this.#requestOptions = { signal: channel.signal };
+    this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
     options.budget.open(this);
     channel.signal.addEventListener("abort", () => this.#onClosed());
     this.#knownAttachments = session.attachment.volume.attachments.map(({ id }) => id);
@@ -97,8 +98,8 @@ export class Transmission implements Account, Writer {
       receivingSinceMs: this.#receiving?.sinceMs ?? NEVER,
       requestCount: this.#requestCount,
       oldestRunning,
-      batchCount: this.#batchCount,
-      isSending: this.#sending !== undefined,
+      batchCount: this.#replies.batchCount,
+      isSending: this.#replies.sendingSinceMs !== NEVER,
     };
   }
 
@@ -115,7 +116,7 @@ export class Transmission implements Account, Writer {
   }
 
   stalledSinceMs(): number {
-    return Math.min(this.#receiving?.sinceMs ?? NEVER, this.#sending?.sinceMs ?? NEVER);
+    return Math.min(this.#receiving?.sinceMs ?? NEVER, this.#replies.sendingSinceMs);
   }
 
   close(reason: string): void {
@@ -239,42 +240,8 @@ export class Transmission implements Account, Writer {
     }
     const { clock, observe } = this.#options;
     observe(request, clock.nowMs() - startedAtMs, error);
-    const isQueued = this.#sending !== undefined;
-    if (this.#batchCost === 0 && !isQueued) clock.soon(this.#flush);
-    this.#batchCost += cost;
-    for (const buffer of reply) this.#batch.push(isQueued ? detachSmall(buffer) : buffer);
+    this.#replies.push(reply, cost);
   }
-
-  readonly #flush = (): void => {
-    if (this.#batchCost === 0 || this.#sending !== undefined) return;
-    const batch = this.#batch;
-    this.#sending = { cost: this.#batchCost, sinceMs: this.#options.clock.nowMs() };
-    this.#batch = [];
-    this.#batchCost = 0;
-    this.#batchCount += 1;
-    this.#sendParts(batch);
-  };
-
-  #sendParts(buffers: Uint8Array[]): void {
-    let size = 0;
-    let count = 0;
-    while (count < buffers.length && size < SEND_PART_SIZE)
-      size += (buffers[count++] as Uint8Array).byteLength;
-    if (count === buffers.length) this.#channel.write(buffers, this.#onSent);
-    else
-      this.#channel.write(buffers.splice(0, count), () => {
-        if (this.#sending === undefined) return;
-        this.#sending.sinceMs = this.#options.clock.nowMs();
-        this.#sendParts(buffers);
-      });
-  }
-
-  readonly #onSent = (): void => {
-    const cost = this.#sending?.cost ?? 0;
-    this.#sending = undefined;
-    this.#flush();
-    this.#release(cost);
-  };
 
   #release(cost: number): void {
     this.#options.budget.release(this, cost);
@@ -285,18 +252,10 @@ export class Transmission implements Account, Writer {
 
   /** Running requests keep their memory until they end. */
   #onClosed(): void {
-    const cost = this.#batchCost + (this.#sending?.cost ?? 0) + (this.#receiving?.cost ?? 0);
+    const cost = this.#replies.discard() + (this.#receiving?.cost ?? 0);
     this.#closeReason ??= "the connection was closed";
-    this.#batch = [];
-    this.#batchCost = 0;
-    this.#sending = undefined;
     this.#receiving = undefined;
     this.#options.budget.close(this);
     this.#release(cost);
   }
-}
-
-/** Copies data that would keep a much larger buffer, shared with other responses, in memory. */
-function detachSmall(data: Uint8Array): Uint8Array {
-  return data.buffer.byteLength > 2 * data.byteLength + OPERATION_COST ? Buffer.from(data) : data;
 }

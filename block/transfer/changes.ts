@@ -2,8 +2,9 @@
  * Finds the objects that differ between two views of a volume, from the object map alone. Only the
  * top layer is written in place, so two views that refer to the same object have the same data.
  */
+
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import { PAGE_OBJECTS } from "../volume/object-map.ts";
-import type { ByteRange } from "../volume/reader.ts";
 import type { ResolvedPage } from "../volume/resolver.ts";
 import { MAX_IN_FLIGHT } from "./transfer.ts";
 

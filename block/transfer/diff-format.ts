@@ -10,8 +10,8 @@
  *   e                                  the end of the diff
  */
 import { decodeUtf8Lossy, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import { VolumeError } from "../volume/errors.ts";
-import type { ByteRange } from "../volume/reader.ts";
 import { checkName, MAX_VOLUME_SIZE } from "../volume/record.ts";
 import type { Extent, Input } from "./transfer.ts";
 

@@ -1,7 +1,8 @@
 /** Applies a diff to a volume that is in the state of the diff's start snapshot. */
+
+import { splitRange } from "../../cluster/client/striping.ts";
 import { VolumeError } from "../volume/errors.ts";
 import type { VolumeLock } from "../volume/lock.ts";
-import { splitRange } from "../volume/reader.ts";
 import { checkComplete, checkSize, requireSnapshot, type VolumeRecord } from "../volume/record.ts";
 import { PageCache, Resolver } from "../volume/resolver.ts";
 import { addSnapshot, type Volumes } from "../volume/volumes.ts";

@@ -1,7 +1,7 @@
 /** Definitions that imports and exports share. */
 import type { Clock } from "../../cluster/base/clock.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import { VolumeError } from "../volume/errors.ts";
-import type { ByteRange } from "../volume/reader.ts";
 import { listAttachments, SECTOR_SIZE, type VolumeRecord } from "../volume/record.ts";
 
 /** Maximum reads or writes in flight. Each holds at most one object in memory. */

@@ -7,13 +7,14 @@
  */
 import { sleep } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import type { BlockEnvironment } from "./environment.ts";
 import { isVolumeError, VolumeError } from "./errors.ts";
 import { VolumeLock } from "./lock.ts";
 import { runMaintenance } from "./maintenance.ts";
-import { RecordPoller } from "./poller.ts";
-import { type ByteRange, type ReadPart, VolumeReader } from "./reader.ts";
+import { type ReadPart, VolumeReader } from "./reader.ts";
 import {
   checkComplete,
   checkNotRemoving,
@@ -65,7 +66,7 @@ export class Attachment {
   readonly #id: string;
   /** Undefined unless a snapshot is attached. */
   readonly #snapshotReader: VolumeReader | undefined;
-  readonly #poller: RecordPoller;
+  readonly #poller: Poller;
   readonly #end = new AbortController();
   readonly #changed = new Waiters();
   readonly #wakeRequests = (): void => this.#changed.wakeAll();
@@ -126,8 +127,8 @@ export class Attachment {
       };
       this.#snapshotReader = new VolumeReader(context, ref, volume.objectSize);
     }
-    this.#poller = new RecordPoller(environment, {
-      name: volume.name,
+    this.#poller = new Poller(environment.clock, {
+      listen: (wake) => environment.wakeups.listen(volume.name, wake),
       intervalMs: RENEW_MS,
       poll: () => this.refresh(),
       onFailure: (error) => this.#detach(error),

@@ -9,12 +9,13 @@
  * later, so a holder that has one abandons the lock, and its successor has to blocklist it.
  */
 import { sleep } from "../../cluster/base/clock.ts";
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { Poller } from "../../cluster/base/poller.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
+import { guardClient } from "../../cluster/client/fencing.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
-import { RecordPoller } from "./poller.ts";
 import type { LockOwner, VolumeRecord, VolumeRef } from "./record.ts";
 
 const RENEW_MS = 2_000;
@@ -51,7 +52,7 @@ export class VolumeLock {
   readonly #owner: LockOwner;
   readonly #onLease: LockOptions["onLease"];
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
-  #poller: RecordPoller | undefined;
+  #poller: Poller | undefined;
   /** Set if an unfound object may have interrupted the creation or deletion of a data object. */
   #mayHaveLeftIntents = false;
   /** Set once the lock is lost or released. */
@@ -79,16 +80,9 @@ export class VolumeLock {
     this.#ref = { name, id };
     this.#session = session.client;
     this.#owner = { client: session.name, label: environment.label, attachment };
-    this.client = {
-      operate: (address, steps, options) =>
-        this.#session.operate(address, steps, options).then((result) => {
-          if (result.type === "done") return result;
-          this.#mayHaveLeftIntents ||= result.failure.code === "UNFOUND";
-          if (result.failure.code !== "BLOCKED") return result;
-          return this.#abandon(new ClusterError("FENCED", result.failure.detail));
-        }, this.#onOperationError),
-      waitForEpoch: (epoch) => this.#session.waitForEpoch(epoch).catch(this.#abandon),
-    };
+    this.client = guardClient(this.#session, this.#abandon, ({ code }) => {
+      this.#mayHaveLeftIntents ||= code === "UNFOUND";
+    });
     this.catalog = new Catalog({ client: this.client, findPool: environment.findPool });
   }
 
@@ -140,8 +134,8 @@ export class VolumeLock {
   async #acquire(signal: AbortSignal | undefined): Promise<VolumeRecord> {
     const volume = await this.#waitForLock(signal);
     await this.client.waitForEpoch(volume.fenceEpoch);
-    this.#poller = new RecordPoller(this.#environment, {
-      name: volume.name,
+    this.#poller = new Poller(this.#environment.clock, {
+      listen: (wake) => this.#environment.wakeups.listen(volume.name, wake),
       intervalMs: RENEW_MS,
       poll: () => this.#renewLease(),
       onFailure: (error) => this.#end(error),
@@ -233,12 +227,6 @@ export class VolumeLock {
   #isOwner(owner: LockOwner | undefined): boolean {
     return owner?.client === this.#owner.client;
   }
-
-  /** An operation on a deleted pool cannot take effect later, so it does not cost the lock. */
-  readonly #onOperationError = (error: unknown): never => {
-    if (isClusterError(error, "POOL_MISSING")) throw error;
-    return this.#abandon(error);
-  };
 
   readonly #abandon = (error: unknown): never => {
     this.#end(error);

@@ -3,6 +3,7 @@ import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import { type ByteRange, type ObjectRange, splitRange } from "../../cluster/client/striping.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
 import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";
@@ -11,28 +12,8 @@ import { type ReadContext, Resolver, type ViewRef } from "./resolver.ts";
 /** Objects in flight per request. With small objects, one request could overload the client. */
 const MAX_OBJECTS_IN_FLIGHT = 32;
 
-export interface ByteRange {
-  readonly offset: number;
-  readonly length: number;
-}
-
-/** A range within one object. */
-export interface ObjectRange extends ByteRange {
-  readonly index: number;
-}
-
 /** Data, or the length of a run of zeros. */
 export type ReadPart = Uint8Array | number;
-
-export function* splitRange(range: ByteRange, objectSize: number): Generator<ObjectRange> {
-  let { offset } = range;
-  const end = offset + range.length;
-  for (let index = Math.floor(offset / objectSize); offset < end; index++) {
-    const next = Math.min(end, (index + 1) * objectSize);
-    yield { index, offset: offset % objectSize, length: next - offset };
-    offset = next;
-  }
-}
 
 /** Runs `task` for the parts of one request. Even if it fails, no task is left running. */
 export async function mapRanges<T>(

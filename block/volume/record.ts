@@ -1,6 +1,7 @@
 /** A volume's entry in the catalog, and the limits on its fields. */
 import { formatBytes } from "../../cluster/base/format.ts";
 import { parsePeerName } from "../../cluster/base/ids.ts";
+import { createChecks } from "../../cluster/client/service.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {
@@ -17,6 +18,7 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import { BLOCK_SERVICE } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
 
 export const SECTOR_SIZE = 512;
@@ -31,8 +33,6 @@ export const MAX_ATTACHMENTS = 128;
 export const MAX_GRANTS = 128;
 /** Maximum length of a chain of clones, including the original. */
 export const MAX_LINEAGE = 16;
-
-const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
 const snapshot = record({
   name: str,
@@ -132,14 +132,7 @@ export function formatSpec({ name, snapshot }: VolumeSpec): string {
   return snapshot === undefined ? name : `${name}@${snapshot}`;
 }
 
-export function checkName(kind: "volume" | "snapshot" | "client", name: string): string {
-  if (NAME.test(name)) return name;
-  const rule = 'use up to 128 letters, digits, ".", "_" and "-", and start with a letter or digit';
-  throw new VolumeError(
-    "INVALID",
-    `invalid ${kind} name ${JSON.stringify(name.slice(0, 140))}: ${rule}`,
-  );
-}
+export const { checkName } = createChecks(BLOCK_SERVICE);
 
 export function maxSizeFor(objectSize: number): number {
   return Math.min(MAX_VOLUME_SIZE, MAX_OBJECTS * objectSize);

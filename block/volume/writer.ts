@@ -9,18 +9,13 @@
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import { type ByteRange, splitRange } from "../../cluster/client/striping.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
 import { isVolumeError } from "./errors.ts";
 import { findGarbage, listViews, type Version, type View } from "./layers.ts";
 import { CONCURRENCY, type ObjectId, ObjectMap, pageOf } from "./object-map.ts";
-import {
-  type ByteRange,
-  mapRanges,
-  missingObjectError,
-  splitRange,
-  VolumeReader,
-} from "./reader.ts";
+import { mapRanges, missingObjectError, VolumeReader } from "./reader.ts";
 import type { VolumeRecord } from "./record.ts";
 import type { ReadContext } from "./resolver.ts";
 

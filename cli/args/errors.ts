@@ -4,6 +4,7 @@ import { isVolumeError, type VolumeErrorCode } from "../../block/volume/errors.t
 import { isClusterError } from "../../cluster/base/error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { FileSystemError } from "../../fs/catalog/environment.ts";
 import { wrapHanging } from "../output/text.ts";
 
 /** Exit codes of `kelp`. Scripts depend on them, so never change the meaning of a code. */
@@ -70,7 +71,7 @@ export interface Failure {
   readonly exitCode: ExitCode;
 }
 
-const VOLUME_EXIT_CODES: Partial<Record<VolumeErrorCode, ExitCode>> = {
+const SERVICE_EXIT_CODES: Partial<Record<VolumeErrorCode, ExitCode>> = {
   INVALID: EXIT_CODE.usage,
   NOT_FOUND: EXIT_CODE.rejected,
   EXISTS: EXIT_CODE.rejected,
@@ -105,8 +106,8 @@ export function describeFailure(error: unknown, columns = DEFAULT_COLUMNS): Fail
       exitCode: isClusterError(error, "INTERRUPTED") ? EXIT_CODE.interrupted : EXIT_CODE.failure,
     };
   }
-  if (isVolumeError(error)) {
-    const exitCode = VOLUME_EXIT_CODES[error.code] ?? EXIT_CODE.failure;
+  if (isVolumeError(error) || error instanceof FileSystemError) {
+    const exitCode = SERVICE_EXIT_CODES[error.code] ?? EXIT_CODE.failure;
     return { text: format(prefixedLines(error.message)), exitCode };
   }
   if (isZooKeeperError(error)) {

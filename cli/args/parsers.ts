@@ -63,6 +63,16 @@ export function parseSize(text: string): number {
   throw new InvalidArgumentError(`Expected ${SIZE.expects}.`);
 }
 
+/** Accepts bytes, or a binary unit as qemu-img and rbd write it: `1G` and `1GiB` are equal. */
+export function parseBinarySize(text: string): number {
+  const [, digits, unit = ""] =
+    /^(\d{1,16}(?:\.\d{1,9})?)(?:([KMGT])(?:iB)?|B)?$/i.exec(text) ?? [];
+  const size = Number(digits) * 1024 ** (unit === "" ? 0 : "KMGT".indexOf(unit.toUpperCase()) + 1);
+  if (Number.isSafeInteger(size)) return size;
+  if (size % 1 > 0) throw new InvalidArgumentError("Expected a whole number of bytes.");
+  throw new InvalidArgumentError("Expected a size such as 512M, 1.5G or 2TiB.");
+}
+
 export function parseBoolean(text: string): boolean {
   const value = BOOLEANS.get(text.toLowerCase());
   if (value !== undefined) return value;

@@ -1,5 +1,6 @@
 /** Helpers for declaring subcommands. */
 import type { Command } from "commander";
+import { EXIT_CODE, errorWithHint } from "./errors.ts";
 
 export const CONFIRM_FLAG = "--yes-i-really-mean-it";
 
@@ -15,4 +16,9 @@ export function subcommand(parent: Command, name: string, summary: string): Comm
 /** Adds the confirmation flag that irreversible commands require. */
 export function addConfirmOption(command: Command): Command {
   return command.option(CONFIRM_FLAG, "confirm an irreversible operation");
+}
+
+export function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, consequence: string): void {
+  if (yesIReallyMeanIt) return;
+  throw errorWithHint(EXIT_CODE.rejected, consequence, `Add ${CONFIRM_FLAG} to proceed.`);
 }

@@ -14,8 +14,9 @@ To enable completion, add one of these lines to your shell's startup file:
   bash  eval "$(kelp completion bash)"      in ~/.bashrc
   zsh   eval "$(kelp completion zsh)"       in ~/.zshrc, after compinit
   fish  kelp completion fish | source       in ~/.config/fish/config.fish
-Pool, OSD, rule, user and volume names are completed if the cluster can be found
-without options: through KELP_COORDINATOR and KELP_KEY_FILE, or in ./.kelp.`;
+Pool, OSD, rule, user, volume and file system names are completed if the cluster
+can be found without options: through KELP_COORDINATOR and KELP_KEY_FILE, or in
+./.kelp.`;
 
 export function registerCompletion(program: Command): void {
   subcommand(program, "completion", "print a shell completion script")
@@ -43,6 +44,7 @@ const LISTINGS = {
   osd: "kelp osd ls",
   rule: "kelp crush rule ls",
   user: "kelp user ls",
+  fs: "kelp fs ls --names",
   volume: "kelp volume ls --names",
 } as const;
 export type Listing = (typeof LISTINGS)[keyof typeof LISTINGS];
@@ -64,6 +66,7 @@ const LISTING_BY_ARGUMENT: Readonly<Record<string, Listing>> = {
   osds: LISTINGS.osd,
   rule: LISTINGS.rule,
   user: LISTINGS.user,
+  fs: LISTINGS.fs,
   volume: LISTINGS.volume,
 };
 

@@ -1,8 +1,9 @@
-/** Reads a Node from the Kubernetes API, with the service account of this pod. */
+/** Calls the Kubernetes API with the service account of this pod. */
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
-import { get } from "node:https";
+import { request } from "node:https";
+import { finished } from "node:stream/promises";
 import { CommandError, EXIT_CODE, usageError } from "../args/errors.ts";
 
 const SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -11,29 +12,57 @@ const TIMEOUT_MS = 15_000;
 const MAX_RESPONSE_BYTES = 2 << 20;
 const METADATA_ONLY = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
-/** Returns undefined if the Node does not have the label. */
-export async function readNodeLabel(node: string, label: string): Promise<string | undefined> {
+export function requireApiServer() {
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process.env;
   if (!host) throw usageError("KUBERNETES_SERVICE_HOST is not set; run this command in a pod");
-  const read = async (): Promise<string | undefined> => {
-    const token = await readFile(`${SERVICE_ACCOUNT}/token`, "utf8");
-    const request = get({
-      host,
-      port,
-      path: `/api/v1/nodes/${encodeURIComponent(node)}`,
-      ca: await readFile(`${SERVICE_ACCOUNT}/ca.crt`),
-      headers: { accept: METADATA_ONLY, authorization: `Bearer ${token.trim()}` },
-      signal: AbortSignal.timeout(TIMEOUT_MS),
-    });
-    // An error after the response has started also ends the body, which reports it.
-    request.on("error", () => {});
-    const [response] = (await once(request, "response")) as [IncomingMessage];
-    return await parseNodeLabel(response, label);
-  };
-  return await read().catch((cause: Error) => {
-    const message = `cannot read the Kubernetes Node "${node}": ${cause.message}`;
-    throw new CommandError(EXIT_CODE.failure, message, { cause });
+  return { host, port };
+}
+
+/** Gets an object's metadata, after applying `patch` if there is one. */
+async function requestObject(path: string, patch?: object): Promise<IncomingMessage> {
+  // The kubelet replaces the token before it expires.
+  const token = await readFile(`${SERVICE_ACCOUNT}/token`, "utf8");
+  const outgoing = request({
+    ...requireApiServer(),
+    method: patch === undefined ? "GET" : "PATCH",
+    path,
+    ca: await readFile(`${SERVICE_ACCOUNT}/ca.crt`),
+    headers: {
+      accept: METADATA_ONLY,
+      authorization: `Bearer ${token.trim()}`,
+      ...(patch && { "content-type": "application/merge-patch+json" }),
+    },
+    signal: AbortSignal.timeout(TIMEOUT_MS),
   });
+  // An error after the response has started also ends the body, which reports it.
+  outgoing.on("error", () => {}).end(JSON.stringify(patch));
+  return (await once(outgoing, "response"))[0];
+}
+
+export interface ObjectName {
+  readonly namespace: string;
+  readonly name: string;
+}
+
+/** Makes an IP address the only endpoint of an EndpointSlice. */
+export async function setEndpoint({ namespace, name }: ObjectName, address: string): Promise<void> {
+  const path = `/apis/discovery.k8s.io/v1/namespaces/${namespace}/endpointslices/${name}`;
+  const endpoints = [{ addresses: [address], conditions: { ready: true } }];
+  const response = await requestObject(path, { endpoints });
+  await finished(response.resume());
+  const { statusCode } = response;
+  if (statusCode !== 200) throw new Error(`the API server responded with status ${statusCode}`);
+}
+
+/** Returns undefined if the Node does not have the label. */
+export async function readNodeLabel(node: string, label: string): Promise<string | undefined> {
+  requireApiServer();
+  return await requestObject(`/api/v1/nodes/${encodeURIComponent(node)}`)
+    .then((response) => parseNodeLabel(response, label))
+    .catch((cause: Error) => {
+      const message = `cannot read the Kubernetes Node "${node}": ${cause.message}`;
+      throw new CommandError(EXIT_CODE.failure, message, { cause });
+    });
 }
 
 export async function parseNodeLabel(

@@ -6,15 +6,17 @@ import {
   addressOf,
   connectStringOf,
   credentialPath,
+  enabledServers,
   gatewayIds,
-  hasNbdServer,
   hostAddressOf,
   keyPath,
   type Layout,
   monitorIds,
-  NBD_SERVER,
   type OsdEntry,
   osdDirectory,
+  type ServerKind,
+  type ServerSwitches,
+  serverName,
   usesNbdTls,
 } from "./layout.ts";
 
@@ -23,14 +25,13 @@ const MIB = 1 << 20;
 const MONITOR_BYTES = 64 * MIB;
 const GATEWAY_BYTES = 160 * MIB;
 const AGENT_BYTES = 64 * MIB;
-/** Memory of an idle NBD server. `minimumMemory` omits it, so that existing budgets stay valid. */
-const NBD_BYTES = 64 * MIB;
+/** Memory of an idle NBD or NFS server. `minimumMemory` omits it, to keep old budgets valid. */
+const SERVER_BYTES = 64 * MIB;
 
-export interface DaemonCounts {
+export interface DaemonCounts extends ServerSwitches {
   readonly monitors: number;
   readonly gateways: number;
   readonly osds: readonly unknown[];
-  readonly nbd?: boolean | undefined;
 }
 
 /** Returns the smallest workable memory budget for the cluster. */
@@ -43,7 +44,7 @@ export function minimumMemory(counts: DaemonCounts): number {
  * MIN_OSD_MEMORY.
  */
 export function osdMemory(budgetBytes: number, counts: DaemonCounts): number {
-  const reserved = nonOsdMemory(counts) + (hasNbdServer(counts) ? NBD_BYTES : 0);
+  const reserved = nonOsdMemory(counts) + enabledServers(counts).length * SERVER_BYTES;
   const share = Math.floor((budgetBytes - reserved) / Math.max(1, counts.osds.length));
   return Math.max(MIN_OSD_MEMORY, share);
 }
@@ -74,7 +75,7 @@ export function listDaemons(layout: Layout, directory: string): Daemon[] {
       .filter(({ isKilled }) => !isKilled)
       .map((osd) => osdDaemon(osd, layout, directory)),
     ...gatewayIds(layout).map((id) => gatewayDaemon(id, layout, directory)),
-    ...(hasNbdServer(layout) ? [nbdDaemon(layout, directory)] : []),
+    ...enabledServers(layout).map((kind) => serverDaemon(kind, layout, directory)),
   ];
 }
 
@@ -106,11 +107,11 @@ function gatewayDaemon(id: number, layout: Layout, directory: string): Daemon {
   return { name, layer: LAYER.gateway, args };
 }
 
-export function nbdDaemon(layout: Layout, directory: string): Daemon {
-  const name = NBD_SERVER;
-  const args = ["nbd", "run", "--listen", addressOf(layout, name), ...metricsArgs(name, layout)];
-  if (usesNbdTls(layout)) args.push("--tls");
-  // The server has no credential until the cluster has enabled the feature block-volumes.
+export function serverDaemon(kind: ServerKind, layout: Layout, directory: string): Daemon {
+  const name = serverName(kind);
+  const args = [kind, "run", "--listen", addressOf(layout, name), ...metricsArgs(name, layout)];
+  if (kind === "nbd" && usesNbdTls(layout)) args.push("--tls");
+  // The server has no credential until the cluster has enabled the feature for its role.
   const tls = layout.tls && existsSync(credentialPath(directory, name));
   args.push(...connectionArgs(name, { ...layout, tls }, directory));
   return { name, layer: LAYER.gateway, args };

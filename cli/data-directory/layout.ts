@@ -15,12 +15,17 @@ import { DEFAULT_NBD_PORT } from "../../block/nbd/protocol.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
+import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
 import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
 
 export const HOST = "127.0.0.1";
 export const S3_PORT = 9000;
-/** The name of the NBD server, and of its listener. */
-export const NBD_SERVER = "nbd.1";
+/** The optional servers for volumes and file systems. A local cluster has at most one of each. */
+const SERVER_KINDS = ["nbd", "nfs"] as const;
+export type ServerKind = (typeof SERVER_KINDS)[number];
+/** A server runs unless its entry is false. */
+export type ServerSwitches = { readonly [Kind in ServerKind]?: boolean | undefined };
+const SERVER_PORTS = { nbd: DEFAULT_NBD_PORT, nfs: DEFAULT_NFS_PORT };
 const FORMAT = 1;
 
 export interface OsdEntry {
@@ -41,7 +46,7 @@ export interface Replica {
   readonly object: string;
 }
 
-export interface Layout {
+export interface Layout extends ServerSwitches {
   readonly format: typeof FORMAT;
   /** The cluster ID. */
   readonly id: string;
@@ -54,10 +59,8 @@ export interface Layout {
   readonly memory?: number | undefined;
   /** The kind of store that new OSDs get. If undefined, they get the default. */
   readonly blobStore?: BlobStoreKind | undefined;
-  /** True if every port requires TLS. */
+  /** True if every port except the NFS port requires TLS. */
   readonly tls?: boolean | undefined;
-  /** False if the NBD server is turned off. */
-  readonly nbd?: boolean | undefined;
   /** Keyed by listener name, e.g. "mon.1 peers". 0 means any free port. */
   readonly ports: Readonly<Record<string, number>>;
   /** Host addresses keyed by daemon name, for daemons that are not on loopback. */
@@ -67,7 +70,7 @@ export interface Layout {
 }
 
 /** Requested layout. Omitted fields keep their current or default values. */
-export interface LayoutOptions {
+export interface LayoutOptions extends ServerSwitches {
   readonly monitors?: number | undefined;
   readonly gateways?: number | undefined;
   readonly osds?: number | undefined;
@@ -76,20 +79,19 @@ export interface LayoutOptions {
   readonly memory?: number | undefined;
   readonly blobStore?: BlobStoreKind | undefined;
   readonly tls?: boolean | undefined;
-  readonly nbd?: boolean | undefined;
 }
 
 export function newLayout(id: string, options: LayoutOptions): Layout {
   const { monitors = 3, gateways = 1, osds = 4, port = S3_PORT, memory, blobStore } = options;
-  const { hosts = Math.min(osds, 4), tls, nbd } = options;
+  const { hosts = Math.min(osds, 4), tls, nbd, nfs } = options;
   const entries = Array.from({ length: osds }, (_, osd) => ({
     id: osd,
     host: `h${osd % hosts}`,
     isKilled: false,
   }));
   const counts = { monitors, gateways, osds: entries } as const;
-  const layout = { format: FORMAT, id, ...counts, memory, blobStore, tls, nbd, ports: {} } as const;
-  return withPorts(layout, port);
+  const settings = { memory, blobStore, tls, nbd, nfs };
+  return withPorts({ format: FORMAT, id, ...counts, ...settings, ports: {} }, port);
 }
 
 /** Returns the reason that the options conflict with an existing cluster, or undefined. */
@@ -116,12 +118,12 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
 
 /**
  * Applies options to an existing layout: more OSDs, or a new gateway count, port, memory budget,
- * TLS or NBD setting.
+ * TLS, NBD or NFS setting.
  */
 export function updateLayout(layout: Layout, options: LayoutOptions): Layout {
   const { osds = 0, gateways = layout.gateways, port, memory = layout.memory } = options;
-  const { tls = layout.tls, nbd = layout.nbd } = options;
-  let grown: Layout = { ...layout, gateways, memory, tls, nbd };
+  const { tls = layout.tls, nbd = layout.nbd, nfs = layout.nfs } = options;
+  let grown: Layout = { ...layout, gateways, memory, tls, nbd, nfs };
   while (grown.osds.length < osds) grown = withOsd(grown, emptiestHost(grown.osds));
   return withPorts(grown, port);
 }
@@ -156,17 +158,20 @@ export function gatewayIds({ gateways }: Layout): readonly number[] {
   return Array.from({ length: gateways }, (_, index) => index + 1);
 }
 
-export function hasNbdServer({ nbd }: Pick<Layout, "nbd">): boolean {
-  return nbd !== false;
+export function enabledServers(switches: ServerSwitches): ServerKind[] {
+  return SERVER_KINDS.filter((kind) => switches[kind] !== false);
 }
+
+/** Returns the name of a server, which is also the name of its listener. */
+export const serverName = (kind: ServerKind): string => `${kind}.1`;
 
 /** Without TLS, NBD has no authentication, so a server beyond loopback always uses it. */
 export function usesNbdTls(layout: Layout): boolean {
-  return layout.tls === true || hostAddressOf(layout, NBD_SERVER) !== HOST;
+  return layout.tls === true || hostAddressOf(layout, serverName("nbd")) !== HOST;
 }
 
 export function nbdUrlOf(layout: Layout): string {
-  return `${usesNbdTls(layout) ? "nbds" : "nbd"}://${addressOf(layout, NBD_SERVER)}`;
+  return `${usesNbdTls(layout) ? "nbds" : "nbd"}://${addressOf(layout, serverName("nbd"))}`;
 }
 
 export function addressOf(layout: Layout, listener: string): string {
@@ -224,7 +229,8 @@ function withPorts(layout: Layout, s3?: number): Layout {
     gateways[`gateway.${id} admin`] = defaultPort(first + 1);
   }
   const ports: Record<string, number> = { ...gateways, agent: defaultPort(6788) };
-  if (hasNbdServer(layout)) ports[NBD_SERVER] = defaultPort(DEFAULT_NBD_PORT);
+  for (const kind of enabledServers(layout))
+    ports[serverName(kind)] = defaultPort(SERVER_PORTS[kind]);
   for (const id of monitorIds(layout)) {
     ports[`mon.${id}`] = defaultPort(2180 + id);
     ports[`mon.${id} peers`] = defaultPort(2887 + id);

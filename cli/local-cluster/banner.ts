@@ -15,6 +15,8 @@ export interface ConnectionInfo {
   readonly swift: { readonly authUrl: string; readonly user: string; readonly key: string };
   /** URL of the NBD server, unless it is turned off. Append `/VOLUME` to select a volume. */
   readonly nbd?: string;
+  /** `host:port` of the NFS server, unless it is turned off. Export paths are `/NAME`. */
+  readonly nfs?: string;
   /** The monitors' ZooKeeper connect string. */
   readonly zookeeper: string;
   /** URL of the admin API. */
@@ -37,7 +39,7 @@ export interface BannerOptions {
 
 /** The banner must fit an 80x24 terminal. */
 export function formatBanner(info: ConnectionInfo, options: BannerOptions): string[] {
-  const { dashboard, s3, swift, nbd, zookeeper, caFile } = info;
+  const { dashboard, s3, swift, nbd, nfs, zookeeper, caFile } = info;
   const { paint, tookMs, prefix, osd, isDetached } = options;
   const { endpoint, accessKey, secretKey } = s3;
   const seconds = (tookMs / 1_000).toFixed(1);
@@ -51,6 +53,7 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
     `  access key  ${accessKey}`,
     `  secret key  ${secretKey}`,
     ...(nbd === undefined ? [] : [`  NBD         ${nbd}`]),
+    ...(nfs === undefined ? [] : [`  NFS         ${nfs}`]),
     `  ZooKeeper   ${zookeeper}`,
     ...(caFile === undefined ? [] : [`  CA          ${caFile}`]),
     "",
@@ -61,7 +64,6 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
     "Or try it from another terminal:",
     `  ${prefix}npx kelp s3 mb s3://photos`,
     `  ${prefix}npx kelp s3 cp README.md s3://photos/`,
-    `  ${prefix}npx kelp s3 ls s3://photos`,
     "",
     "Use the AWS CLI or an SDK:",
     `  eval "$(${prefix}npx kelp env)"`,

@@ -2,7 +2,7 @@
  * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time. With
  * TLS, the OSDs and gateways start later, because their credentials are recorded in the monitors.
- * The NBD server starts last, so that it loads while the others wait for the new cluster.
+ * The NBD and NFS servers start last, so that they load while the others wait for the new cluster.
  */
 
 import { setTimeout as delay } from "node:timers/promises";
@@ -20,16 +20,18 @@ import {
   type Daemon,
   LAYER,
   listDaemons,
-  nbdDaemon,
   SESSION_MS,
+  serverDaemon,
 } from "../data-directory/daemons.ts";
 import {
+  addressOf,
   caPath,
   connectStringOf,
-  hasNbdServer,
+  enabledServers,
   hostCount,
   type Layout,
   nbdUrlOf,
+  serverName,
   urlOf,
 } from "../data-directory/layout.ts";
 import type { Agent } from "./agent.ts";
@@ -95,7 +97,7 @@ export class LocalCluster {
    */
   async start(): Promise<ConnectionInfo> {
     const { directory, layout, keyring, supervisor, agent } = this.#options;
-    const daemons = listDaemons({ ...layout, nbd: false }, directory);
+    const daemons = listDaemons({ ...layout, nbd: false, nfs: false }, directory);
     const deferred = daemons.filter(({ layer }) => layout.tls && layer !== LAYER.monitor);
     for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
     await this.#zookeeper.connected();
@@ -106,15 +108,16 @@ export class LocalCluster {
     for (const daemon of deferred) supervisor.run(daemon);
     agent.register(this.#zookeeper);
     const waitUntilReady = ({ name }: Daemon) => supervisor.waitUntilReady(name);
-    if (hasNbdServer(layout)) {
+    const servers = enabledServers(layout);
+    for (const kind of servers) {
       if (layout.tls) {
         // The credential depends on the map's features, and the map exists once OSDs have joined.
         await Promise.all(daemons.filter(({ layer }) => layer === LAYER.osd).map(waitUntilReady));
-        await credentials.ensureNbd(layout);
+        await credentials.ensureServer(kind, layout);
       }
-      const nbd = nbdDaemon(layout, directory);
-      supervisor.run(nbd);
-      daemons.push(nbd);
+      const server = serverDaemon(kind, layout, directory);
+      supervisor.run(server);
+      daemons.push(server);
     }
     await Promise.all(daemons.map(waitUntilReady));
     await this.#waitForClean();
@@ -127,7 +130,8 @@ export class LocalCluster {
       dashboard: formatSignInLink(urlOf(layout, "mon.1 dashboard"), token),
       s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
       swift: { authUrl: endpoint + AUTH_PATH, user: accessKey, key: secretKey.reveal() },
-      ...(hasNbdServer(layout) && { nbd: nbdUrlOf(layout) }),
+      ...(servers.includes("nbd") && { nbd: nbdUrlOf(layout) }),
+      ...(servers.includes("nfs") && { nfs: addressOf(layout, serverName("nfs")) }),
       zookeeper: connectStringOf(layout),
       admin: urlOf(layout, layout.tls ? "mon.1 dashboard" : "gateway.1 admin"),
       dir: directory,

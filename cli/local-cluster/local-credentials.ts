@@ -1,4 +1,4 @@
-/** The credential files of the OSDs, gateways and NBD server that `kelp up --tls` runs. */
+/** The credential files of the OSDs, gateways, and NBD and NFS servers that `kelp up --tls` runs. */
 import { existsSync } from "node:fs";
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { renewalTimeOf } from "../../cluster/auth/certificate.ts";
@@ -14,21 +14,23 @@ import {
   SHARED_ROLES,
 } from "../../cluster/coordination/credential-store.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { ROLE_FEATURES } from "../../cluster/map/features.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
 import {
   caPath,
   credentialPath,
+  enabledServers,
   gatewayIds,
-  hasNbdServer,
   hostAddressOf,
   type Layout,
-  NBD_SERVER,
+  type ServerKind,
+  serverName,
   tlsDirectory,
 } from "../data-directory/layout.ts";
 
-const CREDENTIAL_FILE = /^((?:osd|gateway|nbd)\.\d+)\.pem$/;
+const CREDENTIAL_FILE = /^((?:osd|gateway|nbd|nfs)\.\d+)\.pem$/;
 
 export class LocalCredentials {
   readonly #session: ControllerAccess;
@@ -46,7 +48,7 @@ export class LocalCredentials {
     const path = tlsDirectory(this.#directory);
     const gateways = gatewayIds(layout).map((id) => `gateway.${id}`);
     const needed = layout.tls ? [...layout.osds.map(({ id }) => `osd.${id}`), ...gateways] : [];
-    const kept = layout.tls && hasNbdServer(layout) ? [...needed, NBD_SERVER] : needed;
+    const kept = layout.tls ? [...needed, ...enabledServers(layout).map(serverName)] : [];
     const files = existsSync(path) ? await withDirectoryErrors(path, () => readdir(path)) : [];
     for (const file of files) {
       const name = CREDENTIAL_FILE.exec(file)?.[1];
@@ -59,10 +61,10 @@ export class LocalCredentials {
     for (const name of needed) await this.ensure(name, layout);
   }
 
-  /** Does nothing while a rollback to a build without the nbd role is still possible. */
-  async ensureNbd(layout: Layout): Promise<void> {
+  /** Does nothing while a rollback to a build without the server's role is still possible. */
+  async ensureServer(kind: ServerKind, layout: Layout): Promise<void> {
     const { features } = await readLatestMap(this.#session.client);
-    if (features.has("block-volumes")) await this.ensure(NBD_SERVER, layout);
+    if (features.has(ROLE_FEATURES[kind])) await this.ensure(serverName(kind), layout);
   }
 
   /** Issues a credential for a daemon, such as "osd.3", unless its file holds a current one. */
@@ -72,7 +74,8 @@ export class LocalCredentials {
     if (previous !== undefined && (await readCurrentKeyId(path)) === previous.record.keyId) return;
     const role = SHARED_ROLES.find((each) => name.startsWith(`${each}.`));
     assert(role !== undefined, `${name} must be a daemon that uses a credential`);
-    const hosts = role === "osd" ? [] : [hostAddressOf(layout, name), "localhost"];
+    const hosts =
+      role === "osd" || role === "nfs" ? [] : [hostAddressOf(layout, name), "localhost"];
     const spec = { role, pools: [], hosts, lifetimeMs: DEFAULT_LIFETIME_MS } as const;
     const prepared = await this.#store.prepare(name, spec, previous);
     await writeOutputFile(path, [utf8(prepared.text)], async () => {

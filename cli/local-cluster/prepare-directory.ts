@@ -82,7 +82,7 @@ export async function prepareDirectory(
   const { ports, reassignments } = await assignPorts(layout.ports);
   // Report only client-facing ports.
   const reported = reassignments.filter(({ listener }) =>
-    /^(?:mon|gateway|nbd)\.\d+$/.test(listener),
+    /^(?:mon|gateway|nbd|nfs)\.\d+$/.test(listener),
   );
   if (reported.length > 0) {
     const busyPorts = reported.map(({ from }) => from).join(", "); // In use, or privileged.

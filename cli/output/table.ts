@@ -96,3 +96,10 @@ function cellText(cell: Cell | undefined): string {
 function paintCell(cell: Cell | undefined, shown: string, paint: Paint): string {
   return typeof cell === "object" ? paint(cell.style, shown) : sanitize(shown);
 }
+
+/** Returns the rows of `formatFields` for a field that has one value per line. */
+export function listField(name: string, values: readonly (string | undefined)[]) {
+  return (values.length > 0 ? values : [undefined]).map(
+    (value, at) => [at === 0 ? name : "", value ?? "none"] as const,
+  );
+}

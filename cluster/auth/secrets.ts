@@ -25,6 +25,7 @@ const SECRETS = {
   osdPassword: { label: "kelp tree osd 1", roles: ["osd"] },
   gatewayPassword: { label: "kelp tree gateway 1", roles: ["gateway"] },
   nbdPassword: { label: "kelp tree nbd 1", roles: ["nbd"] },
+  nfsPassword: { label: "kelp tree nfs 1", roles: ["nfs"] },
 } as const satisfies Record<string, { label: string; roles: readonly Role[] }>;
 
 export type SecretName = keyof typeof SECRETS;

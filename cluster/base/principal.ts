@@ -2,7 +2,7 @@
 import type { PeerName } from "./ids.ts";
 
 /** Roles are encoded by position, so only append. */
-export const ROLES = ["monitor", "admin", "osd", "gateway", "client", "nbd"] as const;
+export const ROLES = ["monitor", "admin", "osd", "gateway", "client", "nbd", "nfs"] as const;
 export type Role = (typeof ROLES)[number];
 
 export interface Principal {
@@ -27,6 +27,7 @@ const NAME_PREFIXES = {
   gateway: ["gateway.", "client."],
   client: ["client."],
   nbd: ["client."],
+  nfs: ["client."],
 } as const;
 
 export function mayUseName(principal: Principal, name: PeerName): boolean {

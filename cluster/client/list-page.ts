@@ -85,3 +85,8 @@ function listNextPgs(start: number, pgNum: number, maxCount: number) {
   }
   return pgs;
 }
+
+/** Returns the part of the pool that precedes the cursor of a page, from 0 to 1. */
+export function listedFraction(cursor: ListCursor | undefined): number {
+  return cursor === undefined ? 1 : cursor.start / HASH_COUNT;
+}

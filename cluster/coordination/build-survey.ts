@@ -1,9 +1,9 @@
 /**
  * Finds out which builds the daemons run. OSDs are not surveyed, because the map has their builds.
  *
- * Gateways, NBD servers, agents and dashboards advertise in their registrations, and monitors in
- * the response to `srvr`. A controller's election znode has no version field, so each candidate
- * also holds a znode under /kelp/build.
+ * Gateways, NBD and NFS servers, agents and dashboards advertise in their registrations, and
+ * monitors in the response to `srvr`. A controller's election znode has no version field, so each
+ * candidate also holds a znode under /kelp/build.
  */
 
 import { decodeUtf8Lossy, utf8 } from "../base/bytes.ts";
@@ -24,7 +24,7 @@ import { BUILDS_PATH, PATHS } from "./paths.ts";
 import { DAEMON_PATHS, registeredDaemon } from "./registration.ts";
 
 const SRVR_TIMEOUT_MS = 1_500;
-const REGISTERED_KINDS = ["gateway", "nbd", "agent", "dashboard"] as const;
+const REGISTERED_KINDS = ["gateway", "nbd", "nfs", "agent", "dashboard"] as const;
 
 /** Advertises the build of the election candidate `id`, which must use the same session. */
 export function registerControllerBuild(

@@ -41,7 +41,7 @@ import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { digestOf } from "./identity.ts";
-import { CREDENTIALS_PATH, NBD_ROLE_PATHS, PATHS, ROLE_DIRECTORIES } from "./paths.ts";
+import { CREDENTIALS_PATH, PATHS, ROLE_DIRECTORIES, SERVER_PATHS } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
 
 const DAY_MS = 86_400_000;
@@ -60,7 +60,7 @@ const ACL_BATCH_SIZE = 64;
 /** The roles whose credentials can obtain the cluster key. */
 const ESCROW_ROLES: readonly Role[] = ["admin", "monitor"];
 /** The roles whose daemons can share one credential. */
-export const SHARED_ROLES = ["osd", "gateway", "nbd"] as const;
+export const SHARED_ROLES = ["osd", "gateway", "nbd", "nfs"] as const;
 export type SharedRole = (typeof SHARED_ROLES)[number];
 
 export const credentialRecord = versioned(
@@ -243,7 +243,7 @@ export class CredentialStore {
    * and changes nothing, if the name was created, rotated or revoked since `prepare`.
    */
   async commit({ name, record, previous }: PreparedCredential, graceMs = 0): Promise<boolean> {
-    if (record.role === "nbd") await this.#prepareNbdPaths();
+    await this.#prepareServerPaths(record.role);
     await this.#prepareTree();
     const { keyId } = record;
     const untilMs = this.#wallMs() + graceMs;
@@ -377,10 +377,10 @@ export class CredentialStore {
   }
 
   /** Also restores the ACLs, which an older build resets when it issues the first credential. */
-  async #prepareNbdPaths(): Promise<void> {
+  async #prepareServerPaths(role: Role): Promise<void> {
     const client = this.#client;
     await withRetries(client, async () => {
-      for (const path of NBD_ROLE_PATHS) {
+      for (const path of SERVER_PATHS[role] ?? []) {
         await ensurePath(client, path);
         await fixAcl(client, path);
       }

@@ -3,7 +3,7 @@
  *
  * The accounts are users of ZooKeeper's digest scheme, so the same ACLs work on Apache ZooKeeper.
  * The cluster key signs in as the owner. A credential signs in as the reader and, for an OSD, a
- * gateway or an NBD server, as the account of its role.
+ * gateway or an NBD or NFS server, as the account of its role.
  */
 import { randomInt } from "node:crypto";
 import type { Keyring } from "../auth/keyring.ts";
@@ -26,6 +26,9 @@ import {
   JOB_REPORTS_PATH,
   NBD_METRICS_PATH,
   NBD_PATH,
+  NFS_GROUPS_PATH,
+  NFS_METRICS_PATH,
+  NFS_PATH,
   OSD_METRICS_PATH,
   PATHS,
   RECOVERIES_PATH,
@@ -35,8 +38,8 @@ import {
 const THROTTLE_LOG_INTERVAL_MS = 10_000;
 const MAX_SEED = 2 ** 32;
 
-export type Account = "owner" | "reader" | "osd" | "gateway" | "nbd";
-const ACCOUNTS: readonly Account[] = ["owner", "reader", "osd", "gateway", "nbd"];
+export type Account = "owner" | "reader" | "osd" | "gateway" | "nbd" | "nfs";
+const ACCOUNTS: readonly Account[] = ["owner", "reader", "osd", "gateway", "nbd", "nfs"];
 
 const { READ, WRITE } = PERMS;
 const MODIFY = PERMS.ALL & ~PERMS.ADMIN;
@@ -60,7 +63,10 @@ const GRANTS = new Map<string, Partial<Record<Account, number>>>([
   [OSD_METRICS_PATH, { osd: MODIFY }],
   [GATEWAY_METRICS_PATH, { gateway: MODIFY }],
   [NBD_PATH, { nbd: MODIFY }],
+  [NFS_PATH, { nfs: MODIFY }],
   [NBD_METRICS_PATH, { nbd: MODIFY }],
+  [NFS_METRICS_PATH, { nfs: MODIFY }],
+  [NFS_GROUPS_PATH, { nfs: MODIFY }],
   [VOLUME_WAKEUP_PATH, { nbd: READ | WRITE }],
 ]);
 

@@ -3,8 +3,8 @@
  *
  * The znode of an OSD or a monitor is persistent, so that a dead daemon remains a target and
  * Prometheus reports it as down. Readers ignore it once the daemon has been removed from the map or
- * the ensemble. The cluster has no list of expected gateways, NBD servers or standalone controllers,
- * so their znodes are ephemeral.
+ * the ensemble. The cluster has no list of the other daemons that should be running, so
+ * their znodes are ephemeral.
  */
 import { hostname } from "node:os";
 import { equalBytes } from "../base/bytes.ts";
@@ -24,10 +24,11 @@ import {
   GATEWAY_METRICS_PATH,
   MONITOR_METRICS_PATH,
   NBD_METRICS_PATH,
+  NFS_METRICS_PATH,
   OSD_METRICS_PATH,
 } from "./paths.ts";
 
-/** Maximum targets that are listed for each of gateways, NBD servers and controllers. */
+/** Maximum targets that are listed for each kind of daemon other than OSDs and monitors. */
 export const MAX_UNMANAGED_TARGETS = 1_000;
 const MAX_TARGET_BYTES = 1_024;
 const READ_BATCH_SIZE = 64;
@@ -40,6 +41,7 @@ const KINDS = {
   osd: { directory: OSD_METRICS_PATH, prefix: "osd.", mode: "PERSISTENT" },
   gateway: { directory: GATEWAY_METRICS_PATH, prefix: "gateway.", mode: "EPHEMERAL" },
   nbd: { directory: NBD_METRICS_PATH, prefix: "nbd.", mode: "EPHEMERAL" },
+  nfs: { directory: NFS_METRICS_PATH, prefix: "nfs.", mode: "EPHEMERAL" },
 } as const;
 export type TargetKind = keyof typeof KINDS;
 
@@ -75,7 +77,7 @@ export function advertiseMetrics(client: ZooKeeperClient, options: AdvertiseOpti
   const address = httpAddress && reachableAddress(httpAddress, options.serviceAddress);
   const data = address === undefined ? undefined : encode(targetNode, { address, host });
   const reconcile = async (): Promise<void> => {
-    // OSD, gateway and NBD credentials cannot create children of /kelp, so they wait for a controller.
+    // Only the owner can create children of /kelp, so the other roles wait for a controller.
     if (directory === MONITOR_METRICS_PATH) {
       for (const each of Object.values(KINDS)) await ensurePath(client, each.directory);
     } else if (data !== undefined) {

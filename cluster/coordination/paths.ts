@@ -9,6 +9,8 @@
  *   /kelp/map/chunk/<name>    chunks of large incrementals and undo records
  *   /kelp/osd/<id>, /kelp/gateway/<name>, /kelp/monitor/<name>, /kelp/agent/<host>    live daemons
  *   /kelp/nbd/<name>          live NBD servers
+ *   /kelp/nfs/<name>          live NFS servers
+ *   /kelp/nfs-group/<group>/...    election of the group's active NFS server
  *   /kelp/dashboard/<name>    the monitors and controllers that serve the dashboard
  *   /kelp/metrics-<role>/<name>    the addresses at which daemons serve metrics
  *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
@@ -29,6 +31,7 @@
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
 import { type Epoch, epoch } from "../base/ids.ts";
+import type { Role } from "../base/principal.ts";
 
 const KELP = "/kelp";
 const MAP = `${KELP}/map`;
@@ -63,6 +66,8 @@ export const JOB_REPORTS_PATH = `${KELP}/job`;
 /** Created on first use. */
 export const DASHBOARDS_PATH = `${KELP}/dashboard`;
 export const NBD_PATH = `${KELP}/nbd`;
+export const NFS_PATH = `${KELP}/nfs`;
+export const NFS_GROUPS_PATH = `${KELP}/nfs-group`;
 export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
@@ -79,6 +84,7 @@ export const MONITOR_METRICS_PATH = `${KELP}/metrics-monitor`;
 export const OSD_METRICS_PATH = `${KELP}/metrics-osd`;
 export const GATEWAY_METRICS_PATH = `${KELP}/metrics-gateway`;
 export const NBD_METRICS_PATH = `${KELP}/metrics-nbd`;
+export const NFS_METRICS_PATH = `${KELP}/metrics-nfs`;
 
 /** The IDs of the pools that hold S3 data. Created by the first gateway that starts. */
 export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
@@ -88,8 +94,11 @@ export const GATEWAY_POOLS_PATH = `${KELP}/gateway-pools`;
  * so they are also created when the first credential is issued.
  */
 export const ROLE_DIRECTORIES = [JANITOR_PATH, JOB_REPORTS_PATH, GC_PATH, GATEWAY_POOLS_PATH];
-/** Znodes that an NBD server uses. They are created at the latest when its credential is issued. */
-export const NBD_ROLE_PATHS = [NBD_PATH, NBD_METRICS_PATH, VOLUME_WAKEUP_PATH];
+/** Znodes that a server uses. They are created at the latest when its credential is issued. */
+export const SERVER_PATHS: Partial<Record<Role, readonly string[]>> = {
+  nbd: [NBD_PATH, NBD_METRICS_PATH, VOLUME_WAKEUP_PATH],
+  nfs: [NFS_PATH, NFS_METRICS_PATH, NFS_GROUPS_PATH],
+};
 
 /** The znodes that `initCluster` creates, parents first. */
 export const DIRECTORIES: readonly string[] = [

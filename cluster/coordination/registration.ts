@@ -10,11 +10,11 @@ import { assert } from "../base/assert.ts";
 import { equalBytes } from "../base/bytes.ts";
 import { type Log, SILENT_LOG } from "../base/log.ts";
 import { advertiseBuild, RELEASE } from "../map/build.ts";
-import { encode, optional, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import { bool, encode, optional, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
+import { extended, versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { MemberList, type Members, Registration } from "../zookeeper/recipe/service-registry.ts";
-import { DASHBOARDS_PATH, NBD_PATH, PATHS } from "./paths.ts";
+import { DASHBOARDS_PATH, NBD_PATH, NFS_PATH, PATHS } from "./paths.ts";
 
 export const DAEMON_PATHS = {
   osd: PATHS.osd,
@@ -23,6 +23,7 @@ export const DAEMON_PATHS = {
   agent: PATHS.agent,
   dashboard: DASHBOARDS_PATH,
   nbd: NBD_PATH,
+  nfs: NFS_PATH,
 } as const;
 export type DaemonKind = keyof typeof DAEMON_PATHS;
 
@@ -37,20 +38,28 @@ const FIRST_FIELDS = {
   /** UUID of the daemon's store, or any unique value if the daemon has no store. */
   uuid: str,
 };
-export const registeredDaemon = versioned(
-  2,
-  record({
-    ...FIRST_FIELDS,
-    /** The daemon's URL for its clients. Undefined means plain HTTP at `address`. */
-    publicUrl: optional(str),
+const SECOND_FIELDS = {
+  ...FIRST_FIELDS,
+  /** The daemon's URL for its clients. Undefined means plain HTTP at `address`. */
+  publicUrl: optional(str),
+};
+export const registeredDaemon = extended(
+  versioned(2, record(SECOND_FIELDS), {
+    previous: versioned(1, record(FIRST_FIELDS)),
+    migrate: (old) => old,
   }),
-  { previous: versioned(1, record(FIRST_FIELDS)), migrate: (old) => old },
+  record({
+    ...SECOND_FIELDS,
+    /** Set only by NFS servers, whose registrations older builds do not read. */
+    group: optional(record({ name: str, isActive: bool })),
+  }),
+  ({ group }) => group !== undefined,
 );
 export type RegisteredDaemon = TypeOf<typeof registeredDaemon>;
 
 /**
- * Returns the base URL of a gateway, dashboard or NBD server. For a daemon that listens on all
- * addresses, `hostName` replaces the wildcard.
+ * Returns the base URL of a gateway, dashboard, NBD or NFS server. For a daemon that listens on
+ * all addresses, `hostName` replaces the wildcard.
  */
 export function httpUrlOf(daemon: RegisteredDaemon, hostName = daemon.host): string {
   const url = daemon.publicUrl ?? `http://${daemon.address}`;
@@ -69,16 +78,22 @@ export interface DaemonRegistrationOptions {
   readonly onFailure: (error: unknown) => void;
 }
 
+export function encodeRegistration(daemon: RegisteredDaemon): Uint8Array {
+  return encode(registeredDaemon, {
+    ...daemon,
+    version: advertiseBuild(daemon.version || RELEASE),
+  });
+}
+
 /** Keeps the daemon registered until stopped, across session renewals and deletions. */
 export function registerDaemon(options: DaemonRegistrationOptions): Registration {
   const { kind, daemon, onBlocked, ...rest } = options;
   assert(daemon.uuid !== "", "daemon uuid must not be empty");
-  const version = advertiseBuild(daemon.version || RELEASE);
   let reportedData: Uint8Array | undefined;
   return new Registration({
     ...rest,
     path: DAEMON_PATHS[kind],
-    data: encode(registeredDaemon, { ...daemon, version }),
+    data: encodeRegistration(daemon),
     mayTakeOver: (data) => {
       const holder = tryDecode(registeredDaemon, data);
       if (holder?.uuid === daemon.uuid) return true;
@@ -197,6 +212,7 @@ function isSame(left: RegisteredDaemon, right: RegisteredDaemon): boolean {
     left.address === right.address &&
     left.host === right.host &&
     left.version === right.version &&
-    left.uuid === right.uuid
+    left.uuid === right.uuid &&
+    left.group?.isActive === right.group?.isActive
   );
 }

@@ -1,8 +1,10 @@
-/** The startup steps of the stateless daemons that serve clients: gateways and NBD servers. */
+/** The startup steps of the stateless daemons that serve clients: gateways, NBD and NFS servers. */
 import { randomInt } from "node:crypto";
+import { toCertificateHosts } from "../auth/https-certificate.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import type { Log } from "../base/log.ts";
 import type { StreamNetwork } from "../net/stream.ts";
+import { formatAddress, parseAddress } from "../net/tcp.ts";
 import { HttpPort, type HttpPortOptions } from "../runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../runtime/machine.ts";
 import { realClock } from "../runtime/real-clock.ts";
@@ -12,11 +14,11 @@ import { waitForCluster } from "./cluster-node.ts";
 import { startKeyringUpkeep } from "./credential-upkeep.ts";
 import { openCoordinator } from "./identity.ts";
 import { advertiseMetrics } from "./metrics-targets.ts";
-import { registerDaemon } from "./registration.ts";
+import { encodeRegistration, type RegisteredDaemon, registerDaemon } from "./registration.ts";
 
 const MAX_NONCE = 2 ** 48 - 1;
 
-type ServiceKind = "gateway" | "nbd";
+type ServiceKind = "gateway" | "nbd" | "nfs";
 
 export interface ServiceOptions {
   readonly coordinator: string;
@@ -34,7 +36,7 @@ export interface ServiceOptions {
   readonly fail: (error: unknown) => void;
 }
 
-export interface ServiceAddresses {
+export interface ServiceAddresses extends Pick<RegisteredDaemon, "group"> {
   readonly name: string;
   readonly address: string;
   readonly publicUrl: string | undefined;
@@ -76,18 +78,30 @@ export async function serveMetrics(
   return address;
 }
 
+/** The URL names `publicHost`, or else the bound host unless it is a wildcard, or else `host`. */
+export function formatServiceUrl(
+  scheme: string,
+  { publicHost, host }: { readonly publicHost?: string | undefined; readonly host: string },
+  address: string,
+): string {
+  const bound = parseAddress(address);
+  const [name = host] = toCertificateHosts([publicHost, bound.host]);
+  return `${scheme}://${formatAddress(name, bound.port)}`;
+}
+
 /** Registers the daemon and its metrics address until it shuts down. */
 export function announceService(
   kind: ServiceKind,
   { host, version, log, shutdown, fail }: ServiceOptions,
   zookeeper: ZooKeeperClient,
-  { name, address, publicUrl, httpAddress }: ServiceAddresses,
-): void {
+  { name, address, publicUrl, httpAddress, group }: ServiceAddresses,
+): { updateGroup(group: RegisteredDaemon["group"]): void } {
+  const daemon = { address, nonce: randomInt(1, MAX_NONCE), host, version, uuid: name, publicUrl };
   const registration = registerDaemon({
     client: zookeeper,
     kind,
     name,
-    daemon: { address, nonce: randomInt(1, MAX_NONCE), host, version, uuid: name, publicUrl },
+    daemon: { ...daemon, group },
     onFailure: fail,
   });
   shutdown.register({
@@ -97,4 +111,7 @@ export function announceService(
   });
   const target = { name: `${kind}.${name}`, host, httpAddress, serviceAddress: address };
   advertiseMetrics(zookeeper, { ...target, kind, log, shutdown });
+  return {
+    updateGroup: (next) => registration.update(encodeRegistration({ ...daemon, group: next })),
+  };
 }

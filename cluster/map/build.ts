@@ -43,7 +43,15 @@ export function parseBuild(version: string): Build {
 }
 
 export interface DaemonBuild {
-  readonly kind: "monitor" | "controller" | "osd" | "gateway" | "nbd" | "agent" | "dashboard";
+  readonly kind:
+    | "monitor"
+    | "controller"
+    | "osd"
+    | "gateway"
+    | "nbd"
+    | "nfs"
+    | "agent"
+    | "dashboard";
   /** For display: "osd.3". */
   readonly name: string;
   /** Undefined if the daemon exists but its build is unknown. */

@@ -23,13 +23,18 @@ export const GATEWAY_APPLICATION = "s3";
 export const GATEWAY_POOL_NAMES = { index: "gateway.index", data: "gateway.data" } as const;
 /** The `application` setting of pools that hold volumes. */
 export const BLOCK_APPLICATION = "block";
+/** The `application` setting of pools that hold file systems. */
+export const FS_APPLICATION = "fs";
 /** The roles that may use only the pools of one application (invariant S2). */
 export const APPLICATION_BY_ROLE: Partial<Record<Role, string>> = {
   gateway: GATEWAY_APPLICATION,
   nbd: BLOCK_APPLICATION,
+  nfs: FS_APPLICATION,
 };
 /** The pool that holds the volume catalog and, by default, the volumes' data. */
 export const BLOCK_POOL_NAME = "volumes";
+/** The pool that holds the catalog and metadata of file systems and, by default, their data. */
+export const FS_POOL_NAME = "filesystems";
 /** Object names with this prefix are reserved for snapshots of the znode tree (invariant S2). */
 export const SNAPSHOT_OBJECT_PREFIX = ".monitor-snapshot.";
 

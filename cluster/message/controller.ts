@@ -49,6 +49,8 @@ export const controllerRegistry = createRegistry(MESSAGES, (principal, message) 
       return message.type === "queryHealth" || isGatewayPoolSetup(message);
     case "nbd":
       return isFencing(message);
+    case "nfs":
+      return message.type === "queryPoolDf" || isFencing(message);
     default:
       return false;
   }
@@ -86,7 +88,7 @@ function isGatewayPoolSetup(message: ControllerMessage): boolean {
   );
 }
 
-/** Whether the message blocklists the holder of a volume lock for the default duration. */
+/** Whether the message blocklists a fenceable client for the default duration. */
 function isFencing(message: ControllerMessage): boolean {
   if (message.type !== "command" || message.force === true) return false;
   if (message.command.type !== "blocklistAdd") return false;

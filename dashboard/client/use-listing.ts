@@ -1,7 +1,9 @@
 /** Queries that reload after a change made in this tab. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { Store } from "./store.ts";
-import { type Query, useQuery } from "./use-query.ts";
+import { type Query, usePolling, useQuery } from "./use-query.ts";
+
+const POLL_INTERVAL_MS = 2_000;
 
 const changeCount = new Store(0);
 
@@ -24,4 +26,12 @@ export function useListing<T>(key: string, load: () => Promise<T>): Query<T> {
     });
   };
   return useQuery(key, countedLoad, version);
+}
+
+/** Reloads all listings periodically, to show changes made outside this tab. */
+export function usePolledListings(): void {
+  const pollCount = usePolling(POLL_INTERVAL_MS);
+  useEffect(() => {
+    if (pollCount > 0) refreshListings();
+  }, [pollCount]);
 }

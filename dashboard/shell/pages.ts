@@ -2,6 +2,7 @@
 import {
   Database,
   FolderOpen,
+  FolderTree,
   Gauge,
   HardDrive,
   History,
@@ -50,6 +51,12 @@ export const PAGES: readonly PageEntry[] = [
     title: "Volumes",
     icon: HardDrive,
     load: async () => (await import("../pages/volumes/volumes.tsx")).VolumesPage,
+  },
+  {
+    id: "file-systems",
+    title: "File systems",
+    icon: FolderTree,
+    load: async () => (await import("../pages/file-systems/file-systems.tsx")).FileSystemsPage,
   },
   {
     id: "placement",

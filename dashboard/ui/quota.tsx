@@ -1,4 +1,4 @@
-/** Editing and showing the quota of a user or a pool. */
+/** Editing and showing the quota of a user, a pool or a file system. */
 import { formatBytes, formatCount, formatPercent } from "../../cluster/base/format.ts";
 import { Field, useInput } from "./controls.tsx";
 import { Meter, type Tone } from "./layout.tsx";
@@ -31,7 +31,7 @@ function useLimit(initial: string, parse: (text: string) => number) {
 }
 
 /** `quota` is undefined while a field is invalid. */
-export function useQuotaFields({ bytesMax, objectsMax }: Quota) {
+export function useQuotaFields({ bytesMax, objectsMax }: Quota, countLabel = "Object limit") {
   const size = useLimit(bytesMax ? formatExactSize(bytesMax) : "", parseSize);
   const count = useLimit(objectsMax ? formatCount(objectsMax) : "", parseCount);
   const problem = (text: string) => <strong class="bad">{text}</strong>;
@@ -46,7 +46,7 @@ export function useQuotaFields({ bytesMax, objectsMax }: Quota) {
       >
         <input {...size.props} />
       </Field>
-      <Field label="Object limit" hint={!count.isValid && problem("Enter a whole number.")}>
+      <Field label={countLabel} hint={!count.isValid && problem("Enter a whole number.")}>
         <input inputMode="numeric" {...count.props} />
       </Field>
     </div>

@@ -259,3 +259,32 @@ tests:
               summary: A gateway on h1 is dropping access log lines.
               runbook: docs/how-to/troubleshooting.md#access-log-lines-are-missing
       - { alertname: KelpAccessLogDropping, eval_time: 25m, exp_alerts: [] }
+
+  - name: one NFS group fails over, another loses its only server, and a file system stays closed
+    interval: 1m
+    input_series:
+      - series: kelp_nfs_active{job="kelp", group="a", host="h1"}
+        values: 1x4 stale
+      - series: kelp_nfs_active{job="kelp", group="a", host="h2"}
+        values: 0x5 1x10
+      - series: kelp_nfs_active{job="kelp", group="b", host="h1"}
+        values: 1x4 stale
+      - series: kelp_nfs_file_system_up{job="kelp", file_system="home"}
+        values: 1x4 0x10
+    alert_rule_test:
+      - { alertname: KelpNoNfsServer, eval_time: 6m, exp_alerts: [] }
+      - { alertname: KelpFileSystemDown, eval_time: 6m, exp_alerts: [] }
+      - alertname: KelpNoNfsServer
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { job: kelp, group: b, severity: critical }
+            exp_annotations:
+              summary: No NFS server of group b is active.
+              runbook: docs/how-to/troubleshooting.md#an-nfs-mount-hangs
+      - alertname: KelpFileSystemDown
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { job: kelp, file_system: home, severity: critical }
+            exp_annotations:
+              summary: The NFS server cannot open file system home.
+              runbook: docs/how-to/troubleshooting.md#an-nfs-mount-hangs

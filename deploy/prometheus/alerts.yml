@@ -84,11 +84,32 @@ groups:
           summary: "No S3 gateway is running."
           runbook: docs/how-to/troubleshooting.md#cannot-connect
 
+      - alert: KelpNoNfsServer
+        expr: |
+          max by (job, group) (max_over_time(kelp_nfs_active[1d]))
+          unless on (job, group) kelp_nfs_active == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No NFS server of group {{ $labels.group }} is active."
+          runbook: docs/how-to/troubleshooting.md#an-nfs-mount-hangs
+
+      - alert: KelpFileSystemDown
+        expr: |
+          max by (job, file_system) (kelp_nfs_file_system_up) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The NFS server cannot open file system {{ $labels.file_system }}."
+          runbook: docs/how-to/troubleshooting.md#an-nfs-mount-hangs
+
       # The maximum hides the old address of a restarted daemon, which Prometheus keeps while one of
       # its discovery URLs is down.
       - alert: KelpDaemonUnreachable
         expr: |
-          max by (job, daemon, host) (up{daemon_kind=~"monitor|controller|osd|gateway|nbd"}) == 0
+          max by (job, daemon, host) (up{daemon_kind=~"monitor|controller|osd|gateway|nbd|nfs"}) == 0
           unless on (job, daemon) label_replace(kelp_cluster_osd_up == 0, "daemon", "$1", "osd", "(.+)")
         for: 5m
         labels:

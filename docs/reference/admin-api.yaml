@@ -304,6 +304,95 @@ components:
         - unreportedCount
         - mayRebalance
       additionalProperties: false
+    FileSystem:
+      type: object
+      required:
+        - name
+        - id
+        - pool
+        - createdMs
+        - group
+        - clients
+        - isReadOnly
+        - squashesRoot
+        - maxBytes
+        - maxFiles
+        - state
+        - servers
+      properties:
+        name:
+          type: string
+        id:
+          type: string
+        pool:
+          type: string
+          description: The name of the data pool, or its ID if it was deleted.
+        createdMs:
+          type: integer
+          description: Milliseconds since 1970-01-01 UTC.
+        group:
+          type: string
+          description: The group of NFS servers that exports the file system.
+        clients:
+          type: array
+          items:
+            type: string
+          description: The IP addresses and CIDR ranges that have access.
+        isReadOnly:
+          type: boolean
+        squashesRoot:
+          type: boolean
+          description: Whether user and group 0 are treated as 65534.
+        maxBytes:
+          type: integer
+          minimum: 0
+          description: 0 means no limit.
+        maxFiles:
+          type: integer
+          minimum: 0
+          description: 0 means no limit.
+        state:
+          enum:
+            - active
+            - starting
+            - offline
+            - removing
+          description: A file system is offline while its group has no active server.
+        usage:
+          type: object
+          required:
+            - bytes
+            - files
+          properties:
+            bytes:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+            files:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+          description: Before replication. Absent if it cannot be read.
+        servers:
+          type: array
+          items:
+            type: object
+            required:
+              - address
+              - host
+              - group
+              - isActive
+            properties:
+              address:
+                type: string
+                description: The host:port that clients mount.
+              host:
+                type: string
+              group:
+                type: string
+              isActive:
+                type: boolean
+          description: The servers of its group, the active one first.
     Volume:
       type: object
       required:
@@ -2066,6 +2155,181 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems:
+    get:
+      summary: List file systems
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - fileSystems
+                properties:
+                  fileSystems:
+                    type: array
+                    items:
+                      $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Create a file system
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              properties:
+                name:
+                  type: string
+                group:
+                  type: string
+                  description: The group of NFS servers that exports the file system.
+                clients:
+                  type: array
+                  items:
+                    type: string
+                  description: The IP addresses and CIDR ranges that have access.
+                isReadOnly:
+                  type: boolean
+                squashesRoot:
+                  type: boolean
+                  description: Whether user and group 0 are treated as 65534.
+                maxBytes:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+                maxFiles:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+              additionalProperties: false
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}:
+    get:
+      summary: Get a file system
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    patch:
+      summary: Change a file system
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                group:
+                  type: string
+                  description: The group of NFS servers that exports the file system.
+                clients:
+                  type: array
+                  items:
+                    type: string
+                  description: The IP addresses and CIDR ranges that have access.
+                isReadOnly:
+                  type: boolean
+                squashesRoot:
+                  type: boolean
+                  description: Whether user and group 0 are treated as 65534.
+                maxBytes:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+                maxFiles:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+              additionalProperties: false
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Start removing a file system with all its files
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
         default:
           description: Default Response
           content:

@@ -20,17 +20,12 @@ import {
   STRIPE_BYTES,
   stripeCount,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
 import type { Quotas, ReserveQuota } from "../store/quotas.ts";
-import {
-  type ByteRange,
-  readStripes,
-  type StripePool,
-  stripesIdInPool,
-  writeStripe,
-} from "../store/stripes.ts";
+import { readStripes, type StripePool, stripesIdInPool, writeStripe } from "../store/stripes.ts";
 import type { User } from "../users/user.ts";
 import { type DataKey, encryptedSize } from "./data-key.ts";
 

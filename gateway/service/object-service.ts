@@ -24,6 +24,7 @@ import {
   type VersionDetails,
   type VersionExtras,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
@@ -31,7 +32,6 @@ import type { KeyStore } from "../store/key-store.ts";
 import type { EventSource } from "../store/notification-rules.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
-import type { ByteRange } from "../store/stripes.ts";
 import type { DataKey } from "./data-key.ts";
 import {
   checkBinding,

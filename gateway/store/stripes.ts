@@ -14,6 +14,7 @@ import {
   STRIPE_BYTES,
   type Stripes,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { type ByteRange, splitRange } from "../../cluster/client/striping.ts";
 import { ServiceError } from "../service-error.ts";
 import { type OsdClient, operateOrThrow, removeObject } from "./operation.ts";
 
@@ -31,11 +32,6 @@ export function stripesIdInPool(id: string, pool: PoolId | undefined): string {
 function poolOfStripes(id: string): PoolId | undefined {
   const at = id.indexOf("@");
   return at < 0 ? undefined : poolId(Number(id.slice(at + 1)));
-}
-
-export interface ByteRange {
-  readonly offset: number;
-  readonly length: number;
 }
 
 /** The part of a stripe that one OSD operation reads. */
@@ -125,18 +121,15 @@ export function* mapToStripes(
     const { stripes, size } = segment;
     const from = Math.max(offset, start) - start;
     const until = Math.min(end, start + size) - start;
-    for (let at = from; at < until; ) {
-      const index = Math.floor(at / STRIPE_BYTES);
-      const next = Math.min(until, (index + 1) * STRIPE_BYTES);
+    for (const part of splitRange({ offset: from, length: until - from }, STRIPE_BYTES)) {
       yield {
         pool: poolOfStripes(stripes),
-        object: stripeName(stripes, index),
-        offset: at - index * STRIPE_BYTES,
-        length: next - at,
+        object: stripeName(stripes, part.index),
+        offset: part.offset,
+        length: part.length,
         segment,
-        segmentOffset: at,
+        segmentOffset: part.index * STRIPE_BYTES + part.offset,
       };
-      at = next;
     }
     start += size;
     if (start >= end) return;

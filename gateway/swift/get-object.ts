@@ -2,6 +2,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { utf8 } from "../../cluster/base/bytes.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import {
   contentRange,
@@ -14,7 +15,6 @@ import {
 import { formatVersionId } from "../s3/protocol/names.ts";
 import { formatHttpDate } from "../s3/protocol/timestamp.ts";
 import { S3Error } from "../s3/s3-error.ts";
-import type { ByteRange } from "../store/stripes.ts";
 import type { SwiftCall } from "./call.ts";
 import {
   type Content,

@@ -4,6 +4,7 @@ import type {
   IndexedVersion,
   VersionExtras,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { ChunkQueue } from "../s3/body/upload-body.ts";
@@ -22,7 +23,6 @@ import type {
 } from "../service/object-service.ts";
 import { STANDARD } from "../service/storage-classes.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
-import type { ByteRange } from "../store/stripes.ts";
 import type { SwiftCall } from "./call.ts";
 import type { StoredHeaders } from "./object-headers.ts";
 import { SwiftError } from "./swift-error.ts";

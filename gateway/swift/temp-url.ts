@@ -1,6 +1,6 @@
 /** TempURL, and the account and container keys that it shares with FormPOST. */
 import { createHmac, timingSafeEqual } from "node:crypto";
-import { isInRange, parseIpRange } from "../s3/access/condition.ts";
+import { isInRange, parseIpRange } from "../../cluster/base/ip-range.ts";
 import { encodeUri } from "../s3/protocol/request.ts";
 import { formatHttpDate, parseExtended } from "../s3/protocol/timestamp.ts";
 import { findContainer, type SwiftRequest } from "./call.ts";

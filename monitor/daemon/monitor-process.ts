@@ -287,6 +287,7 @@ async function buildServerOptions(
         [digestOf(keyring, "osd"), ["osd"]],
         [digestOf(keyring, "gateway"), ["gateway"]],
         [digestOf(keyring, "nbd"), ["nbd"]],
+        [digestOf(keyring, "nfs"), ["nfs"]],
       ]),
     requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigest },
   };

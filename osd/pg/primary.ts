@@ -7,6 +7,7 @@
  */
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
+import { ObjectLocks } from "../../cluster/base/object-locks.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
@@ -18,7 +19,6 @@ import type { PositionRange } from "../store/position.ts";
 import type { ObjectRef } from "../types/log-entry.ts";
 import { WriteBlocker } from "./backend/chunk.ts";
 import { type Interval, IntervalEnded } from "./backend/interval.ts";
-import { ObjectLocks } from "./backend/object-locks.ts";
 import { requestHeader } from "./backend/pg-context.ts";
 import { PgPeer } from "./backend/pg-peer.ts";
 import { Replication } from "./backend/replication.ts";

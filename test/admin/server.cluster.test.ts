@@ -90,7 +90,7 @@ test("the Prometheus token lists the daemons, and allows nothing else", async ()
   const response = await get("/v1/prometheus/targets", token);
   const groups = (await response.json()) as { labels: { daemon_kind: string } }[];
   const kinds = new Set(groups.map(({ labels }) => labels.daemon_kind));
-  expect([...kinds]).toEqual(["monitor", "osd", "gateway", "nbd"]);
+  expect([...kinds]).toEqual(["monitor", "osd", "gateway", "nbd", "nfs"]);
 });
 
 test("lists and removes a webhook, which only the CLI can add", async () => {

@@ -1,9 +1,10 @@
 /** The admin API's volume routes. The tests attach volumes as an NBD server does. */
 import { beforeAll, expect, onTestFinished, test } from "vitest";
-import { BlockConnection, processIo } from "../../block/connect/connect.ts";
+import { BlockConnection } from "../../block/connect/connect.ts";
 import { openKeyring } from "../../cli/connect/keyring.ts";
 import { keyPath } from "../../cli/data-directory/layout.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { processIo } from "../../cluster/client/service-connection.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";

@@ -35,7 +35,7 @@ const read = (value: string | undefined, method: Method = "get"): Step => [
   { type: "read", value },
 ];
 
-const TARGET = { store: "s3", wasSent: true, client: "c", key: "k" } as const;
+const TARGET = { protocol: "S3", wasSent: true, client: "c", key: "k" } as const;
 
 /** Checks a history of sequential groups of concurrent steps. A number is a pause in minutes. */
 function anomalyKinds(...groups: readonly (Step | readonly Step[] | number)[]): AnomalyKind[] {

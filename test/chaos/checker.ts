@@ -15,7 +15,7 @@ import {
   registerModel,
   type Verdict,
 } from "../sim/checker/linearizability.ts";
-import { hasWritten, isWrite, type OperationRecord, type StoreName } from "./history.ts";
+import { hasWritten, isWrite, type OperationRecord, type Protocol } from "./history.ts";
 
 /** Valid histories need only a few configurations per operation. */
 const MAX_CONFIGURATIONS = 200_000;
@@ -39,7 +39,7 @@ export type AnomalyKind = (typeof ANOMALY_KINDS)[number];
 
 export interface Anomaly {
   readonly kind: AnomalyKind;
-  readonly store: StoreName;
+  readonly protocol: Protocol;
   readonly key: string;
   /** When the offending response arrived. */
   readonly atMs: number;
@@ -54,7 +54,11 @@ export interface Anomaly {
  */
 export function findAnomalies(records: readonly OperationRecord[]): Anomaly[] {
   const sentRecords = records.filter(({ wasSent }) => wasSent);
-  const groups = groupBy(sentRecords, ({ store, key }) => `${store} ${key}`);
+  // Swift and S3 clients share their objects.
+  const groups = groupBy(
+    sentRecords,
+    ({ protocol, key }) => `${protocol === "Swift" ? "S3" : protocol} ${key}`,
+  );
   const findings = [...groups.values()].flatMap((group) => checkKey(group) ?? []);
   return findings.toSorted((one, other) => one.atMs - other.atMs);
 }
@@ -66,15 +70,15 @@ function checkKey(records: readonly OperationRecord[]): Anomaly | undefined {
     .filter(({ outcome }) => outcome !== undefined)
     .toSorted((one, other) => one.returnedAt - other.returnedAt);
   const last = assertDefined(completed.at(-1), "the last response of an invalid history");
-  const { store, key } = last;
+  const { protocol, key } = last;
   const { explanation } = verdict;
   if (verdict.code === "UNDECIDED") {
-    return { kind: "undecided", store, key, atMs: last.returnedMs, explanation, records };
+    return { kind: "undecided", protocol, key, atMs: last.returnedMs, explanation, records };
   }
   const invalid = findFirstInvalid(records, completed);
   return {
     kind: classify(invalid, records),
-    store,
+    protocol: invalid.protocol,
     key,
     atMs: invalid.returnedMs,
     explanation,
@@ -95,9 +99,9 @@ function findLateWrite(records: readonly OperationRecord[]): Anomaly | undefined
   );
   const other = later.find(({ value }) => value !== first?.value);
   if (other === undefined) return undefined;
-  const { store, key, returnedMs: atMs, value } = other;
+  const { protocol, key, returnedMs: atMs, value } = other;
   const explanation = `Minutes after the last write, reads returned ${first?.value} and then ${value}.`;
-  return { kind: "lost write", store, key, atMs, explanation, records };
+  return { kind: "lost write", protocol, key, atMs, explanation, records };
 }
 
 /** Linearizability is prefix-closed, so a binary search finds the first invalid response. */

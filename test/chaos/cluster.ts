@@ -3,18 +3,29 @@
  * privileges, each host gets its own network namespace and each OSD its own tmpfs.
  */
 
+import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { promisify } from "node:util";
 import {
   type Daemon,
   listDaemons,
   osdDaemon,
   SESSION_MS,
+  serverDaemon,
 } from "../../cli/data-directory/daemons.ts";
 import { writeLayout } from "../../cli/data-directory/data-directory.ts";
-import { connectStringOf, keyPath, type Layout, withOsd } from "../../cli/data-directory/layout.ts";
+import {
+  addressOf,
+  connectStringOf,
+  hostAddressOf,
+  keyPath,
+  type Layout,
+  serverName,
+  withOsd,
+} from "../../cli/data-directory/layout.ts";
 import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
 import { LocalCluster, whyNotReady } from "../../cli/local-cluster/local-cluster.ts";
 import { prepareDirectory } from "../../cli/local-cluster/prepare-directory.ts";
@@ -36,10 +47,14 @@ import type { Messenger } from "../../cluster/net/messenger.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { NFS } from "../../fs/nfs/protocol.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
+import { RpcClient } from "../fs/rpc/rpc-client.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
 import { checkNamespaceSupport, type NetHost, NetHosts } from "../support/cluster/net-hosts.ts";
+import { waitFor } from "../support/cluster/wait.ts";
+import { freePorts } from "../support/free-ports.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { groupIdOf } from "./fault.ts";
 import type { Topology } from "./schedule.ts";
@@ -47,6 +62,13 @@ import { withTimeout } from "./timeout.ts";
 
 const HOSTS = 4;
 const GATEWAYS = 2;
+/** `kelp up` runs one NBD and one NFS server. A second of each takes over and fences the first. */
+const SERVERS = [
+  { kind: "nbd", name: "nbd.1", host: 0 },
+  { kind: "nbd", name: "nbd.2", host: 2 },
+  { kind: "nfs", name: "nfs.1", host: 1 },
+  { kind: "nfs", name: "nfs.2", host: 3 },
+] as const;
 /** A tmpfs uses memory only for its contents. This size leaves ample space for compaction. */
 const DISK_BYTES = 4 * 2 ** 30;
 const COMMAND_TIMEOUT_MS = 60_000;
@@ -112,8 +134,17 @@ export class ChaosCluster {
   /** Resolves when S3 is available and every PG is active and clean. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
     const { directory, print } = options;
-    const requestedLayout = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS, nbd: false };
-    const baseLayout = await prepareDirectory(directory, requestedLayout, print);
+    const requestedLayout = {
+      port: 0,
+      osds: HOSTS,
+      hosts: HOSTS,
+      gateways: GATEWAYS,
+      nbd: false,
+      nfs: false,
+    };
+    const baseLayout = await withServerPorts(
+      await prepareDirectory(directory, requestedLayout, print),
+    );
     const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
     const layout = net === undefined ? baseLayout : assignAddresses(baseLayout, net);
     const keyring = await Keyring.open(keyPath(directory));
@@ -131,13 +162,38 @@ export class ChaosCluster {
     return assertDefined(this.#connectionInfo, "the started cluster");
   }
 
-  /** The `host:port` address of each gateway. */
-  get gateways(): readonly string[] {
-    const { ports, addresses } = this.#layout;
-    return Array.from({ length: GATEWAYS }, (_, index) => {
-      const name = `gateway.${index + 1}`;
-      return `${addresses?.[name] ?? "127.0.0.1"}:${ports[name]}`;
+  /** Returns the `host:port` address of each daemon of a kind. */
+  addressesOf(kind: "gateway" | "nbd" | "nfs"): string[] {
+    const daemons = this.daemons.filter(({ name }) => name.startsWith(kind));
+    return daemons.map(({ name }) => addressOf(this.#layout, name));
+  }
+
+  /** Waits until an NFS server answers, and returns its name. A standby does not listen. */
+  findActiveNfsServer(): Promise<string> {
+    const ping = async ({ name }: { readonly name: string }): Promise<string> => {
+      const client = new RpcClient(addressOf(this.#layout, name), { timeoutMs: SESSION_MS });
+      await client.call(NFS, "null", {}).finally(() => client.close());
+      return name;
+    };
+    const servers = SERVERS.filter(({ kind }) => kind === "nfs");
+    const probe = () => Promise.any(servers.map(ping)).catch(() => undefined);
+    return waitFor("an NFS server is active", probe, {
+      timeoutMs: START_TIMEOUT_MS,
+      intervalMs: POLL_MS,
     });
+  }
+
+  /** Runs a CLI command. Rejects if it fails. */
+  async kelp(...args: string[]): Promise<void> {
+    const options = {
+      env: {
+        ...process.env,
+        KELP_DIR: this.directory,
+        KELP_CONNECT_TIMEOUT: `${COMMAND_TIMEOUT_MS}ms`,
+      },
+      timeout: START_TIMEOUT_MS,
+    };
+    await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...args], options);
   }
 
   get topology(): Topology {
@@ -145,6 +201,7 @@ export class ChaosCluster {
       osds: this.#layout.osds.map(({ id }) => id),
       monitors: this.#layout.monitors,
       gateways: GATEWAYS,
+      nbdServers: this.addressesOf("nbd").length,
       hosts: HOSTS,
       hasDisks: this.#hasDisks,
       hasNetworks: this.net !== undefined,
@@ -153,7 +210,8 @@ export class ChaosCluster {
 
   /** All daemons that should be running. */
   get daemons(): readonly Daemon[] {
-    return listDaemons(this.#layout, this.directory).map((daemon) => this.#customize(daemon));
+    const daemons = [...listDaemons(this.#layout, this.directory), ...this.#listServers()];
+    return daemons.map((daemon) => this.#customize(daemon));
   }
 
   /** Opens a ZooKeeper session with the monitors. */
@@ -278,6 +336,8 @@ export class ChaosCluster {
     } finally {
       await starter.close();
     }
+    for (const server of this.#listServers()) this.supervisor.run(this.#customize(server));
+    for (const { name } of SERVERS) await this.supervisor.waitUntilReady(name);
     // OSDs fail here far more often than in production, so limit flap damping and adaptive grace
     // periods.
     for (const [name, text] of [
@@ -291,6 +351,18 @@ export class ChaosCluster {
         { who: "controller", name, text },
       );
     }
+  }
+
+  /** Gives each server the command line that `kelp up` would use at that server's address. */
+  #listServers(): Daemon[] {
+    const layout = this.#layout;
+    return SERVERS.map(({ kind, name }) => {
+      const ports = { ...layout.ports, [serverName(kind)]: layout.ports[name] ?? 0 };
+      const addresses = { ...layout.addresses, [serverName(kind)]: hostAddressOf(layout, name) };
+      const { layer, args } = serverDaemon(kind, { ...layout, ports, addresses }, this.directory);
+      // The clients use TLS with or without network namespaces.
+      return { name, layer, args: kind === "nbd" ? [...args, "--tls"] : args };
+    });
   }
 
   /** Includes hosts that have no OSDs left, because replicas need three hosts. */
@@ -356,6 +428,8 @@ export function blobStoreOf(osd: number): BlobStoreKind {
  * Returns a zero-based host index. Monitors fill hosts from the first and gateways from the last.
  */
 function hostOf({ osds }: Layout, daemon: string): number {
+  const server = SERVERS.find(({ name }) => name === daemon);
+  if (server !== undefined) return server.host;
   const [kind, id] = daemon.split(".");
   if (kind === "mon") return Number(id) - 1;
   if (kind === "gateway") return HOSTS - Number(id);
@@ -363,11 +437,18 @@ function hostOf({ osds }: Layout, daemon: string): number {
   return Number(assertDefined(target, daemon).host.slice(1));
 }
 
+async function withServerPorts(layout: Layout): Promise<Layout> {
+  const free = await freePorts(SERVERS.length);
+  const ports = Object.fromEntries(SERVERS.map(({ name }, index) => [name, free[index] ?? 0]));
+  return { ...layout, ports: { ...layout.ports, ...ports } };
+}
+
 function assignAddresses(layout: Layout, net: NetHosts): Layout {
   const names = [
     ...Array.from({ length: layout.monitors }, (_, index) => `mon.${index + 1}`),
     ...Array.from({ length: layout.gateways }, (_, index) => `gateway.${index + 1}`),
     ...layout.osds.map(({ id }) => `osd.${id}`),
+    ...SERVERS.map(({ name }) => name),
   ];
   const addresses = names.map(
     (name) => [name, net.host(hostOf(layout, name) + 1).address] as const,

@@ -7,6 +7,8 @@ import { parseAddress } from "../../cluster/net/tcp.ts";
 
 /** Stands for the monitor that runs the active controller when the fault is injected. */
 export const CONTROLLER = "the controller";
+/** Stands for the NFS server that is active when the fault is injected. */
+export const NFS_SERVER = "the NFS server";
 
 /** Gray failures of one OSD, made with firewall rules on its host. */
 export const FIREWALL_FAULTS = [
@@ -107,8 +109,9 @@ export function describeFault(fault: Fault): string {
 }
 
 function nounOf(daemon: string): string {
-  if (daemon === CONTROLLER) return daemon;
+  if (daemon === CONTROLLER || daemon === NFS_SERVER) return daemon;
   if (daemon.startsWith("osd")) return "an OSD";
+  if (daemon.startsWith("nbd")) return "an NBD server";
   return daemon.startsWith("mon") ? "a monitor" : "a gateway";
 }
 

@@ -1,15 +1,23 @@
 /**
- * The history of client operations in a chaos run. Objects and znodes are both modeled as
+ * The history of client operations in a chaos run. Objects, blocks, files and znodes are modeled as
  * compare-and-set registers. A value is the ID of the write that produced it, or undefined if the
  * key is absent.
  */
 import type { Prng } from "../../cluster/base/prng.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
 
-export type StoreName = "s3" | "znodes";
+export const PROTOCOLS = ["S3", "Swift", "NBD", "NFS", "znodes"] as const;
+export type Protocol = (typeof PROTOCOLS)[number];
+
+/** The request failed before it reached a server. */
+export class NotSentError extends Error {
+  constructor(cause: unknown) {
+    super(`not sent: ${cause instanceof Error ? cause.message : cause}`, { cause });
+  }
+}
 
 export interface OperationTarget {
-  readonly store: StoreName;
+  readonly protocol: Protocol;
   readonly client: string;
   readonly key: string;
 }
@@ -46,6 +54,8 @@ export class OperationLog {
   readonly records: OperationRecord[] = [];
   /** Counts of failed requests, by error. */
   readonly failures = new Map<string, number>();
+  /** Violations that are not visible in the history. Each fails the run. */
+  readonly problems = new Set<string>();
   readonly #nowMs: () => number;
   #eventCount = 0;
 

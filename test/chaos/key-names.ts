@@ -38,6 +38,12 @@ export function prefixOf(name: string): string {
   return name.slice(0, name.indexOf("-") + 1);
 }
 
+/** Returns the position of a key in the result of `keysUntil`. */
+export function ordinalOf(name: string): number {
+  const [generation, index] = name.slice(1).split("-");
+  return Number(generation) * KEYS + Number(index);
+}
+
 function nameOf(generation: number, index: number): string {
   return `g${generation}-${index}`;
 }

@@ -7,7 +7,8 @@ import { Command, CommanderError } from "commander";
 import { parseCount, parseMinutes, randomSeed } from "../support/run-options.ts";
 import { ChaosCluster, HealthMonitor } from "./cluster.ts";
 import { describeFault } from "./fault.ts";
-import { OperationLog } from "./history.ts";
+import { checkFileSystem } from "./file-clients.ts";
+import { hasWritten, OperationLog, PROTOCOLS } from "./history.ts";
 import { inject } from "./nemesis.ts";
 import { chaosPage } from "./page.ts";
 import {
@@ -19,13 +20,14 @@ import {
 } from "./report.ts";
 import { Schedule } from "./schedule.ts";
 import { withTimeout } from "./timeout.ts";
-import { Workload } from "./workload.ts";
+import { prepareStorage, Workload } from "./workload.ts";
 
 const USAGE_EXIT_CODE = 2;
 const CRASH_EXIT_CODE = 3;
 /** A cluster that is not healthy after this long is considered stuck. */
 const RECOVERY_TIMEOUT_MS = 240_000;
-const INJECT_TIMEOUT_MS = 300_000;
+/** On a busy machine, a rolling restart takes about 15 s for each of up to 14 daemons. */
+const INJECT_TIMEOUT_MS = 450_000;
 /** Fault-free time at the start, which gives the charts a baseline. */
 const WARM_UP_MS = 3_000;
 
@@ -42,11 +44,12 @@ interface RunOptions {
  */
 async function run(options: RunOptions): Promise<RunResult> {
   const { cluster, seed, durationMs } = options;
+  const storage = await prepareStorage(cluster);
   const startMs = performance.now();
   const nowMs = (): number => performance.now() - startMs;
   const log = new OperationLog(nowMs);
   const health = new HealthMonitor(cluster, nowMs);
-  const workload = await Workload.start(cluster, { log, seed, nowMs });
+  const workload = new Workload(cluster, { log, seed, nowMs, ...storage });
   const { faults, isStuck } = await runNemesis(options, { health, nowMs });
   const lastFaultEndMs = faults.at(-1)?.endMs ?? 0;
   if (!isStuck) print("faults finished; waiting for HEALTH_OK");
@@ -57,6 +60,12 @@ async function run(options: RunOptions): Promise<RunResult> {
   const endMs = nowMs();
   await health.stop();
   await workload.close();
+  const inconsistency = healedAtMs === undefined ? undefined : await checkFileSystem(cluster);
+  if (inconsistency !== undefined) log.problems.add(inconsistency);
+  for (const protocol of PROTOCOLS) {
+    if (!log.records.some((record) => record.protocol === protocol && hasWritten(record)))
+      log.problems.add(`${protocol}: no write succeeded`);
+  }
   return {
     seed,
     durationMs,
@@ -65,6 +74,7 @@ async function run(options: RunOptions): Promise<RunResult> {
     isAudited,
     healMs: healedAtMs === undefined ? undefined : Math.max(0, healedAtMs - lastFaultEndMs),
     records: log.records,
+    problems: [...log.problems],
     failures: Object.fromEntries(log.failures),
     health: health.changes,
   };

@@ -5,12 +5,12 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { corruptTable } from "../osd/process/corrupt-table.ts";
 import type { NetHost } from "../support/cluster/net-hosts.ts";
 import { blobStoreOf, type ChaosCluster } from "./cluster.ts";
-import { CONTROLLER, type Fault, firewallRules } from "./fault.ts";
+import { CONTROLLER, type Fault, firewallRules, NFS_SERVER } from "./fault.ts";
 
 const POLL_MS = 50;
 const PGS_PER_SPLIT = 12;
-/** Keeps two pools on four OSDs below the limit of PGs per OSD. */
-const MAX_PG_NUM = 96;
+/** Keeps four pools on four OSDs below the limit of PGs per OSD. */
+const MAX_PG_NUM = 56;
 
 /** Resolves with a note for the report, such as the daemon that was hit. */
 export async function inject(cluster: ChaosCluster, fault: Fault): Promise<string | undefined> {
@@ -87,8 +87,9 @@ function signal({ supervisor }: ChaosCluster, daemon: string, name: NodeJS.Signa
   return pid !== undefined && process.kill(pid, name);
 }
 
-/** Resolves CONTROLLER to the monitor process that hosts the active controller. */
+/** Resolves CONTROLLER and NFS_SERVER to the process that currently has that role. */
 async function resolveDaemon(cluster: ChaosCluster, daemon: string): Promise<string> {
+  if (daemon === NFS_SERVER) return await cluster.findActiveNfsServer();
   if (daemon !== CONTROLLER) return daemon;
   const { controller } = await cluster.status();
   return `mon.${assertDefined(/\d+$/.exec(controller.name)?.[0], controller.name)}`;

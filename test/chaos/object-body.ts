@@ -21,3 +21,9 @@ export function identifyWrite(bytes: Uint8Array): string | undefined {
   if (size !== `${bytes.byteLength}`) return undefined;
   return createBody(writeId, bytes.byteLength).equals(body) ? writeId : undefined;
 }
+
+/** Returns the value to record for a read: the write ID, or a description of the corrupt bytes. */
+export function describeBody(bytes: Uint8Array): string {
+  const preview = Buffer.from(bytes.subarray(0, 60)).toString("latin1");
+  return identifyWrite(bytes) ?? `${bytes.byteLength} bytes that match no write: ${preview}`;
+}

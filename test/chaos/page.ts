@@ -3,12 +3,14 @@ import { escapeHtml, fixed, label, svg } from "../../cli/placement-bench/chart.t
 import { STYLE, section, table, tile } from "../../cli/placement-bench/html-report.ts";
 import { count } from "../../cluster/placement-bench/figure.ts";
 import { ANOMALY_KINDS } from "./checker.ts";
+import { PROTOCOLS } from "./history.ts";
 import {
   type ChaosReport,
   exitCodeOf,
   formatSeconds,
-  GRAY_WAIT_TARGET_MS,
+  LONG_WAIT_TARGET_MS,
   listWarnings,
+  longestWait,
   missesTarget,
   type ReportedFault,
   type Sample,
@@ -27,13 +29,14 @@ h1 .good { color: var(--good); } h1 .poor { color: var(--poor); }
 .median { fill: none; stroke: var(--ink); stroke-width: 1.3; } .slowest { fill: var(--ideal); }
 .key { display: flex; flex-wrap: wrap; gap: 0.25rem 1.25rem; margin: 0.5rem 0 0; color: var(--soft); font-size: 0.82rem; }
 .key i { display: inline-block; width: 0.8rem; height: 0.55rem; margin-right: 0.4rem; border-radius: 2px; background: var(--tone); }
+.ring { pointer-events: all; }
 .late { color: var(--poor); font-weight: 600; }
 pre { overflow-x: auto; padding: 0.7rem 0.9rem; background: var(--card); border: 1px solid var(--line); border-radius: 8px; font-size: 0.78rem; }
 `;
 
 export function chaosPage(report: ChaosReport): string {
   const { seed, endMs, operations, healMs, faults } = report;
-  const waitMs = Math.max(0, ...report.kinds.map((kind) => kind.s3WaitMs ?? 0));
+  const waitMs = Math.max(0, ...report.kinds.map(longestWait));
   return `<!doctype html>
 <html lang="en">
 <head>
@@ -51,10 +54,9 @@ ${listWarnings(report)
   .join("\n")}
 <dl class="tiles">
 ${tile("faults", count(faults.length))}
-${tile("S3 operations", count(operations.s3))}
-${tile("ZooKeeper operations", count(operations.znodes))}
+${PROTOCOLS.map((each) => tile(`operations: ${each}`, count(operations[each]))).join("\n")}
 ${tile("failed or timed out", count(operations.unanswered))}
-${tile("longest S3 write outage", formatSeconds(waitMs))}
+${tile("longest write outage", formatSeconds(waitMs))}
 ${tile("time to HEALTH_OK after the last fault", formatSeconds(healMs))}
 </dl>
 </header>
@@ -79,19 +81,20 @@ ${faultsSection(report)}
 function verdict(report: ChaosReport): string {
   const [tone, text] = {
     0: ["good", "no anomalies"],
-    1: ["poor", `anomalies on ${count(report.findings.length)} keys`],
+    1: ["poor", `${count(report.findings.length + report.problems.length)} anomalies`],
     3: ["poor", "fault injection failed"],
     4: ["poor", "the cluster did not recover"],
   }[exitCodeOf(report)] as [string, string];
   return `<span class="${tone}">${text}</span>`;
 }
 
-function findingsSection({ findings, counts }: ChaosReport): string {
+function findingsSection({ findings, problems, counts }: ChaosReport): string {
   const tiles = ANOMALY_KINDS.map((kind) => tile(kind, count(counts[kind])));
-  const details = findings.map(({ kind, store, key, atMs, explanation }) => {
-    const title = `${kind}: ${store} ${key} at ${formatClock(atMs)}`;
+  const details = findings.map(({ kind, protocol, key, atMs, explanation }) => {
+    const title = `${kind}: ${protocol} ${key} at ${formatClock(atMs)}`;
     return `<h3>${escapeHtml(title)}</h3><pre>${escapeHtml(explanation)}</pre>`;
   });
+  details.push(...problems.map((problem) => `<pre>${escapeHtml(problem)}</pre>`));
   return section(
     "Anomalies",
     "Keys whose history is not linearizable, classified by the first invalid response. An operation without a response is allowed to succeed or fail.",
@@ -102,23 +105,22 @@ function findingsSection({ findings, counts }: ChaosReport): string {
 function waitsSection(report: ChaosReport): string {
   return section(
     "Write availability",
-    `The longest time from a client's first failed request to its next successful write, for faults injected into a healthy cluster. Dots show S3 and rings show ZooKeeper. The target is ${formatSeconds(WAIT_TARGET_MS)} for the failure of one process, disk or host, and ${formatSeconds(GRAY_WAIT_TARGET_MS)} for a gray failure.`,
+    `The longest time from a client's first failed request to its next successful write, for faults injected into a healthy cluster. Each ring is a protocol, and the dot is the slowest one. The target is ${formatSeconds(WAIT_TARGET_MS)} for the failure of one process, disk or host, and ${formatSeconds(LONG_WAIT_TARGET_MS)} for NBD, NFS and gray failures.`,
     `<figure class="single">${waitsChart(report)}</figure>`,
   );
 }
 
 function faultsSection({ faults, failures }: ChaosReport): string {
-  const rows = faults.map(({ text, note, failure, isAlone, startMs, s3WaitMs, znodeWaitMs }) => [
+  const rows = faults.map(({ text, note, failure, isAlone, startMs, waitsMs }) => [
     `${formatClock(startMs)}  ${text}${note === undefined ? "" : ` (${note})`}${failure === undefined ? "" : ": injection failed"}`,
     isAlone ? "" : "yes",
-    formatSeconds(s3WaitMs),
-    formatSeconds(znodeWaitMs),
+    ...PROTOCOLS.map((protocol) => formatSeconds(waitsMs[protocol])),
   ]);
   const errors = Object.entries(failures).map(([what, times]) => [what, count(times)]);
   return section(
     "Faults",
     "Each fault with the longest client wait before the next one. An overlapping fault was injected without waiting for the cluster to recover.",
-    table(["", "overlapping", "S3", "znodes"], rows) +
+    table(["", "overlapping", ...PROTOCOLS], rows) +
       (errors.length === 0 ? "" : table(["client error", "count"], errors)),
   );
 }
@@ -159,10 +161,7 @@ function timeline(report: ChaosReport): string {
   const parts: string[] = [];
   let y = top + HEALTH_HEIGHT + GAP + 4;
   parts.push(healthStrip(report, xOf, top));
-  for (const [name, samples] of [
-    ["S3", curves.s3],
-    ["znodes", curves.znodes],
-  ] as const) {
+  for (const [name, samples] of Object.entries(curves)) {
     parts.push(rateCurve(name, samples, xOf, y));
     y += RATE_HEIGHT + GAP - 8;
     parts.push(latencyCurves(samples, xOf, y));
@@ -290,29 +289,27 @@ function ticks(
   });
 }
 
-/**
- * Plots the longest wait per kind of fault: a dot for S3, a ring for znodes and a line at the
- * target.
- */
+/** Plots the longest wait per kind of fault and protocol, with a line at the target. */
 function waitsChart({ kinds }: ChaosReport): string {
   const { width, row, left, right, top, bottom } = WAITS;
-  const plottedKinds = kinds.filter(({ s3WaitMs }) => s3WaitMs !== undefined);
-  const longest = Math.max(
-    WAIT_TARGET_MS * 1.1,
-    ...plottedKinds.flatMap(({ s3WaitMs = 0, znodeWaitMs = 0 }) => [s3WaitMs, znodeWaitMs]),
-  );
+  const plottedKinds = kinds.filter(({ waitsMs }) => waitsMs !== undefined);
+  const longest = Math.max(WAIT_TARGET_MS * 1.1, ...plottedKinds.map(longestWait));
   const xOf: Scale = (ms) => left + (ms / longest) * (width - left - right);
   const baselineY = top + row * plottedKinds.length;
   const rows = plottedKinds.map((summary, index) => {
-    const { kind, s3WaitMs = 0, znodeWaitMs = 0 } = summary;
+    const { kind, waitsMs } = summary;
+    const waitMs = longestWait(summary);
     const y = top + row * (index + 0.5);
     const tone = missesTarget(summary) ? "poor" : "good";
     return [
       label(left - 10, y + 4, escapeHtml(kind), "end"),
-      `<line class="link ${tone}" x1="${left}" x2="${fixed(xOf(s3WaitMs))}" y1="${y}" y2="${y}"/>`,
-      `<circle class="dot ${tone}" cx="${fixed(xOf(s3WaitMs))}" cy="${y}" r="5"/>`,
-      `<circle class="ring" cx="${fixed(xOf(znodeWaitMs))}" cy="${y}" r="4"/>`,
-      label(width, y + 4, formatSeconds(s3WaitMs), "end", "ratio"),
+      `<line class="link ${tone}" x1="${left}" x2="${fixed(xOf(waitMs))}" y1="${y}" y2="${y}"/>`,
+      `<circle class="dot ${tone}" cx="${fixed(xOf(waitMs))}" cy="${y}" r="5"/>`,
+      ...PROTOCOLS.map(
+        (each) =>
+          `<circle class="ring" cx="${fixed(xOf(waitsMs?.[each] ?? 0))}" cy="${y}" r="4"><title>${each}</title></circle>`,
+      ),
+      label(width, y + 4, formatSeconds(waitMs), "end", "ratio"),
     ].join("");
   });
   const target = fixed(xOf(WAIT_TARGET_MS));

@@ -4,6 +4,7 @@ import { OperationLog, type OperationRecord } from "./history.ts";
 import { assignRows, chaosPage } from "./page.ts";
 import {
   buildReport,
+  byProtocol,
   computeSamples,
   computeWaits,
   exitCodeOf,
@@ -20,7 +21,7 @@ const CUT: Fault = { type: "cutOff", host: 2, forMs: 1_000 };
 function buildRunResult({ isLost = false }: { readonly isLost?: boolean } = {}): RunResult {
   let nowMs = 0;
   const log = new OperationLog(() => nowMs);
-  const target = { store: "s3", wasSent: true, client: "c", key: "k<1>" } as const;
+  const target = { protocol: "S3", wasSent: true, client: "c", key: "k<1>" } as const;
   for (let count = 0; count < 20; count++) {
     const call = log.invoke();
     nowMs += count === 9 ? 12_000 : 100;
@@ -42,6 +43,7 @@ function buildRunResult({ isLost = false }: { readonly isLost?: boolean } = {}):
       { fault: KILL, note: undefined, isAlone: true, startMs: 9_000, endMs: 9_000 },
     ],
     records: log.records,
+    problems: [],
     failures: { ECONNRESET: 3 },
     health: [{ atMs: 0, why: undefined }],
   };
@@ -50,8 +52,8 @@ function buildRunResult({ isLost = false }: { readonly isLost?: boolean } = {}):
 test("a run without anomalies exits with 0 and reports waits by fault kind", () => {
   const report = buildReport(buildRunResult());
   expect(exitCodeOf(report)).toBe(0);
-  expect(report.operations).toEqual({ s3: 21, znodes: 0, unanswered: 0 });
-  expect(report.kinds.map(({ kind, s3WaitMs }) => [kind, s3WaitMs])).toEqual([
+  expect(report.operations).toEqual({ S3: 21, Swift: 0, NBD: 0, NFS: 0, znodes: 0, unanswered: 0 });
+  expect(report.kinds.map(({ kind, waitsMs }) => [kind, waitsMs?.S3])).toEqual([
     ["cut off a host", 100],
     ["kill -9 an OSD", 12_000],
   ]);
@@ -64,14 +66,14 @@ test("overlapping faults are excluded from the waits by kind", () => {
   const { faults, ...history } = buildRunResult();
   const overlapping = faults.map((fault, index) => ({ ...fault, isAlone: index === 0 }));
   const { kinds } = buildReport({ ...history, faults: overlapping });
-  expect(kinds.map(({ s3WaitMs }) => s3WaitMs)).toEqual([100, undefined]);
+  expect(kinds.map(({ waitsMs }) => waitsMs?.S3)).toEqual([100, undefined]);
 });
 
 test("the wait target also applies to znodes", () => {
   const { records, ...history } = buildRunResult();
   const report = buildReport({
     ...history,
-    records: records.map((record) => ({ ...record, store: "znodes" })),
+    records: records.map((record) => ({ ...record, protocol: "znodes" })),
   });
   expect(summaryLines(report).at(-1)).toContain("A client waited 12.0 s");
 });
@@ -80,7 +82,25 @@ test("a lost write exits with 1 and is described in the summary", () => {
   const report = buildReport(buildRunResult({ isLost: true }));
   expect(exitCodeOf(report)).toBe(1);
   expect(report.counts).toMatchObject({ "lost write": 1, "stale read": 0 });
-  expect(summaryLines(report).join("\n")).toMatch(/lost write: s3 k<1> at .* s\n/);
+  expect(summaryLines(report).join("\n")).toMatch(/lost write: S3 k<1> at .* s\n/);
+});
+
+test.each([
+  ["Swift", 1],
+  ["NFS", 0],
+] as const)("a key that S3 wrote and %s does not find exits with %i", (protocol, exitCode) => {
+  const result = buildRunResult({ isLost: true });
+  const records = result.records.map((each) =>
+    each.method === "audit" ? { ...each, protocol } : each,
+  );
+  expect(exitCodeOf(buildReport({ ...result, records }))).toBe(exitCode);
+});
+
+test("a problem outside the history exits with 1 and is reported", () => {
+  const report = buildReport({ ...buildRunResult(), problems: ["inode <7> is orphaned"] });
+  expect(exitCodeOf(report)).toBe(1);
+  expect(summaryLines(report)).toContain("inode <7> is orphaned");
+  expect(chaosPage(report)).toContain("inode &lt;7> is orphaned");
 });
 
 test("a failure to recover exits with 4", () => {
@@ -97,7 +117,7 @@ test("a failed fault injection exits with 3 and is reported at the end", () => {
   const last = summaryLines(report).slice(-2);
   expect(last).toEqual([
     expect.stringMatching(/^Fault injection failed: cut off .* \(no <ip>\)\.$/),
-    `A client waited 12.0 s for a write after "kill -9 an OSD"; the target is 10.0 s.`,
+    `A client waited 12.0 s for a write to S3 after "kill -9 an OSD"; the target is 10.0 s.`,
   ]);
   const page = chaosPage(report);
   expect(page).toContain("fault injection failed");
@@ -108,7 +128,7 @@ test("a failed fault injection exits with 3 and is reported at the end", () => {
 test("the page is self-contained and escapes key names", () => {
   const page = chaosPage(buildReport(buildRunResult({ isLost: true })));
   expect(page).not.toMatch(/<script|<link|src=|url\(|https?:/);
-  expect(page).toContain("lost write: s3 k&lt;1> at");
+  expect(page).toContain("lost write: S3 k&lt;1> at");
   expect(page).not.toMatch(/NaN|undefined|Infinity/);
 });
 
@@ -121,7 +141,8 @@ test("overlapping fault labels go on separate rows", () => {
 });
 
 test.each(["one-way loss", "drop inbound data"])("the wait target for %s is 15 s", (kind) => {
-  const isLate = (s3WaitMs: number) => missesTarget({ kind, count: 1, s3WaitMs, znodeWaitMs: 0 });
+  const isLate = (waitMs: number) =>
+    missesTarget({ kind, count: 1, waitsMs: byProtocol(() => waitMs) });
   expect([isLate(15_000), isLate(15_001)]).toEqual([false, true]);
 });
 
@@ -140,7 +161,7 @@ function buildHistory(
     const operation = { type: "write", value: "x" } as const;
     const outcome = hasResponse ? DONE : undefined;
     log.complete(call, {
-      store: "s3",
+      protocol: "S3",
       wasSent: true,
       client,
       key: "k",
@@ -159,7 +180,7 @@ test("a client waits from its first attempt until one succeeds", () => {
     ["a", 20, 520, false],
     ["a", 600, 700, true],
   );
-  expect(computeWaits(records, "s3")).toEqual([
+  expect(computeWaits(records, "S3")).toEqual([
     { startMs: 0, endMs: 10 },
     { startMs: 5, endMs: 15 },
     { startMs: 20, endMs: 700 },
@@ -174,18 +195,18 @@ test("a failed read starts a wait, and a failed conditional write does not end i
   ];
   const writes = buildHistory(["a", 0, 500, false], ["a", 500, 510, true], ["a", 510, 900, true]);
   const records = writes.map((record, index) => ({ ...record, ...differences[index] }));
-  expect(computeWaits(records, "s3")).toEqual([{ startMs: 0, endMs: 900 }]);
+  expect(computeWaits(records, "S3")).toEqual([{ startMs: 0, endMs: 900 }]);
 });
 
 test("a client that never succeeds again waits until the end of the run", () => {
   const records = buildHistory(["a", 0, 100, false], ["b", 800, 900, true]);
-  expect(computeWaits(records, "s3")).toContainEqual({ startMs: 0, endMs: 900 });
+  expect(computeWaits(records, "S3")).toContainEqual({ startMs: 0, endMs: 900 });
 });
 
 test("audit reads do not count as waits", () => {
   const records = buildHistory(["a", 0, 100, false], ["a", 200, 900, true]);
   const audit = records.map((record): OperationRecord => ({ ...record, method: "audit" }));
-  expect(computeWaits(audit, "s3")).toEqual([]);
+  expect(computeWaits(audit, "S3")).toEqual([]);
 });
 
 test("waits are attributed to the interval between two faults", () => {
@@ -198,7 +219,7 @@ test("waits are attributed to the interval between two faults", () => {
 
 test("samples report throughput and latency per interval", () => {
   const records = buildHistory(["a", 0, 10, true], ["b", 0, 30, true], ["a", 900, 2_100, false]);
-  expect(computeSamples(records, "s3", 1_000)).toEqual([
+  expect(computeSamples(records, "S3", 1_000)).toEqual([
     { atMs: 0, answered: 2, failed: 0, medianMs: 30, slowestMs: 30 },
     { atMs: 1_000, answered: 0, failed: 0, medianMs: 0, slowestMs: 0 },
     { atMs: 2_000, answered: 0, failed: 1, medianMs: 0, slowestMs: 0 },

@@ -3,13 +3,19 @@
 import { ANOMALY_KINDS, type Anomaly, type AnomalyKind, findAnomalies } from "./checker.ts";
 import type { HealthChange } from "./cluster.ts";
 import { describeFault, type Fault, isGrayKind, kindOfFault } from "./fault.ts";
-import { hasWritten, type OperationRecord, type StoreName } from "./history.ts";
+import { hasWritten, type OperationRecord, PROTOCOLS, type Protocol } from "./history.ts";
 
 /** Target for the longest write outage after the failure of one process, disk or host. */
 export const WAIT_TARGET_MS = 10_000;
-/** A gray failure takes longer to diagnose. */
-export const GRAY_WAIT_TARGET_MS = 15_000;
+/** A gray failure takes longer to diagnose, and NBD and NFS servers wait for a lease to expire. */
+export const LONG_WAIT_TARGET_MS = 15_000;
 const SAMPLE_MS = 1_000;
+
+type ByProtocol<T> = Readonly<Record<Protocol, T>>;
+
+export function byProtocol<T>(compute: (protocol: Protocol) => T): ByProtocol<T> {
+  return Object.fromEntries(PROTOCOLS.map((each) => [each, compute(each)])) as ByProtocol<T>;
+}
 
 export interface InjectedFault {
   readonly fault: Fault;
@@ -34,6 +40,8 @@ export interface RunResult {
   /** Whether the final read of all keys completed. */
   readonly isAudited: boolean;
   readonly records: readonly OperationRecord[];
+  /** Violations outside the history, such as the findings of `kelp fs check`. */
+  readonly problems: readonly string[];
   readonly failures: Readonly<Record<string, number>>;
   readonly health: readonly HealthChange[];
 }
@@ -42,8 +50,7 @@ export interface ReportedFault extends Omit<InjectedFault, "fault"> {
   readonly kind: string;
   readonly text: string;
   /** The longest client wait between this fault and the next. */
-  readonly s3WaitMs: number;
-  readonly znodeWaitMs: number;
+  readonly waitsMs: ByProtocol<number>;
 }
 
 export interface FaultKindSummary {
@@ -52,15 +59,12 @@ export interface FaultKindSummary {
   /**
    * The longest wait over the non-overlapping faults of this kind. Undefined if there were none.
    */
-  readonly s3WaitMs: number | undefined;
-  readonly znodeWaitMs: number | undefined;
+  readonly waitsMs: ByProtocol<number> | undefined;
 }
 
 /** The contents of chaos.json. */
 export interface ChaosReport extends Omit<RunResult, "faults" | "records"> {
-  readonly operations: {
-    readonly s3: number;
-    readonly znodes: number;
+  readonly operations: ByProtocol<number> & {
     /** Number of operations that failed or timed out. */
     readonly unanswered: number;
   };
@@ -69,34 +73,24 @@ export interface ChaosReport extends Omit<RunResult, "faults" | "records"> {
   readonly kinds: readonly FaultKindSummary[];
   readonly faults: readonly ReportedFault[];
   /** Throughput and latency over time. */
-  readonly curves: { readonly s3: readonly Sample[]; readonly znodes: readonly Sample[] };
+  readonly curves: ByProtocol<readonly Sample[]>;
 }
 
 export function buildReport(result: RunResult): ChaosReport {
-  const { seed, durationMs, endMs, healMs, isAudited, records, failures, health } = result;
+  const { records, ...run } = result;
   const findings = findAnomalies(records);
   const faults = reportedFaults(result);
-  const curves = {
-    s3: computeSamples(records, "s3", SAMPLE_MS),
-    znodes: computeSamples(records, "znodes", SAMPLE_MS),
-  };
+  const curves = byProtocol((protocol) => computeSamples(records, protocol, SAMPLE_MS));
   const sum = (samples: readonly Sample[], of: (sample: Sample) => number): number =>
     samples.reduce((total, sample) => total + of(sample), 0);
   return {
-    seed,
-    durationMs,
-    endMs,
-    healMs,
-    isAudited,
+    ...run,
     findings,
     faults,
-    failures,
-    health,
     curves,
     operations: {
-      s3: sum(curves.s3, ({ answered }) => answered),
-      znodes: sum(curves.znodes, ({ answered }) => answered),
-      unanswered: sum([...curves.s3, ...curves.znodes], ({ failed }) => failed),
+      ...byProtocol((protocol) => sum(curves[protocol], ({ answered }) => answered)),
+      unanswered: sum(Object.values(curves).flat(), ({ failed }) => failed),
     },
     counts: Object.fromEntries(
       ANOMALY_KINDS.map((kind) => [kind, findings.filter((each) => each.kind === kind).length]),
@@ -107,14 +101,12 @@ export function buildReport(result: RunResult): ChaosReport {
 
 function reportedFaults({ records, faults }: RunResult): ReportedFault[] {
   const startsMs = faults.map(({ startMs }) => startMs);
-  const s3 = longestWaits(computeWaits(records, "s3"), startsMs);
-  const znodes = longestWaits(computeWaits(records, "znodes"), startsMs);
+  const waitsMs = byProtocol((each) => longestWaits(computeWaits(records, each), startsMs));
   return faults.map(({ fault, ...rest }, index) => ({
     kind: kindOfFault(fault),
     text: describeFault(fault),
     ...rest,
-    s3WaitMs: s3[index] ?? 0,
-    znodeWaitMs: znodes[index] ?? 0,
+    waitsMs: byProtocol((protocol) => waitsMs[protocol][index] ?? 0),
   }));
 }
 
@@ -123,36 +115,38 @@ function summarizeKinds(faults: readonly ReportedFault[]): FaultKindSummary[] {
   return kinds.map((kind) => {
     const all = faults.filter((fault) => fault.kind === kind);
     const nonOverlapping = all.filter(({ isAlone }) => isAlone);
-    const longest = (waitsMs: readonly number[]): number | undefined =>
-      waitsMs.length === 0 ? undefined : Math.max(...waitsMs);
-    return {
-      kind,
-      count: all.length,
-      s3WaitMs: longest(nonOverlapping.map(({ s3WaitMs }) => s3WaitMs)),
-      znodeWaitMs: longest(nonOverlapping.map(({ znodeWaitMs }) => znodeWaitMs)),
-    };
+    const longest = byProtocol((protocol) =>
+      Math.max(...nonOverlapping.map(({ waitsMs }) => waitsMs[protocol])),
+    );
+    return { kind, count: all.length, waitsMs: nonOverlapping.length === 0 ? undefined : longest };
   });
 }
 
 export function missesTarget(summary: FaultKindSummary): boolean {
-  return longerWait(summary) > targetOf(summary);
+  return lateProtocols(summary).length > 0;
 }
 
-function targetOf({ kind }: FaultKindSummary): number {
+function lateProtocols({ kind, waitsMs }: FaultKindSummary): Protocol[] {
+  return PROTOCOLS.filter((protocol) => (waitsMs?.[protocol] ?? 0) > targetOf(kind, protocol));
+}
+
+function targetOf(kind: string, protocol: Protocol): number {
   if (kind === kindOfFault({ type: "killAll" })) return Number.POSITIVE_INFINITY;
-  return isGrayKind(kind) ? GRAY_WAIT_TARGET_MS : WAIT_TARGET_MS;
+  const isLong = isGrayKind(kind) || protocol === "NBD" || protocol === "NFS";
+  return isLong ? LONG_WAIT_TARGET_MS : WAIT_TARGET_MS;
 }
 
-function longerWait({ s3WaitMs = 0, znodeWaitMs = 0 }: FaultKindSummary): number {
-  return Math.max(s3WaitMs, znodeWaitMs);
+export function longestWait({ waitsMs }: FaultKindSummary): number {
+  return Math.max(0, ...Object.values(waitsMs ?? []));
 }
 
 /**
  * Returns 1 for an anomaly and 4 for a failure to recover, as `npm run sim` does. Returns 3 if a
  * fault could not be injected, which makes the run inconclusive.
  */
-export function exitCodeOf({ findings, healMs, isAudited, faults }: ChaosReport): 0 | 1 | 3 | 4 {
-  if (findings.length > 0) return 1;
+export function exitCodeOf(report: ChaosReport): 0 | 1 | 3 | 4 {
+  const { findings, problems, healMs, isAudited, faults } = report;
+  if (findings.length > 0 || problems.length > 0) return 1;
   if (healMs === undefined || !isAudited) return 4;
   return faults.some(({ failure }) => failure !== undefined) ? 3 : 0;
 }
@@ -165,12 +159,12 @@ export function listWarnings({ faults, kinds }: ChaosReport): string[] {
   const failed = faults.flatMap(({ text, failure }) =>
     failure === undefined ? [] : [`Fault injection failed: ${text} (${failure}).`],
   );
-  const missedTargets = kinds
-    .filter(missesTarget)
-    .map(
-      (each) =>
-        `A client waited ${formatSeconds(longerWait(each))} for a write after "${each.kind}"; the target is ${formatSeconds(targetOf(each))}.`,
-    );
+  const missedTargets = kinds.flatMap((each) =>
+    lateProtocols(each).map(
+      (protocol) =>
+        `A client waited ${formatSeconds(each.waitsMs?.[protocol])} for a write to ${protocol} after "${each.kind}"; the target is ${formatSeconds(targetOf(each.kind, protocol))}.`,
+    ),
+  );
   return [...failed, ...missedTargets];
 }
 
@@ -181,18 +175,19 @@ export function formatSeconds(ms: number | undefined): string {
 
 /** Formats the report for a terminal. */
 export function summaryLines(report: ChaosReport): string[] {
-  const { operations, findings, counts, healMs, kinds, isAudited } = report;
-  const { s3, znodes, unanswered } = operations;
+  const { operations, findings, problems, counts, healMs, kinds, isAudited } = report;
+  const completed = PROTOCOLS.map((protocol) => `${protocol} ${operations[protocol]}`);
   return [
-    `${s3} S3 and ${znodes} ZooKeeper operations completed; ${unanswered} failed or timed out.`,
+    `Completed operations: ${completed.join(", ")}; ${operations.unanswered} failed or timed out.`,
     ...ANOMALY_KINDS.map((kind) => `  ${kind.padEnd(20)}${counts[kind]}`),
     ...findings.map(
-      ({ kind, store, key, atMs, explanation }) =>
-        `\n${kind}: ${store} ${key} at ${formatSeconds(atMs)}\n${explanation}`,
+      ({ kind, protocol, key, atMs, explanation }) =>
+        `\n${kind}: ${protocol} ${key} at ${formatSeconds(atMs)}\n${explanation}`,
     ),
+    ...problems,
     "",
     "Longest wait for a write after a single fault:",
-    `  ${"".padEnd(28)}${"S3".padStart(8)}${"znodes".padStart(9)}`,
+    formatRow("", PROTOCOLS),
     ...kinds.map(waitsLine),
     "",
     healMs === undefined
@@ -204,9 +199,13 @@ export function summaryLines(report: ChaosReport): string[] {
 }
 
 function waitsLine(summary: FaultKindSummary): string {
-  const { kind, s3WaitMs, znodeWaitMs } = summary;
+  const waits = PROTOCOLS.map((protocol) => formatSeconds(summary.waitsMs?.[protocol]));
   const remark = missesTarget(summary) ? "  over the target" : "";
-  return `  ${kind.padEnd(28)}${formatSeconds(s3WaitMs).padStart(8)}${formatSeconds(znodeWaitMs).padStart(9)}${remark}`;
+  return formatRow(summary.kind, waits) + remark;
+}
+
+function formatRow(heading: string, cells: readonly string[]): string {
+  return `  ${heading.padEnd(27)}${cells.map((cell) => cell.padStart(8)).join("")}`;
 }
 
 interface Span {
@@ -219,7 +218,7 @@ interface Span {
  * request, it lasts until the client's next successful write, or until the end of the run. Reads
  * count too, because a client that is blocked on a read cannot write.
  */
-export function computeWaits(records: readonly OperationRecord[], store: StoreName): Span[] {
+export function computeWaits(records: readonly OperationRecord[], protocol: Protocol): Span[] {
   const waitStartedAtMs = new Map<string, number>();
   const spans: Span[] = [];
   let endMs = 0;
@@ -227,7 +226,7 @@ export function computeWaits(records: readonly OperationRecord[], store: StoreNa
     // Clients have stopped writing once the audit begins.
     if (record.method === "audit") break;
     endMs = Math.max(endMs, record.returnedMs);
-    if (record.store !== store) continue;
+    if (record.protocol !== protocol) continue;
     const startMs = waitStartedAtMs.get(record.client) ?? record.calledMs;
     if (record.outcome === undefined) {
       waitStartedAtMs.set(record.client, startMs);
@@ -264,7 +263,7 @@ export interface Sample {
 /** Each operation counts in the interval in which it completed. */
 export function computeSamples(
   records: readonly OperationRecord[],
-  store: StoreName,
+  protocol: Protocol,
   widthMs: number,
 ): Sample[] {
   const slots: OperationRecord[][] = [];
@@ -275,7 +274,7 @@ export function computeSamples(
     lastCalledAt = record.calledAt;
     const slot = Math.floor(record.returnedMs / widthMs);
     while (slots.length <= slot) slots.push([]);
-    if (record.store === store) slots[slot]?.push(record);
+    if (record.protocol === protocol) slots[slot]?.push(record);
   }
   return slots.map((slot, index) => {
     const completed = slot.filter(({ outcome }) => outcome !== undefined);

@@ -3,8 +3,7 @@ import { createHash } from "node:crypto";
 import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
-import { assertDefined } from "../../cluster/base/assert.ts";
-import { randomChance, randomExponential, randomPick } from "../../cluster/base/prng.ts";
+import { type Prng, randomChance, randomExponential, randomPick } from "../../cluster/base/prng.ts";
 import type { HttpRequest } from "../../gateway/s3/protocol/request.ts";
 import type { Credentials } from "../gateway/s3/auth/signer.ts";
 import {
@@ -13,9 +12,10 @@ import {
   S3Caller,
 } from "../gateway/s3/handlers/s3-caller.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
+import { Failover, REQUEST_TIMEOUT_MS } from "./failover.ts";
 import type { Attempt, Method, WorkerOptions } from "./history.ts";
 import { type ChosenKey, chooseKey, keysUntil, prefixOf } from "./key-names.ts";
-import { createBody, identifyWrite } from "./object-body.ts";
+import { createBody, describeBody } from "./object-body.ts";
 
 export const BUCKET = "chaos";
 /**
@@ -25,7 +25,7 @@ const SIZES = [300, 300, 300, 300, 3_000, 3_000, 20_000, 20_000, 60_000, 100_000
 const THINK_MS_MEAN = 40;
 const RETRY_MS = 100;
 
-interface S3WorkerOptions extends WorkerOptions<S3Client> {
+interface S3WorkerOptions extends WorkerOptions<GatewayClient> {
   /** Write IDs by ETag, for interpreting listings. Shared by all clients. */
   readonly writeIdsByEtag: Map<string, string>;
 }
@@ -81,8 +81,7 @@ export class S3Worker {
   async #put(key: string): Promise<boolean> {
     const { name, prng, writeIdsByEtag } = this.#options;
     const writeId = `${name}.${++this.#count}`;
-    const body = createBody(writeId, randomPick(prng, SIZES));
-    const etag = `"${createHash("md5").update(body).digest("hex")}"`;
+    const { body, etag } = createObject(writeId, prng);
     writeIdsByEtag.set(etag, writeId);
     const condition = this.#randomCondition(key);
     const operation: RegisterOperation =
@@ -125,10 +124,9 @@ export class S3Worker {
       const { status, outcome, bytes, etag } = await this.#send("GET", `/${BUCKET}/${key}`);
       if (outcome === "404 NoSuchKey") return { type: "read", value: undefined };
       if (status !== 200) return undefined;
-      const writeId = identifyWrite(bytes);
-      if (writeId !== undefined) this.#lastSeen.set(key, { writeId, etag });
-      const torn = `${bytes.byteLength} bytes that match no write: ${preview(bytes)}`;
-      return { type: "read", value: writeId ?? torn };
+      const writeId = describeBody(bytes);
+      this.#lastSeen.set(key, { writeId, etag });
+      return { type: "read", value: writeId };
     });
   }
 
@@ -148,7 +146,7 @@ export class S3Worker {
       const value =
         etag === undefined ? undefined : (writeIdsByEtag.get(etag) ?? `unknown ETag ${etag}`);
       const outcome = hasResponse ? ({ type: "read", value } as const) : undefined;
-      const target = { store: "s3", client: name, key, method: "list" } as const;
+      const target = { protocol: "S3", client: name, key, method: "list" } as const;
       log.complete(call, { ...target, operation: { type: "read" }, outcome, wasSent });
     }
     return hasResponse;
@@ -164,12 +162,12 @@ export class S3Worker {
     const { log, name } = this.#options;
     const call = log.invoke();
     const { response: outcome, wasSent } = await this.#attempt(send);
-    const target = { store: "s3", client: name, key, method } as const;
+    const target = { protocol: "S3", client: name, key, method } as const;
     log.complete(call, { ...target, operation, outcome, wasSent });
     return outcome !== undefined;
   }
 
-  async #send(...request: Parameters<S3Client["send"]>): Promise<ClientResponse> {
+  async #send(...request: Parameters<GatewayClient["send"]>): Promise<ClientResponse> {
     const response = await this.#options.client.send(...request);
     if (response.status >= 400 && !EXPECTED_ERRORS.has(response.outcome)) {
       this.#options.log.countFailure(`${request[0]}: ${response.outcome}`);
@@ -184,40 +182,35 @@ export class S3Worker {
       if (!(error instanceof Error)) throw error;
       const { code } = error as NodeJS.ErrnoException;
       this.#options.log.countFailure(typeof code === "string" ? code : error.name);
-      return {
-        response: undefined,
-        wasSent: code !== "ECONNREFUSED" && error.name !== CONNECT_TIMEOUT_ERROR,
-      };
+      return { response: undefined, wasSent: !isConnectError(error) };
     }
   }
 }
 
 const EXPECTED_ERRORS = new Set(["404 NoSuchKey", "412 PreconditionFailed"]);
 
-function preview(bytes: Uint8Array): string {
-  return Buffer.from(bytes.subarray(0, 60)).toString("latin1");
+export function createObject(writeId: string, prng: Prng): { body: Buffer; etag: string } {
+  const body = createBody(writeId, randomPick(prng, SIZES));
+  return { body, etag: `"${createHash("md5").update(body).digest("hex")}"` };
 }
 
-/** Bounds the wait for a paused gateway. */
-const REQUEST_TIMEOUT_MS = 5_000;
 /** A shorter timeout for connecting, so that clients leave a partitioned host quickly. */
 const CONNECT_TIMEOUT_MS = 1_000;
 const CONNECT_TIMEOUT_ERROR = "ConnectTimeoutError";
-/** After this time a client returns to its home gateway, so that every gateway stays under load. */
-const FAILBACK_MS = 15_000;
 
-/** An S3 client that fails over to another gateway after an error, as a load balancer would. */
-export class S3Client {
-  readonly #callers: readonly S3Caller[];
+/** Whether a GatewayClient failed before it could send its request. */
+export function isConnectError(error: unknown): boolean {
+  const { code, name } = error as NodeJS.ErrnoException;
+  return code === "ECONNREFUSED" || name === CONNECT_TIMEOUT_ERROR;
+}
+
+/** An HTTP client that fails over between gateways. Given credentials, it signs for S3. */
+export class GatewayClient {
   readonly #agent = new Agent({ keepAlive: true });
-  readonly #homeGateway: number;
-  #current: number;
-  #lastFailoverAtMs = 0;
+  readonly #failover: Failover<S3Caller>;
 
-  constructor(gateways: readonly string[], credentials: Credentials, home: number) {
-    this.#homeGateway = home;
-    this.#current = home;
-    this.#callers = gateways.map(
+  constructor(gateways: readonly string[], credentials: Credentials | undefined, home: number) {
+    const callers = gateways.map(
       (host) =>
         new S3Caller({
           host,
@@ -226,6 +219,7 @@ export class S3Client {
           send: (request, body) => this.#sendHttp(host, request, body),
         }),
     );
+    this.#failover = new Failover(callers, home, () => this.close());
   }
 
   /**
@@ -238,26 +232,18 @@ export class S3Client {
     body?: Uint8Array,
     headers?: Readonly<Record<string, string>>,
   ): Promise<ClientResponse> {
-    const isFailbackDue = performance.now() - this.#lastFailoverAtMs > FAILBACK_MS;
-    if (this.#current !== this.#homeGateway && isFailbackDue) this.#moveTo(this.#homeGateway);
-    const caller = assertDefined(this.#callers[this.#current % this.#callers.length], "a gateway");
+    const caller = this.#failover.select();
     try {
       const response = await caller.send(method, path, body, headers);
-      if (response.status >= 500) this.#moveTo(this.#current + 1);
+      if (response.status >= 500) this.#failover.failOver();
       return response;
     } catch (error) {
-      this.#moveTo(this.#current + 1);
+      this.#failover.failOver();
       throw error;
     }
   }
 
   close(): void {
-    this.#agent.destroy();
-  }
-
-  #moveTo(gateway: number): void {
-    this.#current = gateway;
-    this.#lastFailoverAtMs = performance.now();
     this.#agent.destroy();
   }
 

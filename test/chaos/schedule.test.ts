@@ -8,12 +8,13 @@ const TOPOLOGY: Topology = {
   osds: [0, 1, 2, 3],
   monitors: 3,
   gateways: 2,
+  nbdServers: 2,
   hosts: 4,
   hasDisks: true,
   hasNetworks: true,
 };
 /** Faults per round. */
-const KINDS = 23;
+const KINDS = 27;
 
 function stepsOf(seed: number, topology = TOPOLOGY, count = KINDS, selection: string[] = []) {
   const schedule = new Schedule(seed, selection);

@@ -12,7 +12,14 @@ import {
   randomPick,
   randomShuffle,
 } from "../../cluster/base/prng.ts";
-import { CONTROLLER, type Fault, FIREWALL_FAULTS, isGrayKind, kindOfFault } from "./fault.ts";
+import {
+  CONTROLLER,
+  type Fault,
+  FIREWALL_FAULTS,
+  isGrayKind,
+  kindOfFault,
+  NFS_SERVER,
+} from "./fault.ts";
 
 const DURATION_RANGES_MS = [
   // Around the session timeout.
@@ -32,6 +39,7 @@ export interface Topology {
   readonly osds: readonly number[];
   readonly monitors: number;
   readonly gateways: number;
+  readonly nbdServers: number;
   readonly hosts: number;
   /** Whether each OSD has its own disk that can be filled. */
   readonly hasDisks: boolean;
@@ -63,6 +71,8 @@ const BASIC_FAULTS: readonly Draw[] = [
   (prng, { monitors }) => ({ type: "kill", daemon: randomDaemon(prng, "mon", monitors) }),
   () => ({ type: "kill", daemon: CONTROLLER }),
   (prng, { gateways }) => ({ type: "kill", daemon: randomDaemon(prng, "gateway", gateways) }),
+  (prng, { nbdServers }) => ({ type: "kill", daemon: randomDaemon(prng, "nbd", nbdServers) }),
+  () => ({ type: "kill", daemon: NFS_SERVER }),
   () => ({ type: "killAll" }),
   (prng, topology) => ({
     type: "stop",
@@ -78,6 +88,12 @@ const BASIC_FAULTS: readonly Draw[] = [
     daemon: randomDaemon(prng, "gateway", gateways),
     forMs: drawDurationMs(prng),
   }),
+  (prng, { nbdServers }) => ({
+    type: "stop",
+    daemon: randomDaemon(prng, "nbd", nbdServers),
+    forMs: drawDurationMs(prng),
+  }),
+  (prng) => ({ type: "stop", daemon: NFS_SERVER, forMs: drawDurationMs(prng) }),
   (prng, { osds }) => ({ type: "corruptStore", osd: randomPick(prng, osds) }),
   () => ({ type: "restartAll" }),
   // Twice per round, so that one OSD is added and one removed.

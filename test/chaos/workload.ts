@@ -1,72 +1,103 @@
-/** The workload of a chaos run: S3 and ZooKeeper clients, all in this process. */
+/** The workload of a chaos run: clients of every protocol, all in this process. */
 import { setTimeout as delay } from "node:timers/promises";
-import { assertDefined } from "../../cluster/base/assert.ts";
 import { createPrng, forkPrng } from "../../cluster/base/prng.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { ChaosCluster } from "./cluster.ts";
-import type { OperationLog } from "./history.ts";
-import { BUCKET, S3Client, S3Worker } from "./s3-worker.ts";
+import { createFileSystem, FileClient, ImageClient, type Mount } from "./file-clients.ts";
+import type { OperationLog, WorkerOptions } from "./history.ts";
+import { RegisterWorker } from "./register-worker.ts";
+import { BUCKET, GatewayClient, S3Worker } from "./s3-worker.ts";
+import { SwiftClient } from "./swift-client.ts";
 import { withTimeout } from "./timeout.ts";
+import { createVolumes, type Volume, VolumeClient } from "./volume-client.ts";
 import { ROOT_PATH, ZnodeWorker } from "./znode-worker.ts";
 
-const S3_WORKERS = 6;
-const ZNODE_WORKERS = 3;
+/** Clients per kind. The NBD count is per volume. */
+const CLIENTS = { s3: 4, swift: 2, nbd: 2, files: 2, image: 2, znodes: 3 };
 /** Generous, so that a busy machine does not cause false failures. */
 const AUDIT_TIMEOUT_MS = 240_000;
-const START_TIMEOUT_MS = 60_000;
+const PREPARE_TIMEOUT_MS = 240_000;
 const CLOSE_TIMEOUT_MS = 5_000;
 const RETRY_MS = 100;
 
-interface WorkloadOptions {
+interface Storage {
+  readonly volumes: readonly Volume[];
+  readonly mount: Mount;
+}
+
+interface WorkloadOptions extends Storage {
   readonly log: OperationLog;
   readonly seed: number;
   readonly nowMs: () => number;
 }
 
+interface Worker {
+  run(isOver: () => boolean): Promise<void>;
+  audit(): Promise<void>;
+}
+
+interface Client {
+  close(): unknown;
+}
+
+/** Creates the volumes, file system, bucket and parent znode that the clients use. */
+export async function prepareStorage(cluster: ChaosCluster): Promise<Storage> {
+  const created = Promise.all([
+    createVolumes(cluster),
+    createFileSystem(cluster),
+    createBucket(cluster),
+    createParentZnode(cluster),
+  ]);
+  const [volumes, mount] = await withTimeout(PREPARE_TIMEOUT_MS, created);
+  return { volumes, mount };
+}
+
 export class Workload {
-  readonly #workers: readonly (S3Worker | ZnodeWorker)[];
+  /** The workers of one group use the same keys through the same protocol. */
+  readonly #groups: Worker[][] = [];
+  readonly #clients: Client[] = [];
   readonly #running: readonly Promise<void>[];
-  readonly #clients: readonly S3Client[];
-  readonly #sessions: readonly ZooKeeperClient[];
   #isOver = false;
 
-  private constructor(
-    workers: readonly (S3Worker | ZnodeWorker)[],
-    clients: readonly S3Client[],
-    sessions: readonly ZooKeeperClient[],
-  ) {
-    this.#workers = workers;
-    this.#clients = clients;
-    this.#sessions = sessions;
-    this.#running = workers.map((worker) => worker.run(() => this.#isOver));
-  }
-
-  static async start(
-    cluster: ChaosCluster,
-    { seed, ...shared }: WorkloadOptions,
-  ): Promise<Workload> {
+  /** Starts the clients. */
+  constructor(cluster: ChaosCluster, { seed, volumes, mount, ...shared }: WorkloadOptions) {
     const prng = createPrng(seed);
-    const { gateways } = cluster;
-    const clients = Array.from(
-      { length: S3_WORKERS },
-      (_, index) => new S3Client(gateways, cluster.connectionInfo.s3, index),
-    );
-    await withTimeout(START_TIMEOUT_MS, createBucket(assertDefined(clients[0], "a client")));
-    const sessions = Array.from({ length: ZNODE_WORKERS }, () => cluster.openSession());
-    for (const session of sessions) await ensurePath(session, ROOT_PATH);
+    const optionsOf = <C extends Client>(name: string, client: C): WorkerOptions<C> => {
+      this.#clients.push(client);
+      return { ...shared, name, client, prng: forkPrng(prng) };
+    };
+    const gateways = cluster.addressesOf("gateway");
+    const { s3, swift: credentials } = cluster.connectionInfo;
     const writeIdsByEtag = new Map<string, string>();
-    const workers = [
-      ...clients.map((client, index) => {
-        const name = `s3-${index}`;
-        return new S3Worker({ ...shared, name, client, writeIdsByEtag, prng: forkPrng(prng) });
-      }),
-      ...sessions.map(
-        (client, index) =>
-          new ZnodeWorker({ ...shared, name: `zk-${index}`, client, prng: forkPrng(prng) }),
-      ),
-    ];
-    return new Workload(workers, clients, sessions);
+    this.#addGroup(CLIENTS.s3, (index) => {
+      const client = new GatewayClient(gateways, s3, index);
+      return new S3Worker({ ...optionsOf(`s3-${index}`, client), writeIdsByEtag });
+    });
+    this.#addGroup(CLIENTS.swift, (index) => {
+      const gateway = new GatewayClient(gateways, undefined, index);
+      const client = new SwiftClient({ gateway, credentials, writeIdsByEtag });
+      return new RegisterWorker(optionsOf(`swift-${index}`, client));
+    });
+    for (const volume of volumes) {
+      this.#addGroup(
+        CLIENTS.nbd,
+        (index) =>
+          new RegisterWorker(optionsOf(`${volume.name}-${index}`, new VolumeClient(volume))),
+      );
+    }
+    this.#addGroup(
+      CLIENTS.files,
+      (index) => new RegisterWorker(optionsOf(`files-${index}`, new FileClient(mount, index))),
+    );
+    this.#addGroup(
+      CLIENTS.image,
+      (index) => new RegisterWorker(optionsOf(`image-${index}`, new ImageClient(mount, index))),
+    );
+    this.#addGroup(
+      CLIENTS.znodes,
+      (index) => new ZnodeWorker(optionsOf(`zk-${index}`, cluster.openSession())),
+    );
+    this.#running = this.#groups.flat().map((worker) => worker.run(() => this.#isOver));
   }
 
   /** Stops the clients and waits for their in-flight operations. */
@@ -75,10 +106,9 @@ export class Workload {
     await Promise.all(this.#running);
   }
 
-  /** Reads every key with one S3 and one ZooKeeper client. Returns false on timeout. */
+  /** Reads every key with one client of each group. Returns false on timeout. */
   async audit(): Promise<boolean> {
-    const auditors = [this.#workers[0], this.#workers.at(-1)];
-    const done = Promise.all(auditors.map((worker) => worker?.audit()));
+    const done = Promise.all(this.#groups.map(([worker]) => worker?.audit()));
     return await withTimeout(AUDIT_TIMEOUT_MS, done).then(
       () => true,
       () => false,
@@ -86,16 +116,26 @@ export class Workload {
   }
 
   async close(): Promise<void> {
-    for (const client of this.#clients) client.close();
-    const closed = Promise.all(this.#sessions.map((session) => session.close()));
+    const closed = Promise.all(this.#clients.map((client) => client.close()));
     await withTimeout(CLOSE_TIMEOUT_MS, closed).catch(() => {});
+  }
+
+  #addGroup(count: number, createWorker: (index: number) => Worker): void {
+    this.#groups.push(Array.from({ length: count }, (_, index) => createWorker(index)));
   }
 }
 
-async function createBucket(client: S3Client): Promise<void> {
+async function createBucket(cluster: ChaosCluster): Promise<void> {
+  const client = new GatewayClient(cluster.addressesOf("gateway"), cluster.connectionInfo.s3, 0);
   for (;;) {
     const response = await client.send("PUT", `/${BUCKET}`).catch(() => undefined);
-    if (response?.status === 200) return;
+    if (response?.status === 200) return client.close();
     await delay(RETRY_MS);
   }
+}
+
+async function createParentZnode(cluster: ChaosCluster): Promise<void> {
+  const session = cluster.openSession();
+  await ensurePath(session, ROOT_PATH);
+  await session.close();
 }

@@ -128,7 +128,7 @@ export class ZnodeWorker {
     const { log, name } = this.#options;
     const call = log.invoke();
     const { response, wasSent } = await this.#attempt(send);
-    const record = { store: "znodes", client: name, key, method } as const;
+    const record = { protocol: "znodes", client: name, key, method } as const;
     log.complete(call, { ...record, operation, wasSent, outcome: undefined, ...response });
     return response !== undefined;
   }

@@ -304,6 +304,35 @@ describeInBrowser("the administration pages", () => {
     await expectPresentable(page, "epoch-pool");
   });
 
+  test("creates, changes and removes a file system", async () => {
+    const page = await open("#/file-systems", { expectedErrors: /status of 400.*file-systems/ });
+    const dialog = dialogOf(page);
+    await button(page, "Create file system").click();
+    await dialog.getByLabel("Name").fill("shared");
+    await dialog.getByLabel("Size limit").fill("2 GiB");
+    await submit(page, "Create");
+    await page.getByText("Active", { exact: true }).waitFor();
+    await expectPresentable(page, "file-systems");
+    await button(page, "Mount").click();
+    await dialog.getByText((await json("fs", "mount-command", "shared")).command).waitFor();
+    await button(dialog, "Close").click();
+
+    await chooseAction(page, "shared", "Settings");
+    await dialog.getByLabel("Clients").fill(HOSTILE);
+    await button(dialog, "Save").click();
+    await alertOf(page, "Invalid client address").waitFor();
+    await dialog.getByLabel("Clients").fill("10.0.0.0/8, ::1");
+    await cluster.kelp("fs", "set", "shared", "--read-only");
+    await submit(page, "Save");
+    const settings = { clients: ["10.0.0.0/8", "::1"], isReadOnly: true, maxBytes: 2 ** 31 };
+    expect(await json("fs", "info", "shared")).toMatchObject(settings);
+
+    await chooseAction(page, "shared", "Remove");
+    await dialog.getByLabel("Type shared to confirm").fill("shared");
+    await submit(page, "Remove file system");
+    await page.getByText("No file systems yet").waitFor();
+  });
+
   test("takes a volume through snapshot, clone, flatten and removal", async () => {
     // A poll gets a 404 if the removal of a volume finishes while its page is open.
     const expectedErrors = /status of 40[049].*\/v1\/volumes/;

@@ -1,6 +1,8 @@
 /** Runs everything under deploy/ that starts daemons. One file, so that the image is built once. */
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
+import { createConnection } from "node:net";
 import { join } from "node:path";
 import {
   CreateBucketCommand,
@@ -209,6 +211,7 @@ function describeChart(directory: string): void {
     'mode=monitors monitor.replicas=5 monitor.extraSecret=jaas monitor.config={"maxCnxns":"9"}',
     "mode=external zookeeper.connect=zk:2281/kelp zookeeper.caSecret=ca dashboardUrl=http://kelp",
     "nbd.enabled=true nbd.hosts[0]=nbd.example.com nbd.service.type=LoadBalancer",
+    "nfs.enabled=true nfs.groups.build-farm.type=LoadBalancer nfs.antiAffinity=required",
   ])("the API server accepts the values %#", async (values) => {
     await api.apply(await helm("template", "dry-run", values), "--dry-run=server");
   });
@@ -219,9 +222,14 @@ function describeChart(directory: string): void {
     ["mode=external zookeeper.connect=zk:2181", "exactly one of"],
     ["zookeeper.connect=zk:2181", "needs mode: external"],
     ["mode=monitors nbd.enabled=true", "nbd.enabled needs OSDs"],
+    ["mode=monitors nfs.enabled=true", "nfs.enabled needs OSDs"],
     ["failureDomain=zone zoneLabel=", "needs zoneLabel"],
   ])("the chart rejects %s", async (values, message) => {
     await expect(helm("template", "dry-run", values)).rejects.toThrow(message);
+  });
+
+  test("the API server accepts the ReadWriteMany example", async () => {
+    await api.apply(readFileSync("deploy/helm/shared-volume.yaml", "utf8"), "--dry-run=server");
   });
 
   test("its pods form a cluster across zones, and their probes track it", TIMEOUT, async () => {
@@ -313,15 +321,13 @@ function describeChart(directory: string): void {
     await ensemble.start(first, nodeOf(first));
     await ensemble.waitUntilReady(first);
 
-    await helm(
-      "install",
-      "external",
-      `mode=external zookeeper.plaintext=true zoneLabel=
+    const values = `mode=external zookeeper.plaintext=true zoneLabel=
       zookeeper.connect="${coordinator}" failureDomain=osd osd.replicas=2 osd.antiAffinity=preferred
-      initialSettings={"controller/pool-default-size":"2"} gateway.replicas=1 controller.replicas=1`,
-    );
+      initialSettings={"controller/pool-default-size":"2"} gateway.replicas=1 controller.replicas=1
+      nfs.enabled=true`;
+    await helm("install", "external", values);
     const pods = openPods("external");
-    const names = await pods.load(4);
+    const names = await pods.load(6);
     await Promise.all(names.map((name) => pods.start(name, "node0")));
     await pods.waitUntilReady(...names);
     await waitUntilHealthy("kelp-controller-0");
@@ -329,5 +335,27 @@ function describeChart(directory: string): void {
     expect(await listOsdLocations("kelp-controller-0")).toEqual(
       Array(2).fill("root=default host=node0"),
     );
+
+    // Both NFS servers are ready, but the Service leads only to the active one.
+    const findEndpoint = async () => {
+      type Slice = { endpoints?: { addresses: string[] }[] };
+      const [slice] = await api.list<Slice>("external", "endpointslices");
+      const addresses = slice?.endpoints?.flatMap((each) => each.addresses).join();
+      return names.find((name) => pods.hostOf(name).address === addresses);
+    };
+    const connectToNfs = async (name: string) => {
+      const socket = createConnection(2049, pods.hostOf(name).address);
+      await once(socket, "connect").finally(() => socket.destroy());
+    };
+    const active = await waitFor("the Service has an endpoint", findEndpoint);
+    const standby = names.find((name) => name.includes("-nfs-") && name !== active) ?? "";
+    await connectToNfs(active);
+    await expect(connectToNfs(standby)).rejects.toThrow("ECONNREFUSED");
+    await containers.remove(active);
+    await waitUntil("the standby takes over", async () => (await findEndpoint()) === standby);
+    await connectToNfs(standby);
+    await containers.remove(standby);
+    await helm("upgrade", "external", values);
+    expect(await findEndpoint(), "an upgrade keeps the endpoint").toBe(standby);
   });
 }

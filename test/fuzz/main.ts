@@ -9,6 +9,7 @@ import { startGatewaySystem } from "./gateway-system.ts";
 import { startJoinTarget } from "./join-target.ts";
 import { startMonitorSystem } from "./monitor-system.ts";
 import { startNbdTarget } from "./nbd-target.ts";
+import { startNfsTarget } from "./nfs-target.ts";
 import { type Failure, FuzzRun, SESSION_REQUESTS, type System } from "./runner.ts";
 
 const PROGRESS_MS = 10_000;
@@ -21,7 +22,7 @@ const {
   session,
   out,
 } = new Command("npm run fuzz --")
-  .description("Fuzzes a gateway, a monitor, an NBD server, the join port and file readers.")
+  .description("Fuzzes a gateway, a monitor, NBD and NFS servers, the join port and file readers.")
   .option("--seed <n>", "random if not given", parseCount)
   .option("--requests <n>", "stop after this many requests", parseCount)
   .option(
@@ -68,6 +69,7 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
       startFileTargets,
       startJoinTarget,
       startNbdTarget,
+      startNfsTarget,
       startMonitorSystem,
       startGatewaySystem,
     ]) {

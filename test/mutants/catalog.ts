@@ -8,11 +8,13 @@ import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
+import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { NBD_MUTANTS } from "./catalog/nbd.ts";
+import { NFS_MUTANTS } from "./catalog/nfs.ts";
 import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
@@ -36,6 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
   ...NBD_MUTANTS,
+  ...NFS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
@@ -60,5 +63,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...FILE_SYSTEM_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];

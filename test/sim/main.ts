@@ -20,6 +20,7 @@ import {
   type Scenario,
   type SimulationResult,
 } from "./engine/simulation.ts";
+import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
@@ -45,6 +46,8 @@ const SCENARIOS: readonly Scenario[] = [
   gatewayAccess(),
   volumes(),
   volumesInMemory(),
+  fileSystems(),
+  fileSystemsInMemory(),
 ];
 
 const EXIT_CODES: Readonly<Record<Outcome, number>> = {

@@ -2,6 +2,7 @@
 import { Registry } from "prom-client";
 import { NBD_REQUEST_METRICS, NBD_SERVER_METRICS } from "../../block/daemon/nbd-metrics.ts";
 import { gauge, type Metric } from "../../cluster/runtime/metrics.ts";
+import { NFS_REQUEST_METRICS, NFS_SERVER_METRICS } from "../../fs/daemon/nfs-metrics.ts";
 import {
   CERTIFICATE_EXPIRY,
   GATEWAY_METRICS,
@@ -43,6 +44,10 @@ ${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, CERTIFICATE_EXP
 ## NBD servers
 
 ${renderTable([...Object.values(NBD_REQUEST_METRICS), ...Object.values(NBD_SERVER_METRICS)])}
+
+## NFS servers
+
+${renderTable([...Object.values(NFS_REQUEST_METRICS), ...Object.values(NFS_SERVER_METRICS)])}
 `;
 }
 

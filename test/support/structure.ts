@@ -14,7 +14,9 @@ export type ImportGraph = ReadonlyMap<string, readonly string[]>;
 export type Layers = Readonly<Record<string, readonly string[]>>;
 
 const SOURCE_FOLDERS =
-  "admin bench block cli cluster crush dashboard deploy docs gateway monitor osd test".split(" ");
+  "admin bench block cli cluster crush dashboard deploy docs fs gateway monitor osd test".split(
+    " ",
+  );
 
 export function readTree(): Tree {
   const entries = [

@@ -19,6 +19,8 @@ import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { FIRST_MESSAGE_ID, type Registry } from "../../cluster/wire/registry.ts";
+import { fileSystemRecord } from "../../fs/catalog/record.ts";
+import { nfsCandidate } from "../../fs/server/group-member.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
 import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
 import { userRecord } from "../../gateway/users/user.ts";
@@ -50,12 +52,14 @@ const RECORDS: Record<string, Codec<unknown>> = {
   entryRow,
   epochNode,
   epochRecord,
+  fileSystemRecord,
   hostRecord,
   infoRow,
   jobReport,
   joinRequest,
   joinResponse,
   metaRecord,
+  nfsCandidate,
   objectMetadata,
   osdInfo,
   ownedBucket,

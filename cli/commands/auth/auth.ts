@@ -25,6 +25,7 @@ import {
 } from "../../../cluster/coordination/credential-store.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { syncDirectory } from "../../../cluster/kv/durable-directory.ts";
+import { ROLE_FEATURES } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
@@ -50,6 +51,7 @@ Roles:
            osd.N works only for that OSD
   gateway  read S3 users, and use the pools of the S3 gateway
   nbd      use the pools that hold volumes, and fence other NBD servers
+  nfs      use the pools that hold file systems, and fence other NFS servers
   client   read and write objects in the pools given with --pool
   admin    run every command, including disaster recovery
   monitor  run a standalone controller; monitors themselves use the cluster key`;
@@ -313,7 +315,7 @@ export async function audit(session: ClusterSession, text: string): Promise<void
 
 /** An older build cannot decode the record of a credential with a newer role (invariant C12). */
 function requireRoleFeature(map: OsdMap, role: Role): void {
-  if (role === "nbd") requireFeature(map, "block-volumes");
+  if (role === "nbd" || role === "nfs") requireFeature(map, ROLE_FEATURES[role]);
 }
 
 async function requireRoomForAdmin(store: CredentialStore): Promise<void> {

@@ -22,7 +22,7 @@ import {
   resolveDirectory,
 } from "../../data-directory/data-directory.ts";
 import {
-  hasNbdServer,
+  enabledServers,
   hostCount,
   keyPath,
   type Layout,
@@ -59,7 +59,7 @@ export function registerUp(program: Command): void {
     .summary("start a complete cluster on this machine")
     .description(
       "Start a complete cluster on this machine: monitors, OSDs on simulated hosts, an S3 " +
-        "gateway and an NBD server, each as a separate process. Prints the endpoints, " +
+        "gateway, and NBD and NFS servers, each as a separate process. Prints the endpoints, " +
         "credentials and example commands. Daemons that crash are restarted. Ctrl-C stops " +
         "the cluster; its data is kept for the next start.",
     )
@@ -74,10 +74,12 @@ export function registerUp(program: Command): void {
     .option("--gateways <n>", "number of S3 gateways (default: 1)", parsePositive)
     .option("--memory <size>", "memory target for all daemons together, e.g. 2GiB", parseSize)
     .addOption(blobStoreOption())
-    .option("--tls", "require TLS on every port, and run the daemons with credentials")
+    .option("--tls", "require TLS on every port except NFS, and give the daemons credentials")
     .option("--no-tls", "turn TLS off again for an existing cluster")
     .option("--nbd", "run an NBD server for block volumes (default for a new cluster)")
     .option("--no-nbd", "turn the NBD server off")
+    .option("--nfs", "run an NFS server for file systems (default for a new cluster)")
+    .option("--no-nfs", "turn the NFS server off")
     .option("--fresh", "delete the existing cluster and create a new one")
     .option("--detach", "run in the background; stop with kelp down")
     .option("--json", "print the connection details as JSON when ready")
@@ -199,7 +201,7 @@ function describeLayout(layout: Layout): string {
     formatQuantity(monitors, "monitor"),
     `${formatQuantity(osds.length, "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
     formatQuantity(gateways, "gateway"),
-    ...(hasNbdServer(layout) ? ["1 NBD server"] : []),
+    ...enabledServers(layout).map((kind) => kind.toUpperCase()),
     ...(layout.tls ? ["with TLS"] : []),
   ].join(", ");
 }

@@ -33,7 +33,16 @@ import { print } from "../../output/output.ts";
 import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
 
 const MAX_WIDTH = 80;
-const KINDS = ["monitor", "controller", "osd", "gateway", "nbd", "agent", "dashboard"] as const;
+const KINDS = [
+  "monitor",
+  "controller",
+  "osd",
+  "gateway",
+  "nbd",
+  "nfs",
+  "agent",
+  "dashboard",
+] as const;
 
 export interface VersionReport {
   readonly builds: readonly {

@@ -30,7 +30,7 @@ const DEFAULT_TIMEOUT_MS = 600_000;
 const QUERY_TIMEOUT_MS = 10_000;
 const PROBE_TIMEOUT_MS = 2_000;
 /** The prefixes of daemon names, in the order of their restart. */
-const KINDS = ["mon", "controller", "osd", "gateway", "nbd", "agent"];
+const KINDS = ["mon", "controller", "osd", "gateway", "nbd", "nfs", "agent"];
 
 interface Flags extends MapFlags {
   readonly timeout?: number;
@@ -50,9 +50,9 @@ export function registerRestart(program: Command): void {
     .summary("restart all daemons without downtime, e.g. to upgrade")
     .description(
       "Restart every daemon with the build that is now installed on its host: the monitors " +
-        "with the leader last, then the OSDs, gateways, NBD servers and agents. A monitor " +
-        "waits for a full quorum, and an OSD until it is ok to stop. It is safe to interrupt " +
-        "this command and to run it again.",
+        "with the leader last, then the OSDs, gateways, NBD and NFS servers, and agents. A " +
+        "monitor waits for a full quorum, and an OSD until it is ok to stop. It is safe to " +
+        "interrupt this command and to run it again.",
     )
     .requiredOption("--rolling", "restart one daemon at a time")
     .option("--dry-run", "list the restarts, without changing anything")

@@ -3,6 +3,7 @@
  * progress, OSDs and recent events. Lines that do not fit are dropped from the bottom.
  */
 
+import type { NfsServerEntry } from "../../../admin/view/file-system-schemas.ts";
 import {
   formatBar,
   formatBytes,
@@ -166,6 +167,7 @@ export interface Snapshot {
   readonly events: readonly ClusterEvent[];
   /** The URLs of the running NBD servers. */
   readonly nbdServers?: readonly string[];
+  readonly nfsServers?: readonly NfsServerEntry[];
 }
 
 export interface ScreenOptions {
@@ -187,7 +189,7 @@ const RECOVERY_STATES = ["recovery_wait", "recovering", "backfill_wait", "backfi
 const MIN_EVENTS = 3;
 
 export function formatStatus(
-  { status, osds, events, nbdServers = [] }: Snapshot,
+  { status, osds, events, nbdServers = [], nfsServers = [] }: Snapshot,
   { paint = plain, columns = 80, rows = 40, topRight = "" }: ScreenOptions = {},
 ): string[] {
   const { health } = status;
@@ -203,7 +205,8 @@ export function formatStatus(
     ...formatSections([
       ["monitors", [formatMonitors(status)]],
       ["osds", [formatOsds(status, paint)]],
-      ["nbd", formatNbdServers(nbdServers, columns - NAME_WIDTH)],
+      ["nbd", formatServers(nbdServers, columns - NAME_WIDTH)],
+      ["nfs", formatServers(nfsServers.map(describeNfsServer), columns - NAME_WIDTH)],
       ["data", [formatData(status, paint)]],
       ["client", [formatClientIo(status)]],
       ["pgs", formatPgBar(countPgKinds(status.pgStates), barWidth(columns), paint)],
@@ -253,11 +256,14 @@ function formatOsds({ osds, usedBytes, totalBytes }: ClusterStatus, paint: Paint
   return `${text}; ${formatPercent(usedBytes / totalBytes)} of ${formatBytes(totalBytes)} used`;
 }
 
-function formatNbdServers(urls: readonly string[], width: number): string[] {
-  if (urls.length === 0) return [];
-  return [
-    truncate(sanitize(`${formatQuantity(urls.length, "server")}: ${urls.join(", ")}`), width),
-  ];
+function formatServers(addresses: readonly string[], width: number): string[] {
+  if (addresses.length === 0) return [];
+  const text = `${formatQuantity(addresses.length, "server")}: ${addresses.join(", ")}`;
+  return [truncate(sanitize(text), width)];
+}
+
+function describeNfsServer({ address, host, isActive }: NfsServerEntry): string {
+  return isActive ? address : `standby on ${host}`;
 }
 
 function formatData(status: ClusterStatus, paint: Paint): string {

@@ -1,5 +1,6 @@
 /** `kelp status`, `health`, `progress` and `log`. */
 import type { Command } from "commander";
+import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import {
   ClusterLogFollower,
@@ -109,8 +110,9 @@ async function status(controller: ControllerSession, flags: ControllerFlags): Pr
     const { status: clusterStatus } = await controller.request({ type: "queryStatus" }, "status");
     const servers = await readRegistrations(controller.session.client, "nbd");
     const nbdServers = [...servers.values()].map((each) => each.publicUrl ?? each.address).sort();
+    const nfsServers = listNfsServers(await readRegistrations(controller.session.client, "nfs"));
     if (flags.json === true) {
-      await printJson({ ...clusterStatus, nbdServers });
+      await printJson({ ...clusterStatus, nbdServers, nfsServers });
       return;
     }
     const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
@@ -119,7 +121,7 @@ async function status(controller: ControllerSession, flags: ControllerFlags): Pr
     // Leave one line for the shell prompt.
     const size = { columns, ...(rows > 0 && { rows: rows - 1 }) };
     const topRight = `cluster ${clusterStatus.clusterId}, epoch ${clusterStatus.epoch}`;
-    const snapshot = { status: clusterStatus, osds: df.rows, events, nbdServers };
+    const snapshot = { status: clusterStatus, osds: df.rows, events, nbdServers, nfsServers };
     const { paint } = terminalOptions();
     await writeOut(process.stdout, formatStatus(snapshot, { ...size, paint, topRight }));
   } catch (error) {

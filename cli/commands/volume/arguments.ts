@@ -1,5 +1,5 @@
 /** The arguments and options that several `kelp volume` commands share. */
-import { type Command, InvalidArgumentError } from "commander";
+import type { Command } from "commander";
 import {
   checkSize,
   parseSpec,
@@ -7,6 +7,7 @@ import {
   type VolumeSpec,
 } from "../../../block/volume/record.ts";
 import { usageError } from "../../args/errors.ts";
+import { parseBinarySize } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 
@@ -23,20 +24,10 @@ export function addLayoutOptions(command: Command): Command {
   return command
     .option("--pool <name>", "existing pool for the data (default: volumes)")
     .option("--object-size <size>", "a power of two from 4K to 4M (default: 1M)", (text) => {
-      const objectSize = parseVolumeSize(text);
+      const objectSize = parseBinarySize(text);
       checkSize(SECTOR_SIZE, objectSize);
       return objectSize;
     });
-}
-
-/** Accepts bytes, or a binary unit as qemu-img and rbd write it: `1G` and `1GiB` are equal. */
-export function parseVolumeSize(text: string): number {
-  const [, digits, unit = ""] =
-    /^(\d{1,16}(?:\.\d{1,9})?)(?:([KMGT])(?:iB)?|B)?$/i.exec(text) ?? [];
-  const size = Number(digits) * 1024 ** (unit === "" ? 0 : "KMGT".indexOf(unit.toUpperCase()) + 1);
-  if (Number.isSafeInteger(size)) return size;
-  if (size % 1 > 0) throw new InvalidArgumentError("Expected a whole number of bytes.");
-  throw new InvalidArgumentError("Expected a size such as 512M, 1.5G or 2TiB.");
 }
 
 export function parseVolumeName(text: string): string {

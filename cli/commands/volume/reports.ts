@@ -11,7 +11,13 @@ import type { Usage } from "../../../block/volume/usage.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
-import { formatFields, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
+import {
+  formatFields,
+  formatTable,
+  listField,
+  RIGHT,
+  type TableOptions,
+} from "../../output/table.ts";
 import { parseVolumeName, volumeCommand } from "./arguments.ts";
 import { type VolumeSession, withVolumes } from "./session.ts";
 
@@ -98,10 +104,6 @@ function formatSummaries(summaries: readonly VolumeSummary[], options: TableOpti
 
 function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
   const { size, attachments, grants, pendingWork: work, snapshots } = volume;
-  const field = (name: string, values: readonly (string | undefined)[]) =>
-    (values.length > 0 ? values : [undefined]).map(
-      (value, at) => [at === 0 ? name : "", value ?? "none"] as const,
-    );
   const attachedBy = attachments.map(({ label, snapshot }) =>
     snapshot === undefined ? label : `${label}, snapshot ${snapshot}`,
   );
@@ -115,11 +117,11 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["Pool", volume.pool],
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
-      ...field("Parent", [volume.parent]),
-      ...field("Attached by", attachedBy),
-      ...field("Lock holder", [volume.lockHolder?.label]),
-      ...field("Grants", access),
-      ...field("Pending work", [
+      ...listField("Parent", [volume.parent]),
+      ...listField("Attached by", attachedBy),
+      ...listField("Lock holder", [volume.lockHolder?.label]),
+      ...listField("Grants", access),
+      ...listField("Pending work", [
         work && `${TASKS[work.task]}, ${Math.floor(100 * work.fraction)} % done`,
       ]),
     ],

@@ -13,7 +13,8 @@ import {
 } from "../../../block/volume/record.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
-import { addConfirmOption, CONFIRM_FLAG, type ConfirmFlags } from "../../args/subcommand.ts";
+import { parseBinarySize } from "../../args/parsers.ts";
+import { addConfirmOption, type ConfirmFlags, requireConfirmation } from "../../args/subcommand.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import {
@@ -21,7 +22,6 @@ import {
   type LayoutFlags,
   parseSnapshotSpec,
   parseVolumeName,
-  parseVolumeSize,
   type SnapshotSpec,
   volumeCommand,
 } from "./arguments.ts";
@@ -56,11 +56,11 @@ export function registerVolume(program: Command): void {
 function registerVolumes(volume: Command): void {
   addLayoutOptions(volumeCommand(volume, "create", "create an empty volume"))
     .argument("<name>", "volume name: letters, digits, -, _ and .", parseVolumeName)
-    .requiredOption("--size <size>", SIZE_HELP, parseVolumeSize)
+    .requiredOption("--size <size>", SIZE_HELP, parseBinarySize)
     .action(create);
   addConfirmOption(volumeCommand(volume, "resize", "grow or shrink a volume"))
     .argument("<volume>", "volume name", parseVolumeName)
-    .requiredOption("--size <size>", `new ${SIZE_HELP}`, parseVolumeSize)
+    .requiredOption("--size <size>", `new ${SIZE_HELP}`, parseBinarySize)
     .action(resize);
   addConfirmOption(volumeCommand(volume, "rm", "remove a snapshot, or a volume with its snapshots"))
     .argument("<volume>", "NAME or NAME@SNAPSHOT", parseSpec)
@@ -227,9 +227,4 @@ async function setGrant(
 
 async function summarize(session: VolumeSession, volume: VolumeRecord) {
   return summarizeVolume(volume, await session.viewContext());
-}
-
-function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, consequence: string): void {
-  if (yesIReallyMeanIt) return;
-  throw errorWithHint(EXIT_CODE.rejected, consequence, `Add ${CONFIRM_FLAG} to proceed.`);
 }

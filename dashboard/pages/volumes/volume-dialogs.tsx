@@ -6,6 +6,7 @@ import { path, request } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { refreshListings } from "../../client/use-listing.ts";
 import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { change, useConfirmation, useNameField } from "../../ui/forms.tsx";
 import { Notice } from "../../ui/layout.tsx";
 import { FormDialog, showToast } from "../../ui/overlays.tsx";
 import { formatExactSize, parseSize } from "../../ui/size.ts";
@@ -25,23 +26,6 @@ export const volumePath = ({ name }: { name: string }) => path`/volumes/${name}`
 const snapshotPath = (volume: VolumeEntry, snapshot: string) =>
   volumePath(volume) + path`/snapshots/${snapshot}`;
 
-/** Sends a request, and then shows `message` and reloads the page's data. */
-export async function change(message: string, ...args: Parameters<typeof request>): Promise<void> {
-  await request(...args);
-  showToast(message);
-  refreshListings();
-}
-
-function useNameField() {
-  const input = useInput();
-  const field = (
-    <Field label="Name" hint="Up to 128 letters, digits, dots, hyphens and underscores.">
-      <input required autocapitalize="none" spellcheck={false} {...input} />
-    </Field>
-  );
-  return { field, name: input.value.trim() };
-}
-
 /** `size` is rounded up to whole sectors. It is undefined while the field is invalid. */
 function useSizeField(initial: string) {
   const input = useInput(initial);
@@ -54,16 +38,6 @@ function useSizeField(initial: string) {
     </Field>
   );
   return { field, size: isValid ? bytes : undefined };
-}
-
-function useConfirmation(name: string) {
-  const typed = useInput();
-  const field = (
-    <Field label={`Type ${name} to confirm`}>
-      <input autocapitalize="off" spellcheck={false} {...typed} />
-    </Field>
-  );
-  return { field, isConfirmed: typed.value === name };
 }
 
 export function CreateDialog({ onClose }: { onClose: () => void }) {

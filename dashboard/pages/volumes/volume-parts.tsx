@@ -4,10 +4,10 @@ import type { ComponentType } from "preact";
 import type { VolumeEntry } from "../../../admin/view/volume-schemas.ts";
 import { linkTo } from "../../client/route.ts";
 import { Menu } from "../../ui/controls.tsx";
+import { change } from "../../ui/forms.tsx";
 import { Badge, Meter } from "../../ui/layout.tsx";
 import { openDialog, showError } from "../../ui/overlays.tsx";
 import {
-  change,
   FlattenDialog,
   RemoveDialog,
   ResizeDialog,

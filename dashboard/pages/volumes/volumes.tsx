@@ -1,13 +1,11 @@
 /** The list of volumes. `#/volumes/NAME` shows one volume. */
 import { HardDrive, Plus, SearchX } from "lucide";
-import { useEffect } from "preact/hooks";
 import type { VolumeEntry, VolumePage } from "../../../admin/view/volume-schemas.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { path, request } from "../../client/api.ts";
 import { route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
-import { refreshListings, useListing } from "../../client/use-listing.ts";
-import { usePolling } from "../../client/use-query.ts";
+import { useListing, usePolledListings } from "../../client/use-listing.ts";
 import { Button, Copyable, useInput } from "../../ui/controls.tsx";
 import { Card, type Column, Empty, Loaded, Page, Table } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
@@ -17,15 +15,11 @@ import { CreateDialog } from "./volume-dialogs.tsx";
 import { VolumeLink, VolumeMenu, VolumeState } from "./volume-parts.tsx";
 import "./volumes.css";
 
-const POLL_INTERVAL_MS = 2_000;
 const MAX_NAME_LENGTH = 128;
 
 export function VolumesPage() {
   const { item } = useStore(route);
-  const pollCount = usePolling(POLL_INTERVAL_MS);
-  useEffect(() => {
-    if (pollCount > 0) refreshListings();
-  }, [pollCount]);
+  usePolledListings();
   return item === "" ? <VolumeListPage /> : <VolumeDetailPage key={item} name={item} />;
 }
 

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: kelp
-description: A Ceph-style object store with an S3 API, or only its ZooKeeper-compatible monitors
+description: Ceph-style object, block and file storage, or only its ZooKeeper-compatible monitors
 type: application
 version: 0.1.0
 appVersion: 0.1.0

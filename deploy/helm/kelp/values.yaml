@@ -88,6 +88,20 @@ nbd:
   nodeSelector: {}
   tolerations: []
 
+# NFS servers for file systems. NFS has no encryption, and identifies clients only by address.
+nfs:
+  enabled: false
+  # Servers per group. One is active, and the others are standbys.
+  replicas: 2
+  # The Service of each server group. Kubernetes chooses the clusterIP if it is empty.
+  groups:
+    default: { type: ClusterIP, clusterIP: "" }
+  extraArgs: []
+  antiAffinity: preferred
+  resources: { requests: { cpu: 250m, memory: 400Mi } }
+  nodeSelector: {}
+  tolerations: []
+
 # Only for mode: external.
 controller:
   replicas: 2

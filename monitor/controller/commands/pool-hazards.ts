@@ -12,18 +12,25 @@ import { isOsd } from "../../../cluster/map/placement.ts";
 import {
   BLOCK_APPLICATION,
   BLOCK_POOL_NAME,
+  FS_APPLICATION,
+  FS_POOL_NAME,
   GATEWAY_APPLICATION,
 } from "../../../cluster/map/pool-info.ts";
 
 /** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
 const MAX_SAMPLED_PGS = 256;
 
+const CATALOG_SERVICES = new Map([
+  [BLOCK_APPLICATION, { contents: "volumes", protocol: "NBD", poolName: BLOCK_POOL_NAME }],
+  [FS_APPLICATION, { contents: "file systems", protocol: "NFS", poolName: FS_POOL_NAME }],
+]);
+
 /** Returns one description per affected pool. */
 export function findPoolHazards(before: OsdMap, after: OsdMap): string[] {
   return [...before.poolSettings.keys()].flatMap(
     (pool) =>
       checkGatewayPool(before, after, pool) ??
-      checkBlockPool(before, after, pool) ??
+      checkCatalogPool(before, after, pool) ??
       checkPlacement(before, after, pool) ??
       [],
   );
@@ -40,15 +47,18 @@ function checkGatewayPool(before: OsdMap, after: OsdMap, pool: PoolId): string |
   return `pool "${old.name}" holds S3 data: ${effect}`;
 }
 
-/** Volumes refer to a data pool by ID, so only the pool with the catalog has to keep its name. */
-function checkBlockPool(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
+/** A catalog refers to data pools by ID, so only the pool with the catalog has to keep its name. */
+function checkCatalogPool(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
   const old = before.poolSettings.get(pool);
-  if (old?.application !== BLOCK_APPLICATION) return undefined;
+  const service = CATALOG_SERVICES.get(old?.application ?? "");
+  if (old === undefined || service === undefined) return undefined;
   const settings = after.poolSettings.get(pool);
-  const hazard = (effect: string): string => `pool "${old.name}" holds volumes: ${effect}`;
+  const hazard = (effect: string): string =>
+    `pool "${old.name}" holds ${service.contents}: ${effect}`;
   if (settings === undefined) return hazard("deleting it destroys them");
-  if (settings.application !== old.application) return hazard("NBD servers would lose access");
-  const isCatalogRenamed = old.name === BLOCK_POOL_NAME && settings.name !== old.name;
+  if (settings.application !== old.application)
+    return hazard(`${service.protocol} servers would lose access`);
+  const isCatalogRenamed = old.name === service.poolName && settings.name !== old.name;
   return isCatalogRenamed ? hazard("their catalog is found by the pool's name") : undefined;
 }
 

@@ -6,12 +6,12 @@
  * client is waiting for bypasses the background scheduler.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { ObjectLocks } from "../../../cluster/base/object-locks.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { RecoveryCursor } from "../../message/peer-messages.ts";
 import type { PositionRange } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import { rangeOfObject, type WriteBlocker } from "../backend/chunk.ts";
-import type { ObjectLocks } from "../backend/object-locks.ts";
 import { type PgContext, requestHeader } from "../backend/pg-context.ts";
 import type { BackgroundWork } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";

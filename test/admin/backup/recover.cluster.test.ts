@@ -12,7 +12,7 @@ import { withClusterClient } from "../../../cli/connect/osd-access.ts";
 import { startCluster } from "../../../cli/testing/index.ts";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
-import { incPath, PATHS } from "../../../cluster/coordination/paths.ts";
+import { incPath, NFS_GROUPS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { useCleanup } from "../../support/cleanup.ts";
@@ -140,6 +140,9 @@ test("recovers from a backup file or without a snapshot, each time above the las
     zxid = report.zxid;
     const cluster = await start();
     expect(cluster.accessKey === first.accessKey).toBe(args.includes(backup));
+    expect(
+      await withCluster({ dir }, ({ client }) => client.exists(NFS_GROUPS_PATH)),
+    ).toBeDefined();
     expect(await kelp("object", "get", "gateway.data", "a", "-", "--dir", dir)).toHaveLength(65);
     await cluster.stop();
   }

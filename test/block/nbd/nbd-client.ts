@@ -124,7 +124,9 @@ export class NbdClient {
 
   /** Sends the requests in one write. Cookies count up from 0. */
   send(...requests: NbdRequest[]): void {
-    const encoded = requests.map((each) => encodeRequest(each, this.#sent.push(each) - 1));
+    const encoded = requests.map((each) =>
+      encodeRequest(each, this.#sent.push(withoutData(each)) - 1),
+    );
     this.socket.write(Buffer.concat(encoded));
   }
 
@@ -211,6 +213,11 @@ export class NbdClient {
     if (type !== OPTION_REPLY.ack) throw new Error(`error ${type - 2 ** 31}: ${message}`);
     return replies;
   }
+}
+
+/** A long-lived client must not retain every payload that it has sent. */
+function withoutData({ data: _, ...header }: NbdRequest): NbdRequest {
+  return header;
 }
 
 function decodeExtents(body: Buffer): [number, number][] {

@@ -1,10 +1,10 @@
 /** Invariant B1: the writes of an abandoned connection do not overwrite those of its successor. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { RESET_WAIT_MS } from "../../../block/nbd/barrier.ts";
-import { MAX_STALL_MS } from "../../../block/nbd/budget.ts";
 import { MAX_PAYLOAD_SIZE } from "../../../block/nbd/exports.ts";
 import { COMMAND } from "../../../block/nbd/protocol.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { MAX_STALL_MS } from "../../../cluster/net/budget.ts";
 import { CLOSED } from "./nbd-client.ts";
 import { startServer, until } from "./server-fixture.ts";
 

@@ -24,12 +24,16 @@ export class MemoryCluster {
 
   /** Returns the volume library of one process. `client` can inject faults into all its requests. */
   connect(label = "test", client = new FakeClient(this.objects)): Volumes {
+    return new Volumes(this.createEnvironment(label, client));
+  }
+
+  createEnvironment(label: string, client: FakeClient): BlockEnvironment {
     const newId = () => `id${this.#idCount++}`;
     const shared: ObjectClient = {
       operate: (...args) => client.operate(...args),
       waitForEpoch: async () => {},
     };
-    const environment: BlockEnvironment = {
+    return {
       clock: this.#clock,
       log: SILENT_LOG,
       label,
@@ -48,7 +52,6 @@ export class MemoryCluster {
         },
       },
     };
-    return new Volumes(environment);
   }
 
   /** The names of all objects except the catalog. */

@@ -22,7 +22,7 @@ beforeEach(async () => {
   await kelp.out("pool", "create", "images", "8");
   await kelp.reportStats();
   const [agentPort = 0] = await freePorts(1);
-  const counts = { monitors: 0, gateways: 0, osds: 3, nbd: false };
+  const counts = { monitors: 0, gateways: 0, osds: 3, nbd: false, nfs: false };
   const layout = { ...newLayout("one", counts), ports: { agent: agentPort } };
   const stop = async (name: string): Promise<void> => {
     stopped.push(name);

@@ -27,8 +27,9 @@ test("start resolves with the default user's key once all PGs are clean", async 
   await expect.poll(() => kelp.json("user", "ls")).toEqual(["default"]);
   expect(isReady).toBe(false);
   await kelp.reportStats();
-  const { s3, nbd, zookeeper } = await starting;
-  expect([started.at(-1), nbd]).toEqual(["nbd.1", "nbd://127.0.0.1:10809"]);
+  const { s3, nbd, nfs, zookeeper } = await starting;
+  expect(started.slice(-2)).toEqual(["nbd.1", "nfs.1"]);
+  expect([nbd, nfs]).toEqual(["nbd://127.0.0.1:10809", "127.0.0.1:2049"]);
   expect([s3.endpoint, zookeeper]).toEqual(["http://127.0.0.1:9000", address]);
   const { keys } = await kelp.json("user", "info", "default", "--secrets");
   expect(keys).toMatchObject([{ accessKey: s3.accessKey, secretKey: s3.secretKey }]);

@@ -17,19 +17,20 @@ import { osdRegistry } from "../../../osd/message/peer-messages.ts";
 type Table = Readonly<Record<string, string>>;
 
 const CONTROLLER: Table = {
-  "monitor admin osd gateway client nbd": "renewCertificate",
+  "monitor admin osd gateway client nbd nfs": "renewCertificate",
   "monitor admin osd": "probe connectBack queryPgs",
   "monitor admin gateway": "queryHealth",
+  "monitor admin nfs": "queryPoolDf",
   "monitor osd": "osdCreate boot failure alive upThru pgTemp pgsCreated stats stopping",
   "monitor admin": `
     command preview mute unmute audit
-    queryStatus queryOsdDf queryPoolDf queryProgress queryQuorum queryPgMap
+    queryStatus queryOsdDf queryProgress queryQuorum queryPgMap
     ack osdCreated rejected notController probed connectedBack commandDone impact certificate
     status health pgs osdDf poolDf progress quorum pgMap`,
 };
 const OBJECT_RESPONSES = "operationResult failed retarget pgDescription pgCommandDone objectList";
 const OSD: Table = {
-  "monitor admin gateway client nbd": "operate listObjects",
+  "monitor admin gateway client nbd nfs": "operate listObjects",
   "monitor admin": `describePg pgCommand ${OBJECT_RESPONSES}`,
   "monitor osd": `
     queryInfo info queryLog log activate activated queryMissing missing history notify notifyAck
@@ -109,7 +110,7 @@ describe("commands", () => {
     [{ type: "poolSet", ...pool, size: 1 }, "monitor admin"],
     [{ type: "poolDelete", ...pool, nameAgain: pool.name }, "monitor admin"],
     [{ type: "poolCreate", ...pool, name: "volumes", application: "block" }, "monitor admin"],
-    [{ type: "blocklistAdd", address: "client.lock-1" }, "monitor admin nbd"],
+    [{ type: "blocklistAdd", address: "client.lock-1" }, "monitor admin nbd nfs"],
     [{ type: "blocklistAdd", address: "client.lock-1", durationMs: 1 }, "monitor admin"],
     [{ type: "blocklistAdd", address: "gateway.a" }, "monitor admin"],
     [{ type: "blocklistRemove", address: "client.lock-1" }, "monitor admin"],
@@ -137,6 +138,7 @@ test.each<[Role, string, string]>([
   ["gateway", "any", "gateway.a client.a"],
   ["client", "osd.3", "client.a"],
   ["nbd", "any", "client.a"],
+  ["nfs", "any", "client.a"],
 ])("the %s credential %s may use the peer names %s", (role, name, expected) => {
   const names = ["mon.1", "controller.a", "osd.3", "osd.4", "gateway.a", "client.a"];
   const allowed = names.filter((each) => mayUseName(principalOf(role, name), peerName(each)));
@@ -150,6 +152,7 @@ test.each<[Role, string]>([
   ["gateway", "userRecords userClaims dashboardOrigin readerPassword gatewayPassword"],
   ["client", "readerPassword"],
   ["nbd", "readerPassword nbdPassword"],
+  ["nfs", "readerPassword nfsPassword"],
 ])("the file of the %s role holds only these secrets: %s", (role, expected) => {
   expect([...deriveRoleSecrets(new Uint8Array(32), role).keys()].join(" ")).toBe(expected);
 });

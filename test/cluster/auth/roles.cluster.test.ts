@@ -27,7 +27,7 @@ import { SecureCluster } from "./secure-cluster.ts";
 
 let cluster: SecureCluster;
 let osd: RunningOsd;
-let pools: Record<"own" | "other" | "s3" | "block", PoolId>;
+let pools: Record<"own" | "other" | "s3" | "block" | "fs", PoolId>;
 const sessions = {} as Record<Role, ControllerAccess>;
 
 beforeAll(async () => {
@@ -39,6 +39,7 @@ beforeAll(async () => {
     other: await cluster.createPool("other", 1),
     s3: await cluster.createPool("gateway.index", 1, "s3"),
     block: await cluster.createPool("volumes", 1, "block"),
+    fs: await cluster.createPool("filesystems", 1, "fs"),
   };
   for (const role of ROLES) {
     await cluster.issue(role, role, { pools: role === "client" ? [pools.own] : [] });
@@ -63,13 +64,14 @@ async function rolesThatCan(
   return allowed.join(" ");
 }
 
-const EVERYONE = "monitor admin osd gateway client nbd";
+const EVERYONE = "monitor admin osd gateway client nbd nfs";
 const OWNERS = "monitor admin";
 
 describe("znodes", () => {
   const OSDS = "monitor admin osd";
   const GATEWAYS = "monitor admin gateway";
   const NBD_SERVERS = "monitor admin nbd";
+  const NFS_SERVERS = "monitor admin nfs";
   /** For each child of /kelp: its readers, its writers and, if fewer, who can add children. */
   const ACCESS: Record<string, readonly [string, string, string?]> = {
     agent: [OWNERS, OWNERS],
@@ -90,10 +92,13 @@ describe("znodes", () => {
     "metrics-gateway": [GATEWAYS, GATEWAYS],
     "metrics-monitor": [OWNERS, OWNERS],
     "metrics-nbd": [NBD_SERVERS, NBD_SERVERS],
+    "metrics-nfs": [NFS_SERVERS, NFS_SERVERS],
     "metrics-osd": [OSDS, OSDS],
     monitor: [OWNERS, OWNERS],
     mutes: [OWNERS, OWNERS],
     nbd: [NBD_SERVERS, NBD_SERVERS],
+    nfs: [NFS_SERVERS, NFS_SERVERS],
+    "nfs-group": [NFS_SERVERS, NFS_SERVERS],
     osd: [OSDS, OSDS],
     recoveries: [EVERYONE, OWNERS],
     "sign-in": [OWNERS, OWNERS],
@@ -143,7 +148,7 @@ describe("znodes", () => {
     expect(await writers).toBe(OWNERS);
   });
 
-  test.each(["gateway", "nbd"] as const)(
+  test.each(["gateway", "nbd", "nfs"] as const)(
     "a role's password is useless without a certificate of that role: %s",
     async (role) => {
       const password = loginOf(sessions[role].keyring, role);
@@ -192,6 +197,7 @@ describe("requests", () => {
     ["other", OWNERS],
     ["s3", "monitor admin gateway"],
     ["block", "monitor admin nbd"],
+    ["fs", "monitor admin nfs"],
   ] as const)("the pool %s is open to: %s", async (name, roles) => {
     const pg = { pool: pools[name], seed: 0 };
     expect(await stat(pg.pool, "object")).toBe(roles);
@@ -215,7 +221,7 @@ describe("requests", () => {
   });
 
   test.each([
-    ["client.lock-1", "monitor admin nbd"],
+    ["client.lock-1", "monitor admin nbd nfs"],
     ["client.other", OWNERS],
   ])("%s can be blocklisted by: %s", async (address, expected) => {
     const command = { type: "blocklistAdd", address } as const;
@@ -283,7 +289,7 @@ test("an OSD cannot delete a pool by sharing a forged map incremental", async ()
     ...{ wasWronglyDown: false, failedChecks: [] },
   });
   await waitFor("a forged response has been handled", () => {
-    expect(osd.daemon.map.pools.size).toBe(4);
+    expect(osd.daemon.map.pools.size).toBe(Object.keys(pools).length);
     return forgedCount >= 2;
   });
 });

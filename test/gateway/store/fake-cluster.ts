@@ -66,6 +66,10 @@ export class FakeCluster {
     return names.map((name) => name.slice(name.indexOf("/") + 1)).sort();
   }
 
+  sizeOf(pool: PoolId, name: string): number {
+    return this.#objects.get(`${pool}/${name}`)?.data.byteLength ?? 0;
+  }
+
   operate(
     { pool, object }: ObjectAddress,
     steps: readonly ObjectStep[],
@@ -175,7 +179,9 @@ export class FakeClient implements Client {
     const names = this.#cluster.namesIn(pool).toReversed();
     const start = cursor?.start ?? 0;
     const end = start + limit;
-    const objects = names.slice(start, end).map((name) => ({ name, size: 0 }));
+    const objects = names
+      .slice(start, end)
+      .map((name) => ({ name, size: this.#cluster.sizeOf(pool, name) }));
     const next = end < names.length ? { start: end, pgCursor: undefined } : undefined;
     return { objects, cursor: next };
   }

@@ -73,11 +73,11 @@ interopTool(PROMTOOL)("Prometheus", () => {
     (await api<{ result: { metric: Labels }[] }>(`query?query=${encodeURIComponent(expression)}`))
       .result;
   const listTargets = async () => (await api<{ activeTargets: Target[] }>("targets")).activeTargets;
-  /** Lists the daemons in a state. The random names of gateways and NBD servers are shortened. */
+  /** Lists the daemons in a state. The random names of stateless daemons are shortened. */
   const daemonsThatAre = (health: string) => async () =>
     (await listTargets())
       .filter((target) => target.health === health)
-      .map(({ labels: { daemon = "" } }) => daemon.replace(/^(gateway|nbd)\..+$/, "$1"))
+      .map(({ labels: { daemon = "" } }) => daemon.replace(/^(gateway|nbd|nfs)\..+$/, "$1"))
       .sort();
 
   beforeAll(async () => {
@@ -87,6 +87,7 @@ interopTool(PROMTOOL)("Prometheus", () => {
     daemons.push(spawnKelp(controller, { env: { KELP_TLS: "always" } }));
     writeFileSync(join(directory, "kelp-token"), await kelp.kelp("auth", "prometheus-token"));
     writeFileSync(join(directory, "kelp-ca.pem"), await kelp.kelp("auth", "ca"));
+    await kelp.kelp("fs", "create", "shared");
     copyFileSync("deploy/prometheus/alerts.yml", join(directory, "alerts.yml"));
     const config = read("deploy/prometheus/prometheus.yml")
       .replace("127.0.0.1:9080", new URL(dashboard).host)
@@ -105,7 +106,7 @@ interopTool(PROMTOOL)("Prometheus", () => {
   afterAll(() => Promise.all(daemons.map((daemon) => daemon.kill())));
 
   test("discovers and scrapes every daemon", async () => {
-    const names = "controller.a gateway mon.1 mon.2 mon.3 nbd osd.0 osd.1 osd.2".split(" ");
+    const names = "controller.a gateway mon.1 mon.2 mon.3 nbd nfs osd.0 osd.1 osd.2".split(" ");
     await expect.poll(daemonsThatAre("up"), POLL).toEqual(names);
     const labels = { job: "kelp", daemon: "osd.1", daemon_kind: "osd", host: "h1" };
     expect(await listTargets()).toContainEqual(

@@ -28,6 +28,12 @@ const MODULES = [
   ...["virtio_blk", "evdev", "button"],
 ];
 
+/** The network driver and the NFS client, in load order. They are in the guest's root directory. */
+export const NFS_MODULES = [
+  ...["failover", "net_failover", "virtio_net", "netfs", "fscache", "sunrpc", "grace", "lockd"],
+  ...["nfs", "nfs_acl", "nfsv3"],
+];
+
 /** Without no_timer_check, an emulated guest on a busy host can panic while it boots. */
 const SYSLINUX_CONFIG = `DEFAULT linux
 LABEL linux
@@ -79,8 +85,9 @@ export async function buildGuestImage(directory: string): Promise<string> {
   const initramfs = join(directory, "initramfs");
   const root = join(directory, "root");
   await createTree(initramfs, INITRAMFS_SCRIPTS);
-  await copyModules(initramfs);
+  await copyModules(MODULES, initramfs);
   await createTree(root, ROOT_SCRIPTS);
+  await copyModules(NFS_MODULES, root);
   await writeFile(join(root, "etc/inittab"), INITTAB);
   await writeFile(join(directory, "syslinux.cfg"), SYSLINUX_CONFIG);
   await writePartitionTable(image);
@@ -104,11 +111,11 @@ function findKernel(): string {
   return join(boot, name ?? "vmlinuz-*-cloud-amd64");
 }
 
-async function copyModules(target: string): Promise<void> {
+async function copyModules(modules: readonly string[], target: string): Promise<void> {
   const version = basename(KERNEL).replace("vmlinuz-", "");
   const source = join(KELP_GUEST_KERNEL, "lib/modules", version);
   const paths = await readdir(source, { recursive: true });
-  for (const name of MODULES.map((module) => `${module}.ko`)) {
+  for (const name of modules.map((module) => `${module}.ko`)) {
     const path = paths.find((each) => basename(each) === name);
     await cp(join(source, assertDefined(path, `${name} in ${source}`)), join(target, name));
   }

@@ -74,8 +74,8 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     name: "auth/nbd-role-before-its-feature",
     invariant: "No credential is recorded that an older build in the cluster could not decode.",
     file: "cli/commands/auth/auth.ts",
-    find: 'if (role === "nbd") requireFeature',
-    replace: 'if (role === "client") requireFeature',
+    find: 'if (role === "nbd" || role === "nfs") requireFeature',
+    replace: 'if (role === "nfs") requireFeature',
     killedBy: { test: "test/cli/commands/cluster/cluster.test.ts", title: "for the nbd role" },
   },
   {

@@ -26,7 +26,7 @@ export const NBD_MUTANTS: readonly Mutant[] = [
   {
     name: "nbd/plaintext-injection",
     invariant: "B6: bytes from before the TLS handshake are never taken as authenticated.",
-    file: "block/nbd/channel.ts",
+    file: "cluster/net/channel.ts",
     find: "if (this.#unread.byteLength > 0) {",
     replace: "if (this.#unread.byteLength < 0) {",
     killedBy: { test: ACCESS, title: "pipelined behind STARTTLS" },

@@ -46,9 +46,9 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "volumes/released-after-timeout",
     invariant: "B2: A holder abandons the lock if an operation has an unknown outcome.",
-    file: "block/volume/lock.ts",
-    find: "}, this.#onOperationError),",
-    replace: "}),",
+    file: "cluster/client/fencing.ts",
+    find: "return abandon(error);",
+    replace: "throw error;",
     killedBy: inMemory("a write that timed out"),
   },
   {

@@ -1,7 +1,6 @@
 /** A process that uses volumes. It records each request in the model, and checks each result. */
 import type { Attachment } from "../../../block/volume/attachment.ts";
 import { isVolumeError, VolumeError } from "../../../block/volume/errors.ts";
-import type { ByteRange } from "../../../block/volume/reader.ts";
 import {
   checkComplete,
   formatSpec,
@@ -10,6 +9,7 @@ import {
 } from "../../../block/volume/record.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
+import type { ByteRange } from "../../../cluster/client/striping.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { joinParts } from "../../block/volume/memory-cluster.ts";
 import type { SimEnv } from "../engine/process.ts";

@@ -1,7 +1,8 @@
 /** The final checks, for which no other process may use the cluster. */
-import { CATALOG_OBJECT } from "../../../block/volume/catalog.ts";
+
 import { ObjectMap } from "../../../block/volume/object-map.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
+import { CATALOG_OBJECT } from "../../../cluster/client/record-catalog.ts";
 import type { SimNode } from "../engine/process.ts";
 import type { Actor } from "./actor.ts";
 

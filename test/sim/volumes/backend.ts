@@ -1,10 +1,11 @@
 /** The cluster under simulated volume servers and operators. */
-import { BlockConnection, findBlockPool } from "../../../block/connect/connect.ts";
+import { BlockConnection } from "../../../block/connect/connect.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
-import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
+import type { Service } from "../../../cluster/client/service.ts";
+import type { ConnectionOptions as ServiceOptions } from "../../../cluster/client/service-connection.ts";
 import { BLOCK_APPLICATION, BLOCK_POOL_NAME } from "../../../cluster/map/pool-info.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
@@ -58,23 +59,27 @@ export class FullCluster implements Backend {
   constructor(
     simulation: Simulation,
     streams: SimStreamNetwork,
-    options: Partial<Pick<OsdNodeOptions, "wrapHandler">> = {},
+    options: Partial<Pick<OsdNodeOptions, "wrapHandler">> & { readonly service?: Service } = {},
   ) {
     this.#simulation = simulation;
     this.streams = streams;
     const { osds, controller } = startSingleMonitorCluster(simulation, streams, options);
     this.osds = osds;
     this.controller = controller;
-    const pool = {
-      ...poolCreateCommand(BLOCK_POOL_NAME, PG_COUNT),
-      application: BLOCK_APPLICATION,
-    };
+    const { poolName = BLOCK_POOL_NAME, application = BLOCK_APPLICATION } = options.service ?? {};
+    const pool = { ...poolCreateCommand(poolName, PG_COUNT), application };
     const boot = (env: SimEnv<never>) => createPools(env, SINGLE_MONITOR, [pool]);
     simulation.process<never>({ name: peerName("client.setup"), streams, boot });
   }
 
-  async open(env: SimEnv<never>, { log, newId }: ConnectionOptions): Promise<Connection> {
-    const { volumes, client } = new BlockConnection({
+  async open(env: SimEnv<never>, options: ConnectionOptions): Promise<Connection> {
+    const { volumes, client } = new BlockConnection(this.prepareConnection(env, options));
+    await waitForPool(env, client, BLOCK_POOL_NAME);
+    return { volumes, client, pool: volumes.catalog.requirePool() };
+  }
+
+  prepareConnection(env: SimEnv<never>, { log, newId }: ConnectionOptions): ServiceOptions {
+    return {
       zookeeper: connectZooKeeper(env, SINGLE_MONITOR),
       log,
       label: env.name,
@@ -93,9 +98,7 @@ export class FullCluster implements Backend {
           return messenger;
         },
       },
-    });
-    await waitForPool(env, client, BLOCK_POOL_NAME);
-    return { volumes, client, pool: assertDefined(findBlockPool(client.map), "the pool") };
+    };
   }
 
   startFaults(clients: readonly SimNode[]): void {

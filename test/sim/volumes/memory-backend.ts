@@ -5,13 +5,14 @@
  * carries the entry's epoch. A client gets a newer map only by waiting for it. A request can be
  * reordered, and can execute long after it has timed out or its process has crashed.
  */
-import type { BlockEnvironment, LockClient, Wakeups } from "../../../block/volume/environment.ts";
+import type { LockClient, Wakeups } from "../../../block/volume/environment.ts";
 import { Volumes } from "../../../block/volume/volumes.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type Epoch, epoch, fenceableName, type PeerName } from "../../../cluster/base/ids.ts";
 import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
 import type { ObjectAddress } from "../../../cluster/client/cluster-client.ts";
+import type { FencingEnvironment } from "../../../cluster/client/fencing.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
 import type { ObjectStep, OperationFailure } from "../../../cluster/message/osd-op.ts";
 import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
@@ -29,14 +30,20 @@ const FULL_INTERVAL_MS_MEAN = 15_000;
 const FULL_MS_MEAN = 2_000;
 const LOST_WAKEUP_CHANCE = 0.1;
 const REQUEST_FAULTS = ["crash", "pause", "timeout", "unfound"] as const;
-const READ_STEPS: ReadonlySet<ObjectStep["type"]> = new Set(["read", "getRange", "getRows"]);
+const READ_STEPS: ReadonlySet<ObjectStep["type"]> = new Set([
+  "read",
+  "getRange",
+  "getRows",
+  "getAttributes",
+  "stat",
+]);
 
 export interface Request {
   readonly process: PeerName;
   readonly object: string;
   readonly isMutation: boolean;
-  /** Sends the request to its OSD. */
-  deliver(): void;
+  /** Sends the request to its OSD, and optionally delays the response. */
+  deliver(responseDelayMs?: number): void;
   /** Responds without executing the request. */
   refuse(code: OperationFailure): void;
   /** Fails the request in the client. It can still be delivered. */
@@ -67,14 +74,26 @@ export class MemoryBackend implements Backend {
     return this.#blocklist.size;
   }
 
-  async open(env: SimEnv<never>, { log, newId }: ConnectionOptions): Promise<Connection> {
-    const client = this.#openClient(env, env.name);
-    const environment: BlockEnvironment = {
+  get isOmapFull(): boolean {
+    return this.#cluster.isFull;
+  }
+
+  async open(env: SimEnv<never>, options: ConnectionOptions): Promise<Connection> {
+    const environment = { ...this.openFencing(env, options), wakeups: this.#openWakeups(env) };
+    return { volumes: new Volumes(environment), client: environment.client, pool: DATA_POOL };
+  }
+
+  openFencing(
+    env: SimEnv<never>,
+    { log, newId }: ConnectionOptions,
+  ): FencingEnvironment & Pick<Connection, "client"> {
+    const list = this.#store.list.bind(this.#store);
+    const client = { ...this.#openClient(env, env.name), list };
+    return {
       clock: env.clock,
       log,
       label: env.name,
       client,
-      wakeups: this.#openWakeups(env),
       newId,
       findPool: () => DATA_POOL,
       openLockClient: () => {
@@ -89,8 +108,6 @@ export class MemoryBackend implements Backend {
         return added;
       },
     };
-    const list = this.#store.list.bind(this.#store);
-    return { volumes: new Volumes(environment), client: { ...client, list }, pool: DATA_POOL };
   }
 
   /** Faults strike as a request is sent, so that they fall between the steps of an operation. */
@@ -152,17 +169,20 @@ export class MemoryBackend implements Backend {
           if (isClosed) return reject(closed);
           pending.add(reject);
           const sender = { name, epoch: clientEpoch };
-          const respond = (result: OperationResult) =>
-            clock.after(this.#drawLatencyMs(), () => pending.delete(reject) && resolve(result));
+          const respond = (result: OperationResult, delayMs = 0) =>
+            clock.after(
+              delayMs + this.#drawLatencyMs(),
+              () => pending.delete(reject) && resolve(result),
+            );
           const execute = () =>
             this.#refuse(sender, address, steps) ?? this.#store.operate(address, steps, options);
           this.route({
             process,
             object: address.object,
             isMutation: !steps.every(({ type }) => READ_STEPS.has(type)),
-            deliver: () =>
+            deliver: (delayMs) =>
               this.#simulation.scheduler.after(this.#drawLatencyMs(), () => {
-                void Promise.resolve(execute()).then(respond);
+                void Promise.resolve(execute()).then((result) => respond(result, delayMs));
               }),
             refuse: (code) => respond(failWith(code)),
             timeOut: () => reject(new ClusterError("TIMEOUT", "the outcome is unknown")),

@@ -1,5 +1,5 @@
 /** The random workloads of servers and operators. */
-import type { ByteRange } from "../../../block/volume/reader.ts";
+
 import { SECTOR_SIZE, type VolumeRecord } from "../../../block/volume/record.ts";
 import {
   type Prng,
@@ -8,6 +8,7 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
+import type { ByteRange } from "../../../cluster/client/striping.ts";
 import { sleepRandom } from "../engine/process.ts";
 import { type Actor, type Disk, isExpected, MAX_SIZE, OBJECT_SIZE } from "./actor.ts";
 

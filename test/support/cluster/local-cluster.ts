@@ -45,7 +45,9 @@ export function useLocalCluster(...options: string[]): LocalCluster {
     async pidOf(daemon) {
       const log = join(directory, "log", `${daemon.replace(/\.admin$/, "")}.log`);
       const lines = (await readFile(log, "utf8")).split("\n");
-      const last = lines.findLast((line) => line.includes(`"name":"${daemon}"`));
+      // Only monitors have their ID in the name of their logger.
+      const name = daemon.startsWith("mon.") ? daemon : daemon.split(".")[0];
+      const last = lines.findLast((line) => line.includes(`"name":"${name}"`));
       return JSON.parse(assertDefined(last, `a log line of ${daemon}`)).pid;
     },
   };

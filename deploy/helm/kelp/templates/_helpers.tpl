@@ -77,16 +77,27 @@ spec:
         storage: {{ .size | quote }}
 {{- end }}
 
+{{- define "kelp.serviceAccountVolume" -}}
+- name: service-account
+  projected:
+    sources:
+      - serviceAccountToken: { path: token, expirationSeconds: 600 }
+      - configMap: { name: kube-root-ca.crt }
+{{- end }}
+
 {{- define "kelp.scrapeAnnotations" -}}
 prometheus.io/scrape: "true"
 prometheus.io/port: "9100"
 prometheus.io/path: /metrics
 {{- end }}
 
-{{/* The fields that all pods share. Ends with `volumes`, to which the caller can append. */}}
+{{/*
+The fields that all pods share. The component nfs-GROUP uses the values of nfs. Ends with `volumes`,
+to which the caller can append.
+*/}}
 {{- define "kelp.pod" -}}
 {{- $ := first . }}
-{{- $values := get $.Values (last .) -}}
+{{- $values := get $.Values (last . | splitList "-" | first) -}}
 automountServiceAccountToken: false
 # Service links would define KELP_ variables, which OSDs read as settings.
 enableServiceLinks: false
@@ -207,7 +218,7 @@ the reason why the daemon's own container does not need the cluster key.
   args:
     - auth
     - get-or-create
-    - {{ eq $role "nbd" | ternary "nbd-servers" (print $role "s") }}
+    - {{ has $role (list "nbd" "nfs") | ternary (print $role "-servers") (print $role "s") }}
     - --role={{ $role }}
     - --out=/etc/kelp/credential/credential.pem
     {{- if eq $role "nbd" }}

@@ -25,11 +25,7 @@ spec:
         - name: credential
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
         {{- if .Values.zoneLabel }}
-        - name: service-account
-          projected:
-            sources:
-              - serviceAccountToken: { path: token, expirationSeconds: 600 }
-              - configMap: { name: kube-root-ca.crt }
+        {{- include "kelp.serviceAccountVolume" . | nindent 8 }}
         {{- end }}
       initContainers:
         {{- include "kelp.initContainers" $self | nindent 8 }}

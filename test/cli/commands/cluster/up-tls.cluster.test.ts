@@ -82,12 +82,16 @@ test("serves the AWS SDK and kelp s3 over HTTPS", async () => {
 
 test("refuses plaintext on every port", async () => {
   const ports = Object.entries(readLayout(directory)?.ports ?? {});
-  const listening = ports.filter(([name]) => !/^nbd| (?:admin|peers)$/.test(name));
+  const listening = ports.filter(([name]) => !/^nbd|^nfs| (?:admin|peers)$/.test(name));
   expect(listening).toHaveLength(5);
   for (const [name, port] of listening) {
     const connection = new RawConnection(connect(port, "127.0.0.1")).write("ruok");
     expect(await connection.closed(), name).toMatch(/his port requires (?:TLS|HTTPS)/);
   }
+});
+
+test("the NFS server has its own credential", async () => {
+  expect(await listCredentials()).toContain("nfs.1");
 });
 
 test("the NBD server has its own credential, and requires TLS", async () => {

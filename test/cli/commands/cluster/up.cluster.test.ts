@@ -121,7 +121,7 @@ test("starts a cluster, restarts crashed daemons and leaves no processes behind"
     client.destroy();
     await expect.poll(() => pidIn("nbd.1.log"), { timeout: 10_000 }).not.toBe(nbdPid);
     await expect.poll(() => readGreeting(nbd), { timeout: 10_000 }).toBe("NBDMAGIC");
-    expect(await processes()).toHaveLength(10);
+    expect(await processes()).toHaveLength(11);
     const killCommand = spawnKelp(["osd", "kill", "2", "--dir", directory]);
     await killCommand.waitForLine(/osd\.2 killed/);
     expect((await processes()).filter((line) => line.includes("osd.2"))).toEqual([]);
@@ -140,15 +140,15 @@ test("data survives kelp down and kelp up", async () => {
   const up = async (...args: string[]): Promise<ConnectionInfo> =>
     JSON.parse(await kelp("up", "--detach", "--json", ...args));
   try {
-    const { s3, nbd } = await up("--port", "0", "--monitors", "1", "--osds", "1");
+    const { s3, nbd, nfs } = await up("--port", "0", "--monitors", "1", "--osds", "1");
     const client = clientOf(s3, s3.endpoint);
     await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
     await client.send(new PutObjectCommand({ ...OBJECT, Body: "a picture" }));
     await kelp("down");
     expect(await processes()).toEqual([]);
-    expect(await up()).toMatchObject({ s3, nbd });
-    expect(await kelp("status")).toContain(`1 server: ${nbd}\n`);
-    expect(await kelp("versions")).toMatch(/^nbd /m);
+    expect(await up()).toMatchObject({ s3, nbd, nfs });
+    expect(await kelp("status")).toContain(`1 server: ${nbd}\nnfs       1 server: ${nfs}\n`);
+    expect(await kelp("versions")).toMatch(/^nbd .*\nnfs /m);
     expect(await textOf(client, OBJECT)).toBe("a picture");
     client.destroy();
   } finally {
@@ -157,10 +157,10 @@ test("data survives kelp down and kelp up", async () => {
 }, 60_000);
 
 test("shuts down gracefully on repeated SIGHUP", async () => {
-  const small = ["--port", "0", "--monitors", "1", "--osds", "1", "--no-nbd"];
+  const small = ["--port", "0", "--monitors", "1", "--osds", "1", "--no-nbd", "--no-nfs"];
   const up = spawnKelp(["up", "--json", ...small, "--dir", directory]);
   try {
-    expect(JSON.parse(await up.waitForLine(/^\{/))).not.toHaveProperty("nbd");
+    expect(await up.waitForLine(/^\{/)).not.toMatch(/"nbd"|"nfs"/);
   } finally {
     const again = setInterval(() => void up.kill("SIGHUP"), 10);
     await up.kill("SIGHUP");

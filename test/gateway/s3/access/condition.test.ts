@@ -1,10 +1,6 @@
 import { describe, expect, test } from "vitest";
-import {
-  isBroad,
-  isInRange,
-  parseConditions,
-  parseIpRange,
-} from "../../../../gateway/s3/access/condition.ts";
+import { isBroad, isInRange, parseIpRange } from "../../../../cluster/base/ip-range.ts";
+import { parseConditions } from "../../../../gateway/s3/access/condition.ts";
 import { conditionKey, type RequestContext } from "../../../../gateway/s3/access/condition-keys.ts";
 import { ALICE, CAROL, conditionContext, NOW_MS, requestContext, variable } from "./fixture.ts";
 

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { diffMaps } from "../../../../cluster/map/incremental.ts";
@@ -83,20 +83,25 @@ test.each<Command>([
   expect(runCommand(map, command, { settings, force: true }).map).not.toBe(map);
 });
 
-test.each<Command>([
-  { type: "poolRename", from: "volumes", to: "other" },
-  { type: "poolSet", name: "volumes", application: "", confirm: true },
-  { type: "poolDelete", name: "volumes", nameAgain: "volumes", confirm: true },
-])("refuses $type of the pool with the volumes unless forced", (command) => {
-  const tagged = forceAll(MAP, {
-    type: "poolSet",
-    name: "rbd",
-    application: "block",
-    confirm: true,
+describe.each([
+  ["volumes", "block", /holds volumes.*--force/],
+  ["filesystems", "fs", /holds file systems.*--force/],
+])("the pool %s", (name, application, message) => {
+  test.each<Command>([
+    { type: "poolRename", from: name, to: "other" },
+    { type: "poolSet", name, application: "", confirm: true },
+    { type: "poolDelete", name, nameAgain: name, confirm: true },
+  ])("refuses $type unless forced", (command) => {
+    const tagged = forceAll(MAP, {
+      type: "poolSet",
+      name: "rbd",
+      application,
+      confirm: true,
+    });
+    // A pool that holds only data can be renamed.
+    const { map } = runCommand(tagged, { type: "poolRename", from: "rbd", to: name });
+    const settings = { ...makeContext().settings, poolDeleteAllowed: true };
+    expect(runRejected(map, command, { settings }).message).toMatch(message);
+    expect(runCommand(map, command, { settings, force: true }).map).not.toBe(map);
   });
-  // A pool that holds only data can be renamed.
-  const { map } = runCommand(tagged, { type: "poolRename", from: "rbd", to: "volumes" });
-  const settings = { ...makeContext().settings, poolDeleteAllowed: true };
-  expect(runRejected(map, command, { settings }).message).toMatch(/holds volumes.*--force/);
-  expect(runCommand(map, command, { settings, force: true }).map).not.toBe(map);
 });

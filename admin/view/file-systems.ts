@@ -1,0 +1,35 @@
+/** File systems and NFS servers as the CLI and the admin API show them. */
+import type { RegisteredDaemon } from "../../cluster/coordination/registration.ts";
+import type { FileSystemRecord } from "../../fs/catalog/record.ts";
+import type { FileSystemConnection } from "../../fs/connect/connect.ts";
+import type { FileSystemEntry, NfsServerEntry } from "./file-system-schemas.ts";
+
+type Registrations = ReadonlyMap<string, RegisteredDaemon>;
+
+/** Active servers come first. */
+export function listNfsServers(daemons: Registrations): NfsServerEntry[] {
+  return Array.from(daemons.values(), ({ publicUrl, address, host, group }) => ({
+    address: publicUrl?.replace("nfs://", "") ?? address,
+    host,
+    group: group?.name ?? "",
+    isActive: group?.isActive === true,
+  })).sort((a, b) => Number(b.isActive) - Number(a.isActive) || a.address.localeCompare(b.address));
+}
+
+export async function describeFileSystem(
+  { client, fileSystems }: FileSystemConnection,
+  daemons: Registrations,
+  record: FileSystemRecord,
+): Promise<FileSystemEntry> {
+  const { name, id, createdMs, dataPool, settings, owner, isRemoving } = record;
+  const pool = (await client.ready()).poolSettings.get(dataPool)?.name ?? `${dataPool}`;
+  const servers = listNfsServers(daemons).filter(({ group }) => group === settings.group);
+  const ownerGroup = daemons.get(owner?.server ?? "")?.group;
+  let state: FileSystemEntry["state"] = servers[0]?.isActive ? "starting" : "offline";
+  if (ownerGroup?.isActive && ownerGroup.name === settings.group) state = "active";
+  if (isRemoving) state = "removing";
+  // One damaged file system must not make a listing fail.
+  const counters = await fileSystems.measure(record).catch(() => undefined);
+  const usage = counters && { bytes: counters.usedBytes, files: counters.inodeCount };
+  return { name, id, pool, createdMs, ...settings, state, usage, servers };
+}

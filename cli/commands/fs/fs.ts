@@ -1,0 +1,149 @@
+/** `kelp fs`: creates, changes and removes file systems. */
+import { type Command, InvalidArgumentError } from "commander";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import type { Changes } from "../../../fs/catalog/file-systems.ts";
+import type { Settings } from "../../../fs/catalog/record.ts";
+import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
+import { parseBinarySize, parseCount } from "../../args/parsers.ts";
+import {
+  addConfirmOption,
+  type ConfirmFlags,
+  requireConfirmation,
+  subcommand,
+} from "../../args/subcommand.ts";
+import { author } from "../../connect/controller.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { withInterrupt } from "../../connect/service.ts";
+import { print } from "../../output/output.ts";
+import { registerMountCommand } from "./mount-command.ts";
+import { formatDetails, registerReports } from "./reports.ts";
+import { withFileSystems } from "./session.ts";
+
+const CREATE_HELP = `
+By default, a file system belongs to the group "default", has no quota, and is
+writable by every user, but only over loopback.`;
+
+interface SettingFlags extends MapFlags {
+  readonly clients?: readonly string[];
+  readonly readOnly?: boolean;
+  readonly rootSquash?: boolean;
+  readonly quota?: number;
+  readonly maxFiles?: number;
+  readonly group?: string;
+}
+
+interface CreateFlags extends SettingFlags {
+  readonly pool?: string;
+  readonly owner?: { readonly uid: number; readonly gid: number };
+  readonly mode?: number;
+}
+
+export function registerFs(program: Command): void {
+  const fs = subcommand(program, "fs", "manage shared file systems, which mount over NFS");
+  addSettingOptions(subcommand(fs, "create", "create an empty file system"))
+    .argument("<name>", "file system name: letters, digits, -, _ and .")
+    .option("--pool <name>", "existing pool for file data (default: filesystems)")
+    .option("--owner <uid:gid>", "owner of the root directory (default: 0:0)", parseOwner)
+    .option("--mode <octal>", "mode of the root directory (default: 1777)", parseMode)
+    .addHelpText("after", CREATE_HELP)
+    .action(create);
+  addSettingOptions(subcommand(fs, "set", "change a file system's access, quota or server group"))
+    .argument("<fs>", "file system name")
+    .option("--no-read-only", "allow changes again")
+    .option("--no-root-squash", "give root its privileges again")
+    .action(set);
+  addConfirmOption(addQueryOptions(subcommand(fs, "rm", "remove a file system with all its files")))
+    .argument("<fs>", "file system name")
+    .action(remove);
+  registerReports(fs);
+  registerMountCommand(fs);
+}
+
+function addSettingOptions(command: Command): Command {
+  return addQueryOptions(command)
+    .option(
+      "--clients <list>",
+      'all IP addresses and CIDR ranges that have access, comma-separated, or "none"',
+      parseClients,
+    )
+    .option("--read-only", "refuse all changes")
+    .option("--root-squash", "treat user and group 0 as 65534")
+    .option("--quota <size>", "maximum file data, e.g. 10G; 0 means no limit", parseBinarySize)
+    .option("--max-files <n>", "maximum files and directories; 0 means no limit", parseCount)
+    .option("--group <name>", "the group of NFS servers that exports it");
+}
+
+function toChanges(flags: SettingFlags): Changes<Settings> {
+  const { group, clients, readOnly, rootSquash, quota, maxFiles } = flags;
+  return {
+    group,
+    clients,
+    isReadOnly: readOnly,
+    squashesRoot: rootSquash,
+    maxBytes: quota,
+    maxFiles,
+  };
+}
+
+async function create(name: string, flags: CreateFlags): Promise<void> {
+  const root = { ...flags.owner, mode: flags.mode };
+  const options = { settings: toChanges(flags), root, dataPool: flags.pool, author: author() };
+  const entry = await withFileSystems(flags, async ({ fileSystems, describe }) =>
+    describe(await fileSystems.create(name, options)),
+  );
+  await print(flags, entry, () => [
+    `Created file system ${name}.\n`,
+    entry.servers.length > 0
+      ? `To see how to mount it, run kelp fs mount-command ${name}\n`
+      : `It has no NFS server yet. Start one with kelp nfs run --group ${entry.group}\n`,
+  ]);
+}
+
+async function set(name: string, flags: SettingFlags): Promise<void> {
+  const changes = toChanges(flags);
+  if (Object.values(changes).every((value) => value === undefined))
+    throw usageError("nothing to change; pass an option such as --clients or --quota");
+  const entry = await withFileSystems(flags, async ({ fileSystems, describe }) =>
+    describe(await fileSystems.set(name, changes)),
+  );
+  await print(flags, entry, formatDetails);
+}
+
+async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<void> {
+  await withFileSystems(flags, async ({ fileSystems, progress }) => {
+    const record = await fileSystems.startRemoval(name, () =>
+      requireConfirmation(
+        flags,
+        `removing file system ${name} deletes all its files, even if it is mounted`,
+      ),
+    );
+    await withInterrupt(progress, async (signal) => {
+      try {
+        await fileSystems.finishRemoval(record, {
+          signal,
+          onProgress: ({ fraction, deletedCount }) =>
+            progress.showFraction("Removing", fraction, formatQuantity(deletedCount, "object")),
+        });
+      } catch (error) {
+        const hint = "To continue, run the same command again.";
+        throw signal.aborted ? errorWithHint(EXIT_CODE.interrupted, "interrupted", hint) : error;
+      }
+    });
+  });
+  await print(flags, { name, removed: true }, () => [`Removed file system ${name}.\n`]);
+}
+
+function parseClients(text: string, previous: readonly string[] = []): readonly string[] {
+  return text === "none" ? [] : [...previous, ...text.split(",").map((each) => each.trim())];
+}
+
+function parseOwner(text: string): CreateFlags["owner"] {
+  const [, uid, gid] = /^(\d{1,10}):(\d{1,10})$/.exec(text) ?? [];
+  if (uid !== undefined) return { uid: Number(uid), gid: Number(gid) };
+  throw new InvalidArgumentError("Expected numeric IDs such as 1000:1000.");
+}
+
+function parseMode(text: string): number {
+  if (/^0?[0-7]{3,4}$/.test(text)) return Number.parseInt(text, 8);
+  throw new InvalidArgumentError("Expected an octal mode such as 755.");
+}

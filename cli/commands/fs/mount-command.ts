@@ -1,0 +1,67 @@
+/** `kelp fs mount-command`. */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
+import {
+  formatMountCommand,
+  PLATFORMS,
+  type Platform,
+  splitServerAddress,
+} from "../../../admin/view/mount-command.ts";
+import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { checkNotRemoving, DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
+import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
+import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { subcommand } from "../../args/subcommand.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { shellQuote } from "../../local-cluster/banner.ts";
+import { print } from "../../output/output.ts";
+import { withFileSystems } from "./session.ts";
+
+interface Flags extends MapFlags {
+  readonly os?: Platform;
+  readonly server?: ReturnType<typeof parseServer>;
+}
+
+export function registerMountCommand(fs: Command): void {
+  addQueryOptions(subcommand(fs, "mount-command", "print the command that mounts a file system"))
+    .argument("<fs>", "file system name")
+    .argument("[directory]", "existing directory to mount on (default: ./NAME)")
+    .addOption(new Option("--os <name>", "the client's system, if not this one").choices(PLATFORMS))
+    .option("--server <address>", "HOST or HOST:PORT (default: the active server)", parseServer)
+    .action(printCommand);
+}
+
+async function printCommand(name: string, directory: string | undefined, flags: Flags) {
+  const { os = process.platform === "darwin" ? "macos" : "linux" } = flags;
+  const server = await withFileSystems(flags, async ({ fileSystems, describe, progress }) => {
+    const record = await fileSystems.require(name);
+    checkNotRemoving(record);
+    const chosen = flags.server ?? findServer(await describe(record));
+    const isLoopbackOnly = record.settings.clients.join() === DEFAULT_SETTINGS.clients.join();
+    if (isLoopbackOnly && !isLoopbackHost(chosen.host.replaceAll(/[[\]]/g, "")))
+      progress.printLine(
+        `kelp: only loopback clients have access; to change that, run kelp fs set ${name} --clients LIST`,
+      );
+    return chosen;
+  });
+  const command = formatMountCommand(
+    name,
+    server,
+    os,
+    directory ? shellQuote(directory) : undefined,
+  );
+  await print(flags, { ...server, path: `/${name}`, command }, () => [`${command}\n`]);
+}
+
+function findServer({ servers, group }: FileSystemEntry) {
+  const server = splitServerAddress(servers[0]?.address ?? "");
+  if (server !== undefined) return server;
+  const hint = `Start one with kelp nfs run --group ${group}, or name one with --server.`;
+  throw errorWithHint(EXIT_CODE.rejected, `no NFS server of group ${group} is running`, hint);
+}
+
+function parseServer(text: string) {
+  const server = splitServerAddress(text) ?? splitServerAddress(`${text}:${DEFAULT_NFS_PORT}`);
+  if (server !== undefined) return server;
+  throw new InvalidArgumentError("Expected HOST or HOST:PORT, with an IPv6 address in brackets.");
+}

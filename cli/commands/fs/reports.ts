@@ -1,0 +1,129 @@
+/** `kelp fs ls`, `info` and `check`. */
+import { type Command, Option } from "commander";
+import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatQuantity,
+  formatTime,
+} from "../../../cluster/base/format.ts";
+import { checkNotRemoving } from "../../../fs/catalog/record.ts";
+import { type CheckReport, checkFileSystem } from "../../../fs/check/check.ts";
+import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { subcommand } from "../../args/subcommand.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { print } from "../../output/output.ts";
+import {
+  formatFields,
+  formatTable,
+  listField,
+  RIGHT,
+  sanitize,
+  type TableOptions,
+} from "../../output/table.ts";
+import { withFileSystems } from "./session.ts";
+
+const CHECK_HELP = `
+The check changes nothing, and can run while the file system is in use. It exits
+with status 1 if it finds a problem.`;
+
+export function registerReports(fs: Command): void {
+  addQueryOptions(subcommand(fs, "ls", "list file systems"))
+    .addOption(new Option("--names", "print only names").conflicts("json"))
+    .action(list);
+  addQueryOptions(subcommand(fs, "info", "show a file system's usage, settings and servers"))
+    .argument("<fs>", "file system name")
+    .action(async (name: string, flags: MapFlags) => {
+      const entry = await withFileSystems(flags, async ({ fileSystems, describe }) =>
+        describe(await fileSystems.require(name)),
+      );
+      await print(flags, entry, formatDetails);
+    });
+  addQueryOptions(subcommand(fs, "check", "check a file system's consistency"))
+    .argument("<fs>", "file system name")
+    .addHelpText("after", CHECK_HELP)
+    .action(check);
+}
+
+async function list(flags: MapFlags & { readonly names?: true }): Promise<void> {
+  const entries = await withFileSystems(flags, async ({ fileSystems, describe }) =>
+    Promise.all((await fileSystems.list()).map(describe)),
+  );
+  const formatNames = () => entries.map(({ name }) => `${name}\n`);
+  await print(flags, entries, flags.names ? formatNames : formatEntries);
+}
+
+async function check(name: string, flags: MapFlags): Promise<void> {
+  const report = await withFileSystems(flags, async ({ fileSystems, connection, progress }) => {
+    const layout = await fileSystems.require(name);
+    checkNotRemoving(layout);
+    return await checkFileSystem({
+      client: connection.client,
+      layout,
+      onProgress: ({ phase, count }) =>
+        progress.showAmount(`Checking ${phase}:`, formatCount(count)),
+    });
+  });
+  await print(flags, report, formatReport);
+  if (report.problemCount > 0)
+    throw new CommandError(EXIT_CODE.failure, `file system ${name} is inconsistent`);
+}
+
+function formatReport(report: CheckReport): string[] {
+  const { problems, problemCount, inodeCount, objectCount, usedBytes } = report;
+  const omitted = problemCount - problems.length;
+  const data = `${formatQuantity(objectCount, "data object")} (${formatBytes(usedBytes)})`;
+  const result = problemCount === 0 ? "no problems" : formatQuantity(problemCount, "problem");
+  return [
+    ...problems.map(({ message }) => `${sanitize(message)}\n`),
+    ...(omitted > 0 ? [`... and ${formatCount(omitted)} more\n`] : []),
+    `Checked ${formatQuantity(inodeCount, "file")} and ${data}: ${result}.\n`,
+  ];
+}
+
+function formatEntries(entries: readonly FileSystemEntry[], options: TableOptions): string[] {
+  if (entries.length === 0) return ["No file systems. To add one, run kelp fs create.\n"];
+  const columns = [
+    { title: "NAME" },
+    ...["USED", "QUOTA", "FILES"].map((title) => ({ title, ...RIGHT })),
+    ...["STATE", "GROUP", "SERVER"].map((title) => ({ title })),
+  ];
+  const rows = entries.map(({ name, usage, maxBytes, state, group, servers }) => [
+    name,
+    usage ? formatBytes(usage.bytes) : "?",
+    maxBytes > 0 ? formatBytes(maxBytes) : "none",
+    usage ? formatCount(usage.files) : "?",
+    state,
+    group,
+    servers.find(({ isActive }) => isActive)?.address ?? "",
+  ]);
+  return formatTable(columns, rows, options);
+}
+
+export function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] {
+  const formatUsage = (
+    used: number | undefined,
+    limit: number,
+    format: (amount: number) => string,
+  ) => (used === undefined ? "unknown" : format(used)) + (limit > 0 ? ` of ${format(limit)}` : "");
+  const servers = entry.servers.map(
+    ({ address, host, isActive }) => `${address} on ${host} (${isActive ? "active" : "standby"})`,
+  );
+  return formatFields(
+    [
+      ["Name", entry.name],
+      ["ID", entry.id],
+      ["State", entry.state],
+      ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
+      ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
+      ["Pool", entry.pool],
+      ["Created", `${formatTime(entry.createdMs)} UTC`],
+      ["Access", entry.isReadOnly ? "read-only" : "read and write"],
+      ["Root squash", entry.squashesRoot ? "on" : "off"],
+      ...listField("Clients", entry.clients),
+      ["Group", entry.group],
+      ...listField("Servers", servers),
+    ],
+    options,
+  );
+}

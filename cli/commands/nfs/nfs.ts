@@ -1,0 +1,98 @@
+/** `kelp nfs`: runs an NFS server. */
+import { hostname } from "node:os";
+import type { Command } from "commander";
+import { splitServerAddress } from "../../../admin/view/mount-command.ts";
+import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
+import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
+import { DEFAULT_GROUP } from "../../../fs/catalog/record.ts";
+import {
+  NFS_SESSION_TIMEOUT_MS,
+  type RunningNfsServer,
+  runNfsServer,
+} from "../../../fs/daemon/nfs-process.ts";
+import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
+import { usageError } from "../../args/errors.ts";
+import { subcommand } from "../../args/subcommand.ts";
+import {
+  addClusterOptions,
+  type CoordinatorFlags,
+  resolveCluster,
+} from "../../connect/coordinator.ts";
+import { addDaemonOptions, type DaemonFlags, runInForeground } from "../../connect/foreground.ts";
+import { openKeyring } from "../../connect/keyring.ts";
+import type { ObjectName } from "../../connect/kubernetes.ts";
+import { maintainEndpoint, parseObjectName } from "./endpoint-slice.ts";
+
+interface RunFlags extends CoordinatorFlags, DaemonFlags {
+  readonly listen: string;
+  readonly group: string;
+  readonly http?: string;
+  readonly publicHost?: string;
+  readonly rpcbind?: true;
+  readonly endpointSlice?: ObjectName;
+}
+
+export function registerNfs(program: Command): void {
+  const nfs = subcommand(program, "nfs", "serve file systems over NFS");
+  addDaemonOptions(addClusterOptions(nfs.command("run")), NFS_SESSION_TIMEOUT_MS)
+    .summary("run an NFS server")
+    .description(
+      "Run an NFSv3 server in the foreground. One server of each group is active, and exports " +
+        "the group's file systems as /NAME. The others are standbys, which listen only once " +
+        "they take over. Prints one line when ready and logs to standard error.",
+    )
+    .option(
+      "--listen <address>",
+      "address for NFS and MOUNT; port 0 picks a free port",
+      `127.0.0.1:${DEFAULT_NFS_PORT}`,
+    )
+    .option("--group <name>", "server group to join", DEFAULT_GROUP)
+    .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
+    .option("--public-host <name>", "host name or address that clients mount", parseHost)
+    .option("--rpcbind", "register with this host's rpcbind while active")
+    .option(
+      "--endpoint-slice <name>",
+      "NAMESPACE/NAME of a Kubernetes EndpointSlice to point at this server while it is active",
+      parseObjectName,
+    )
+    .action((flags: RunFlags) => run(flags, program.version() ?? ""));
+}
+
+async function run(flags: RunFlags, version: string): Promise<void> {
+  const { listen, group, http, publicHost, rpcbind, endpointSlice } = flags;
+  parseAddress(listen); // Reject a bad address before waiting for the cluster.
+  const { coordinator, keyFile } = resolveCluster(flags);
+  const keyring = await openKeyring(keyFile);
+  const daemon = { name: "nfs", label: "the NFS server", level: flags.logLevel };
+  await runInForeground(daemon, async (foreground) => {
+    tuneGarbageCollector();
+    let server: RunningNfsServer | undefined;
+    // A server that is cut off from the cluster stays active, but must not reclaim the Service.
+    const isServing = () => server?.isReady() === true;
+    server = await runNfsServer({
+      ...foreground,
+      coordinator,
+      keyring,
+      listen,
+      group,
+      publicHost,
+      rpcbind,
+      http,
+      host: hostname().split(".")[0] ?? "",
+      sessionTimeoutMs: flags.sessionTimeout,
+      version,
+      onActiveChange:
+        endpointSlice && maintainEndpoint(endpointSlice, listen, isServing, foreground),
+    });
+    const { name, url, metrics, httpAddress } = server;
+    if (http !== undefined) metrics.addProcessMetrics();
+    const metricsUrl = httpAddress === undefined ? "" : `, metrics at http://${httpAddress}`;
+    const state = server.isActive() ? "listening on" : "standing by for";
+    process.stdout.write(`nfs.${name}: ${state} ${url}${metricsUrl}\n`);
+  });
+}
+
+function parseHost(text: string): string {
+  if (splitServerAddress(formatAddress(text, DEFAULT_NFS_PORT)) !== undefined) return text;
+  throw usageError(`--public-host must be a host name or an IP address, got "${text}"`);
+}

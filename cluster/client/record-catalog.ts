@@ -1,0 +1,154 @@
+/**
+ * A catalog is one object with an omap entry per volume or file system. Changes are
+ * compare-and-swap transactions, each of which can cover several records.
+ */
+import { successorOf, utf8 } from "../base/bytes.ts";
+import type { PoolId } from "../base/ids.ts";
+import type { ObjectStep } from "../message/osd-op.ts";
+import { type Codec, decode, encode } from "../wire/codec.ts";
+import { ALLOW_WHEN_FULL } from "./class/space.ts";
+import type { FencingEnvironment, ObjectClient } from "./fencing.ts";
+import { createChecks, type Rows, type Service } from "./service.ts";
+
+export const CATALOG_OBJECT = "catalog";
+const LIST_PAGE_SIZE = 500;
+
+export interface CatalogRecord {
+  readonly name: string;
+  /** A new record never reuses an ID. */
+  readonly id: string;
+  /** Incremented by every change, so that a delayed compare-and-swap cannot succeed. */
+  readonly revision: number;
+}
+
+export type CatalogAccess = Pick<FencingEnvironment, "client" | "findPool">;
+
+/** A record is identified by its name, or also by its ID to rule out a successor of that name. */
+type Target = Pick<CatalogRecord, "name"> & Partial<Pick<CatalogRecord, "id">>;
+
+export interface CatalogTransaction<Entry> {
+  read(name: string): Promise<Entry | undefined>;
+  require(target: Target): Promise<Entry>;
+  /** Counts the records. The transaction then conflicts with any change to the catalog. */
+  count(): Promise<number>;
+  /** Returns the new record. Read a record in this transaction before you put or delete it. */
+  put(record: Entry): Entry;
+  delete(name: string): void;
+}
+
+export class RecordCatalog<Entry extends CatalogRecord> {
+  readonly #service: Service;
+  readonly #checks: ReturnType<typeof createChecks>;
+  readonly #codec: Codec<Entry>;
+  readonly #client: ObjectClient;
+  readonly #findPool: CatalogAccess["findPool"];
+
+  constructor(service: Service, codec: Codec<Entry>, { client, findPool }: CatalogAccess) {
+    this.#service = service;
+    this.#checks = createChecks(service);
+    this.#codec = codec;
+    this.#client = client;
+    this.#findPool = findPool;
+  }
+
+  async read(name: string): Promise<Entry | undefined> {
+    const bytes = await this.#readBytes(name);
+    return bytes && decode(this.#codec, bytes);
+  }
+
+  async require(target: Target): Promise<Entry> {
+    return this.#checkTarget(await this.read(target.name), target);
+  }
+
+  /** Yields the records in name order, starting after the name `after`. */
+  async *list(after = ""): AsyncGenerator<Entry> {
+    for (let last = utf8(after); ; ) {
+      const range = { from: successorOf(last), until: undefined, limit: LIST_PAGE_SIZE };
+      const { rows, isComplete } = await this.#query({ type: "getRange", ...range });
+      for (const { key, value } of rows) {
+        yield decode(this.#codec, value);
+        last = key;
+      }
+      if (isComplete) return;
+    }
+  }
+
+  /** Applies `change`, which may run several times. It returns its argument to change nothing. */
+  update(target: Target, change: (record: Entry) => Entry): Promise<Entry> {
+    return this.transact(async (transaction) => {
+      const record = await transaction.require(target);
+      const changed = change(record);
+      return changed === record ? record : transaction.put(changed);
+    });
+  }
+
+  /** Runs `body` until its changes commit without any record that it read having changed. */
+  async transact<T>(body: (transaction: CatalogTransaction<Entry>) => Promise<T>): Promise<T> {
+    for (;;) {
+      const guards: ObjectStep[] = [];
+      const changes: ObjectStep[] = [];
+      // A removal starts with catalog changes, so a full cluster refuses only new records.
+      let isCreating = false;
+      const read = async (name: string) => {
+        const value = await this.#readBytes(name);
+        guards.push({ type: "compareRow", key: utf8(name), value });
+        isCreating ||= value === undefined;
+        return value && decode(this.#codec, value);
+      };
+      const result = await body({
+        read,
+        require: async (target) => this.#checkTarget(await read(target.name), target),
+        count: async () => {
+          const stat = await this.#client.operate(this.#requireAddress(), [{ type: "stat" }]);
+          const version = this.#checks.checkResult(stat, "NOT_FOUND")?.version;
+          guards.push(version ? { type: "assertVersion", version } : { type: "assertAbsent" });
+          let count = 0;
+          for await (const _ of this.list()) count += 1;
+          return count;
+        },
+        put: (record) => {
+          const next = { ...record, revision: record.revision + 1 };
+          const value = encode(this.#codec, next);
+          changes.push({ type: "setRows", rows: [{ key: utf8(record.name), value }] });
+          return next;
+        },
+        delete: (name) => changes.push({ type: "removeRows", keys: [utf8(name)] }),
+      });
+      if (changes.length === 0) return result;
+      const steps = [...guards, ...changes, ...(isCreating ? [] : [ALLOW_WHEN_FULL])];
+      const outcome = await this.#client.operate(this.#requireAddress(), steps);
+      if (outcome.type === "failed" && outcome.failure.code === "EXISTS") continue;
+      if (this.#checks.checkResult(outcome, "MISMATCH")) return result;
+    }
+  }
+
+  requirePool(): PoolId {
+    const pool = this.#findPool();
+    if (pool !== undefined) return pool;
+    throw this.#service.createError(
+      "NOT_FOUND",
+      `the pool for ${this.#service.noun}s does not exist`,
+    );
+  }
+
+  #requireAddress() {
+    return { pool: this.requirePool(), object: CATALOG_OBJECT };
+  }
+
+  async #readBytes(name: string): Promise<Uint8Array | undefined> {
+    return (await this.#query({ type: "getRows", keys: [utf8(name)] })).rows[0]?.value;
+  }
+
+  async #query(step: ObjectStep): Promise<Rows> {
+    const pool = this.#findPool();
+    if (pool === undefined) return { rows: [], isComplete: true };
+    return this.#checks.rowsOf(
+      await this.#client.operate({ pool, object: CATALOG_OBJECT }, [step]),
+    );
+  }
+
+  #checkTarget(record: Entry | undefined, { name, id }: Target): Entry {
+    if (record !== undefined && (id === undefined || id === record.id)) return record;
+    throw this.#service.createError("NOT_FOUND", `${this.#service.noun} ${name} does not exist`);
+  }
+}

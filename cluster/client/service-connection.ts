@@ -1,0 +1,147 @@
+/** Connects volumes or file systems to a cluster. */
+import { randomBytes } from "node:crypto";
+import type { Keyring } from "../auth/keyring.ts";
+import { toHex } from "../base/bytes.ts";
+import type { Clock } from "../base/clock.ts";
+import { ClusterError } from "../base/error.ts";
+import { type Epoch, fenceableName, type PeerName, type PoolId, peerName } from "../base/ids.ts";
+import type { Log } from "../base/log.ts";
+import { ControllerClient } from "../coordination/controller-client.ts";
+import { PATHS } from "../coordination/paths.ts";
+import { type ControllerMessage, controllerRegistry } from "../message/controller.ts";
+import { clientRegistry } from "../message/osd-op.ts";
+import type { MessengerOptions } from "../net/messenger.ts";
+import type { Transport } from "../net/transport.ts";
+import { createDeferredMessenger } from "../runtime/deferred-messenger.ts";
+import { DEFAULT_MACHINE, type Machine } from "../runtime/machine.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { ClusterClient } from "./cluster-client.ts";
+import type { FencingEnvironment } from "./fencing.ts";
+import type { Service } from "./service.ts";
+import { ensurePools, findPool } from "./service-pools.ts";
+
+const COMMAND_TIMEOUT_MS = 60_000;
+
+/** The injected I/O of a connection. `processIo` has the real one. */
+export interface ConnectionIo {
+  readonly clock: Clock;
+  /** Returns a string of lowercase letters and digits that is unique in the cluster. */
+  readonly newId: () => string;
+  readonly createTransport: <M>(
+    name: PeerName,
+    options: Pick<MessengerOptions<M>, "registry" | "handler">,
+  ) => Transport<M>;
+}
+
+export interface ConnectionOptions {
+  readonly zookeeper: ZooKeeperClient;
+  readonly io: ConnectionIo;
+  readonly log: Log;
+  /** Describes this process to operators, as in "nbd on host1". */
+  readonly label: string;
+  /** Called if watching the cluster map fails. */
+  readonly fail: (error: unknown) => void;
+}
+
+export function processIo({
+  machine = DEFAULT_MACHINE,
+  ...endpoint
+}: {
+  keyring: Keyring;
+  log: Log;
+  fail: (error: unknown) => void;
+  machine?: Machine;
+}): ConnectionIo {
+  return {
+    clock: machine.clock,
+    newId: () => toHex(randomBytes(8)),
+    createTransport: (name, { registry, handler }) =>
+      createDeferredMessenger({ ...endpoint, machine, name, registry }).attach(handler),
+  };
+}
+
+/** Wait for `client.ready()` before using the connection. */
+export class ServiceConnection {
+  readonly client: ClusterClient;
+  readonly fencing: FencingEnvironment;
+  readonly #service: Service;
+  readonly #options: ConnectionOptions;
+
+  constructor(service: Service, options: ConnectionOptions) {
+    const { io, log, label } = options;
+    this.#service = service;
+    this.#options = options;
+    this.client = this.#openClient(peerName(`client.${io.newId()}`), {});
+    this.fencing = {
+      clock: io.clock,
+      log,
+      label,
+      client: this.client,
+      newId: io.newId,
+      findPool: () => findPool(service, this.client.map),
+      openLockClient: () => {
+        const name = fenceableName(io.newId());
+        return { name, client: this.#openClient(name, { fenceableName: name }) };
+      },
+      blocklist: (name) => this.#blocklist(name),
+    };
+  }
+
+  /** Prepares the pools for a new volume or file system. See `ensurePools`. */
+  ensurePools(author: string, dataPoolName?: string): Promise<PoolId> {
+    const access = { client: this.client, controller: this, author, newId: this.#options.io.newId };
+    return ensurePools(this.#service, access, dataPoolName);
+  }
+
+  /** Sends one request to the controller, over a connection of its own. */
+  async request(
+    message: ControllerMessage,
+    options?: { readonly timeoutMs?: number },
+  ): Promise<ControllerMessage> {
+    const { zookeeper: client, io } = this.#options;
+    const transport = io.createTransport<ControllerMessage>(peerName(`client.${io.newId()}`), {
+      registry: controllerRegistry,
+      handler: {
+        receive: () => {},
+        handleRequest: async () => ({ message: { type: "notController" } }),
+      },
+    });
+    try {
+      const access = { client, transport, path: PATHS.controller, clock: io.clock };
+      return await new ControllerClient(access).request(message, options);
+    } finally {
+      await transport.close(0);
+    }
+  }
+
+  /** Does not close the ZooKeeper session. */
+  close(): Promise<void> {
+    return this.client.close();
+  }
+
+  #openClient(name: PeerName, fencing: { readonly fenceableName?: PeerName }): ClusterClient {
+    const { zookeeper, io, log, fail } = this.#options;
+    return new ClusterClient({
+      ...fencing,
+      client: zookeeper,
+      clock: io.clock,
+      log,
+      attach: (handler) => io.createTransport(name, { registry: clientRegistry, handler }),
+      onFailure: fail,
+    });
+  }
+
+  async #blocklist(address: PeerName): Promise<Epoch> {
+    const request = {
+      type: "command",
+      requestId: this.#options.io.newId(),
+      author: `${this.#service.noun} lock`,
+      command: { type: "blocklistAdd", address },
+    } as const;
+    const response = await this.request(request, { timeoutMs: COMMAND_TIMEOUT_MS });
+    if (response.type === "commandDone") return response.epoch;
+    const reason =
+      response.type === "rejected" ? response.message : `unexpected ${response.type} response`;
+    throw new ClusterError("REMOTE_FAILED", `cannot blocklist ${address}: ${reason}`);
+  }
+}

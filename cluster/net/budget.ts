@@ -1,0 +1,125 @@
+/**
+ * Bounds the memory of requests, from before a payload is received until the reply has been sent.
+ *
+ * Requests are admitted in order of arrival, within three limits: for the connection, for its group
+ * (such as the connections of one client), and for the process. While a request waits for memory
+ * that other connections hold, the connections whose clients have stalled are closed.
+ */
+import type { Clock, Timer } from "../base/clock.ts";
+
+export const MAX_PROCESS_BYTES = 64 << 20;
+const MAX_GROUP_BYTES = 32 << 20;
+export const MAX_CONNECTION_BYTES = 20 << 20;
+/** An idle connection may start a request of this cost at once, whatever others hold. */
+const RESERVED_BYTES = 48 << 10;
+/** Time that a client has to send a payload or to read 4 MiB of replies, if others are waiting. */
+export const MAX_STALL_MS = 5_000;
+const STALL_CHECK_MS = 1_000;
+
+export interface Group {
+  usedBytes: number;
+}
+
+/** One connection's use of the budget. */
+export interface Account {
+  readonly group: Group;
+  /** Only the budget changes this. */
+  usedBytes: number;
+  /** When the oldest unfinished receive or send began. Infinity if there is none. */
+  stalledSinceMs(): number;
+  close(reason: string): void;
+}
+
+export class MemoryBudget {
+  readonly #clock: Clock;
+  readonly #accounts = new Set<Account>();
+  /** A connection reads no further while its request waits, so it has at most one entry. */
+  readonly #waiting = new Map<Account, { readonly cost: number; readonly start: () => void }>();
+  #usedBytes = 0;
+  #timer: Timer | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
+  open(account: Account): void {
+    this.#accounts.add(account);
+  }
+
+  /** Cancels the account's waiting request. It must still release what it has acquired. */
+  close(account: Account): void {
+    this.#accounts.delete(account);
+    if (this.#waiting.delete(account)) this.#admit();
+  }
+
+  /** If this returns false, call `wait`. */
+  tryAcquire(account: Account, cost: number): boolean {
+    const isReserved = account.usedBytes === 0 && cost <= RESERVED_BYTES;
+    if (!isReserved && (this.#waiting.size > 0 || this.#findLimit(account, cost))) return false;
+    this.#add(account, cost);
+    return true;
+  }
+
+  /** Calls `start` in a microtask, once the memory has been acquired. */
+  wait(account: Account, cost: number, start: () => void): void {
+    this.#waiting.set(account, { cost, start });
+    this.#admit();
+  }
+
+  release(account: Account, cost: number): void {
+    this.#add(account, -cost);
+    if (this.#waiting.size > 0) this.#admit();
+  }
+
+  #add(account: Account, cost: number): void {
+    account.usedBytes += cost;
+    account.group.usedBytes += cost;
+    this.#usedBytes += cost;
+  }
+
+  /** Returns the first limit that the request would exceed. */
+  #findLimit(account: Account, cost: number): "connection" | "group" | "process" | undefined {
+    if (exceeds(account.usedBytes, cost, MAX_CONNECTION_BYTES)) return "connection";
+    if (exceeds(account.group.usedBytes, cost, MAX_GROUP_BYTES)) return "group";
+    return exceeds(this.#usedBytes, cost, MAX_PROCESS_BYTES) ? "process" : undefined;
+  }
+
+  /** Admits waiting requests. Returns the groups that are at their limit, or "all". */
+  #admit(): ReadonlySet<Group> | "all" {
+    const fullGroups = new Set<Group>();
+    let isFull = false;
+    for (const [account, { cost, start }] of this.#waiting) {
+      const limit = this.#findLimit(account, cost);
+      const isReserved = account.usedBytes === 0 && cost <= RESERVED_BYTES;
+      if (isReserved || (limit === undefined && !isFull && !fullGroups.has(account.group))) {
+        this.#waiting.delete(account);
+        this.#add(account, cost);
+        queueMicrotask(start);
+      } else if (limit === "group") fullGroups.add(account.group);
+      else if (limit === "process" && !fullGroups.has(account.group)) isFull = true;
+    }
+    if (isFull || fullGroups.size > 0)
+      this.#timer ??= this.#clock.after(STALL_CHECK_MS, () => this.#closeStalled());
+    return isFull ? "all" : fullGroups;
+  }
+
+  #closeStalled(): void {
+    this.#timer = undefined;
+    const contended = this.#admit();
+    const cutoffMs = this.#clock.nowMs() - MAX_STALL_MS;
+    for (const account of this.#accounts) {
+      if (account.stalledSinceMs() > cutoffMs) continue;
+      if (contended === "all" || contended.has(account.group))
+        account.close("the client is too slow, and other connections need its memory");
+    }
+  }
+}
+
+/** A request that is larger than a limit runs alone. */
+function exceeds(usedBytes: number, cost: number, limit: number): boolean {
+  return usedBytes > 0 && usedBytes + cost > limit;
+}

@@ -1,0 +1,134 @@
+/** The dialogs that create, mount, change and remove file systems. */
+import { useState } from "preact/hooks";
+import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
+import { formatMountCommand, splitServerAddress } from "../../../admin/view/mount-command.ts";
+import { path } from "../../client/api.ts";
+import { Checkbox, Copyable, Field, useInput } from "../../ui/controls.tsx";
+import { change, useConfirmation, useNameField } from "../../ui/forms.tsx";
+import { Notice } from "../../ui/layout.tsx";
+import { Dialog, FormDialog } from "../../ui/overlays.tsx";
+import { useQuotaFields } from "../../ui/quota.tsx";
+
+export interface FileSystemDialogProps {
+  readonly entry: FileSystemEntry;
+  readonly onClose: () => void;
+}
+
+const urlOf = (name: string) => path`/file-systems/${name}`;
+
+export function CreateDialog({ onClose }: { onClose: () => void }) {
+  const { field, name } = useNameField();
+  const { fields, quota } = useQuotaFields({}, "File limit");
+  const body = { name, maxBytes: quota?.bytesMax, maxFiles: quota?.objectsMax };
+  return (
+    <FormDialog
+      title="Create file system"
+      submitLabel="Create"
+      canSubmit={quota !== undefined}
+      onSubmit={() => change(`Created ${name}.`, "POST", "/file-systems", body)}
+      onClose={onClose}
+    >
+      {field}
+      {fields}
+      <p class="muted">
+        Only the NFS server's own host can mount it, until you add clients in its settings.
+      </p>
+    </FormDialog>
+  );
+}
+
+export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
+  const { name, maxBytes: bytesMax, maxFiles: objectsMax } = entry;
+  const clients = useInput(entry.clients.join(", "));
+  const group = useInput(entry.group);
+  const [isReadOnly, setReadOnly] = useState(entry.isReadOnly);
+  const [squashesRoot, setSquashesRoot] = useState(entry.squashesRoot);
+  const { fields, quota } = useQuotaFields({ bytesMax, objectsMax }, "File limit");
+  const settings = {
+    clients: clients.value.split(/[\s,]/).filter(Boolean),
+    group: group.value.trim(),
+    isReadOnly,
+    squashesRoot,
+    maxBytes: quota?.bytesMax ?? 0,
+    maxFiles: quota?.objectsMax ?? 0,
+  };
+  // Sending an untouched field could undo another operator's change.
+  const changes = Object.entries(settings).filter(
+    ([key, value]) => String(value) !== String(entry[key as keyof typeof settings]),
+  );
+  return (
+    <FormDialog
+      title={`Settings of ${name}`}
+      submitLabel="Save"
+      canSubmit={quota !== undefined && changes.length > 0}
+      onSubmit={() => change(`Saved ${name}.`, "PATCH", urlOf(name), Object.fromEntries(changes))}
+      onClose={onClose}
+    >
+      <Field
+        label="Clients"
+        hint="IP addresses and CIDR ranges. Any user of these hosts can act as any other user."
+      >
+        <input spellcheck={false} {...clients} />
+      </Field>
+      <Checkbox label="Read-only" checked={isReadOnly} onChange={setReadOnly} />
+      <Checkbox
+        label="Squash root"
+        hint="Treats user and group 0 as 65534."
+        checked={squashesRoot}
+        onChange={setSquashesRoot}
+      />
+      {fields}
+      <Field label="Server group" hint="Unmount the file system before you change its group.">
+        <input required autocapitalize="none" spellcheck={false} {...group} />
+      </Field>
+    </FormDialog>
+  );
+}
+
+export function NoServerNotice({ group }: { group: string }) {
+  return (
+    <Notice tone="warning">
+      No NFS server is active. Start one with <code>kelp nfs run --group {group}</code>.
+    </Notice>
+  );
+}
+
+export function MountDialog({ entry: { name, group, servers }, onClose }: FileSystemDialogProps) {
+  const server = splitServerAddress(servers[0]?.address ?? "");
+  return (
+    <Dialog title={`Mount ${name}`} isWide onClose={onClose}>
+      {server === undefined ? (
+        <NoServerNotice group={group} />
+      ) : (
+        <>
+          <p>
+            Create the directory <code>{name}</code> on the client. Then, on Linux:
+          </p>
+          <Copyable text={formatMountCommand(name, server, "linux")} label="Copy for Linux" />
+          <p>On macOS:</p>
+          <Copyable text={formatMountCommand(name, server, "macos")} label="Copy for macOS" />
+          <p class="muted">File locks exclude only processes on the same client.</p>
+        </>
+      )}
+    </Dialog>
+  );
+}
+
+export function RemoveDialog({ entry: { name }, onClose }: FileSystemDialogProps) {
+  const { field, isConfirmed } = useConfirmation(name);
+  return (
+    <FormDialog
+      title={`Remove ${name}`}
+      submitLabel="Remove file system"
+      isDangerous
+      canSubmit={isConfirmed}
+      onSubmit={() => change(`Removing ${name}.`, "DELETE", urlOf(name))}
+      onClose={onClose}
+    >
+      <Notice tone="warning">
+        This deletes all its files, even if it is mounted, and cannot be undone.
+      </Notice>
+      {field}
+    </FormDialog>
+  );
+}

@@ -1,0 +1,32 @@
+/** The parts that the dialogs for volumes and file systems share. */
+import { request } from "../client/api.ts";
+import { refreshListings } from "../client/use-listing.ts";
+import { Field, useInput } from "./controls.tsx";
+import { showToast } from "./overlays.tsx";
+
+/** Sends a request, and then shows `message` and reloads the page's data. */
+export async function change(message: string, ...args: Parameters<typeof request>): Promise<void> {
+  await request(...args);
+  showToast(message);
+  refreshListings();
+}
+
+export function useNameField() {
+  const input = useInput();
+  const field = (
+    <Field label="Name" hint="Up to 128 letters, digits, dots, hyphens and underscores.">
+      <input required autocapitalize="none" spellcheck={false} {...input} />
+    </Field>
+  );
+  return { field, name: input.value.trim() };
+}
+
+export function useConfirmation(name: string) {
+  const typed = useInput();
+  const field = (
+    <Field label={`Type ${name} to confirm`}>
+      <input autocapitalize="off" spellcheck={false} {...typed} />
+    </Field>
+  );
+  return { field, isConfirmed: typed.value === name };
+}

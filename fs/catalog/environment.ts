@@ -1,0 +1,41 @@
+/** What file systems need from the cluster. fs/connect supplies it, and so does the simulator. */
+import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
+import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import type { FencingEnvironment, ObjectClient } from "../../cluster/client/fencing.ts";
+import { createChecks, type Service, type ServiceErrorCode } from "../../cluster/client/service.ts";
+import { FS_APPLICATION, FS_POOL_NAME } from "../../cluster/map/pool-info.ts";
+
+/** An expected failure of a command on a whole file system. The message is written for the user. */
+export class FileSystemError extends Error {
+  override readonly name = "FileSystemError";
+  readonly code: ServiceErrorCode;
+
+  constructor(code: ServiceErrorCode, message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+export const FS_SERVICE: Service = {
+  noun: "file system",
+  feature: "file-systems",
+  application: FS_APPLICATION,
+  poolName: FS_POOL_NAME,
+  createError: (code, message) => new FileSystemError(code, message),
+};
+
+export const { checkResult, checkName } = createChecks(FS_SERVICE);
+
+export interface FileSystemEnvironment extends FencingEnvironment {
+  readonly client: ObjectClient & Pick<ClusterClient, "list">;
+  randomBytes(size: number): Uint8Array;
+  /** Waits until `client` has the newest map, and returns its epoch. */
+  syncMap(): Promise<Epoch>;
+  /** Creates the catalog's pool if necessary, and returns the data pool. */
+  ensurePools(author: string, dataPoolName: string | undefined): Promise<PoolId>;
+  isPoolDeleted(pool: PoolId): boolean;
+  /** Whether the pool has reached its quota or has a full OSD. */
+  isPoolFull(pool: PoolId): boolean;
+  /** Estimates how much more the pool can store. Returns undefined if that is unknown. */
+  readFreeBytes(pool: PoolId): Promise<number | undefined>;
+}

@@ -1,0 +1,204 @@
+/** The operations on whole file systems. None of them needs a running NFS server. */
+import { sleep } from "../../cluster/base/clock.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import { type ListCursor, listedFraction } from "../../cluster/client/list-page.ts";
+import { readUsage } from "../store/journal.ts";
+import type { Counters } from "../store/schema.ts";
+import {
+  checkName,
+  checkResult,
+  type FileSystemEnvironment,
+  FileSystemError,
+} from "./environment.ts";
+import {
+  Catalog,
+  checkNotRemoving,
+  checkRoot,
+  checkSettings,
+  DEFAULT_ROOT,
+  DEFAULT_SETTINGS,
+  type FileSystemRecord,
+  LEASE_WAIT_MS,
+  MAX_FILE_SYSTEMS,
+  type RootAttributes,
+  type Settings,
+} from "./record.ts";
+
+const SECRET_SIZE = 32;
+const RELEASE_POLL_MS = 100;
+const MAX_CONCURRENT_DELETES = 32;
+
+/** A field that is missing or undefined keeps its value. */
+export type Changes<T> = { readonly [Key in keyof T]?: T[Key] | undefined };
+
+export interface CreateOptions {
+  readonly settings?: Changes<Settings> | undefined;
+  readonly root?: Changes<RootAttributes> | undefined;
+  /** The name of an existing pool. Defaults to the catalog's pool. */
+  readonly dataPool?: string | undefined;
+  /** Recorded in the map history if a pool has to be set up. */
+  readonly author?: string | undefined;
+}
+
+export interface RemovalProgress {
+  /** The objects that this call has deleted. */
+  readonly deletedCount: number;
+  /** The part of the pools that has been searched, from 0 to 1. */
+  readonly fraction: number;
+}
+
+export interface RemovalOptions {
+  readonly onProgress?: ((progress: RemovalProgress) => void) | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export class FileSystems {
+  readonly catalog: Catalog;
+  readonly #environment: FileSystemEnvironment;
+
+  constructor(environment: FileSystemEnvironment) {
+    this.catalog = new Catalog(environment);
+    this.#environment = environment;
+  }
+
+  /** Sets up the pools and adds the record. The first server creates the root directory. */
+  async create(name: string, options: CreateOptions = {}): Promise<FileSystemRecord> {
+    const { clock, label, newId, randomBytes, ensurePools, syncMap } = this.#environment;
+    checkName("file system", name);
+    const settings = checkSettings(applyChanges(DEFAULT_SETTINGS, options.settings));
+    const root = checkRoot(applyChanges(DEFAULT_ROOT, options.root));
+    // Check early as well, so that a refused command does not tag the data pool.
+    checkVacancy(await this.catalog.read(name), (await this.list()).length);
+    const dataPool = await ensurePools(options.author ?? label, options.dataPool);
+    const fenceEpoch = await syncMap();
+    return await this.catalog.transact(async (transaction) => {
+      checkVacancy(await transaction.read(name), await transaction.count());
+      return transaction.put({
+        name,
+        id: newId(),
+        revision: 0,
+        createdMs: Math.floor(clock.wallMs()),
+        metadataPool: this.catalog.requirePool(),
+        dataPool,
+        secret: randomBytes(SECRET_SIZE),
+        root,
+        settings,
+        fenceEpoch,
+        isRemoving: false,
+      });
+    });
+  }
+
+  /** Returns the file systems in name order, including those that are being removed. */
+  async list(): Promise<FileSystemRecord[]> {
+    const records: FileSystemRecord[] = [];
+    for await (const record of this.catalog.list()) records.push(record);
+    return records;
+  }
+
+  async require(name: string): Promise<FileSystemRecord> {
+    return await this.catalog.require({ name: checkName("file system", name) });
+  }
+
+  /** Reads the usage counters, with one request. */
+  measure(record: FileSystemRecord): Promise<Counters> {
+    return readUsage(this.#environment.client, record);
+  }
+
+  /** The changes apply to new mounts at once, and to other calls within LEASE_MS. */
+  async set(name: string, changes: Changes<Settings>): Promise<FileSystemRecord> {
+    return await this.catalog.update({ name: checkName("file system", name) }, (record) => {
+      checkNotRemoving(record);
+      return { ...record, settings: checkSettings(applyChanges(record.settings, changes)) };
+    });
+  }
+
+  /** Marks a file system for removal. Call `finishRemoval` next. `confirm` may throw to refuse. */
+  async startRemoval(
+    name: string,
+    confirm?: (record: FileSystemRecord) => void,
+  ): Promise<FileSystemRecord> {
+    return await this.catalog.update({ name: checkName("file system", name) }, (record) => {
+      if (record.isRemoving) return record;
+      confirm?.(record);
+      return { ...record, isRemoving: true };
+    });
+  }
+
+  /** Deletes the objects and then the record. It can be repeated, and can run concurrently. */
+  async finishRemoval(target: FileSystemRecord, options: RemovalOptions = {}): Promise<void> {
+    const { client, blocklist } = this.#environment;
+    const record = await this.#waitForRelease(target, options.signal);
+    if (record === undefined) return;
+    const { name, id, owner, fenceEpoch, dataPool, metadataPool } = record;
+    // The listings carry this epoch, so no object can be created behind them (invariant F2).
+    await client.waitForEpoch(owner === undefined ? fenceEpoch : await blocklist(owner.client));
+    const pools = [...new Set([dataPool, metadataPool])];
+    // A listing can miss a write in flight, but waits for it. A second pass then finds the object.
+    if (owner !== undefined) pools.push(...pools);
+    let deletedCount = 0;
+    for (const [index, pool] of pools.entries()) {
+      for await (const page of this.#deleteObjects(pool, `${id}.`, options.signal)) {
+        deletedCount += page.deletedCount;
+        options.onProgress?.({ deletedCount, fraction: (index + page.fraction) / pools.length });
+      }
+    }
+    await this.catalog.transact(async (transaction) => {
+      if ((await transaction.read(name))?.id === id) transaction.delete(name);
+    });
+  }
+
+  /** Waits for the owner's release or lease expiry. Returns undefined if the record is gone. */
+  async #waitForRelease({ name, id }: FileSystemRecord, signal: AbortSignal | undefined) {
+    for (let waitedMs = 0; ; waitedMs += RELEASE_POLL_MS) {
+      signal?.throwIfAborted();
+      const record = await this.catalog.read(name);
+      if (record?.id !== id || !record.isRemoving) return undefined;
+      if (record.owner === undefined || waitedMs >= LEASE_WAIT_MS) return record;
+      await sleep(this.#environment.clock, RELEASE_POLL_MS);
+    }
+  }
+
+  /** Finds the objects by listing the pool, which works even if the metadata is corrupt. */
+  async *#deleteObjects(
+    pool: PoolId,
+    prefix: string,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<RemovalProgress> {
+    const { client, isPoolDeleted } = this.#environment;
+    const slots = new Semaphore(MAX_CONCURRENT_DELETES);
+    for (let cursor: ListCursor | undefined; !isPoolDeleted(pool); ) {
+      signal?.throwIfAborted();
+      const page = await client.list(pool, cursor && { cursor });
+      const objects = page.objects.filter(({ name }) => name.startsWith(prefix));
+      await forEachConcurrently(objects, slots, async ({ name: object }) => {
+        signal?.throwIfAborted();
+        checkResult(await client.operate({ pool, object }, [{ type: "remove" }]), "NOT_FOUND");
+      });
+      cursor = page.cursor;
+      yield { deletedCount: objects.length, fraction: listedFraction(cursor) };
+      if (cursor === undefined) return;
+    }
+  }
+}
+
+function applyChanges<T extends object>(current: T, changes: Changes<T> = {}): T {
+  const changed = { ...current };
+  for (const key of Object.keys(current) as (keyof T)[])
+    changed[key] = changes[key] ?? current[key];
+  return changed;
+}
+
+function checkVacancy(existing: FileSystemRecord | undefined, count: number): void {
+  if (existing !== undefined) {
+    checkNotRemoving(existing);
+    throw new FileSystemError("EXISTS", `file system ${existing.name} already exists`);
+  }
+  if (count >= MAX_FILE_SYSTEMS)
+    throw new FileSystemError(
+      "INVALID",
+      `the cluster already has ${MAX_FILE_SYSTEMS} file systems; remove one first`,
+    );
+}

@@ -1,0 +1,152 @@
+/** A file system's entry in the catalog, and the limits on its fields. */
+import { type Epoch, parsePeerName } from "../../cluster/base/ids.ts";
+import { parseIpRange } from "../../cluster/base/ip-range.ts";
+import { type CatalogAccess, RecordCatalog } from "../../cluster/client/record-catalog.ts";
+import { epochCodec } from "../../cluster/map/osd-info.ts";
+import { poolIdCodec } from "../../cluster/map/pool-info.ts";
+import {
+  bool,
+  bytes,
+  checked,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u16,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { checkName, FileSystemError, FS_SERVICE } from "./environment.ts";
+
+/** A server has a cluster client for each file system, and reads the whole catalog every second. */
+export const MAX_FILE_SYSTEMS = 64;
+export const MAX_CLIENT_RANGES = 64;
+const MAX_RANGE_LENGTH = 49;
+const MAX_ID = 2 ** 32 - 1;
+const MAX_MODE = 0o7777;
+
+/** How long an owner may reply after sending a read of the catalog that confirmed it. */
+export const LEASE_MS = 3_000;
+/** How long another process waits for that lease to expire. Allows for 10% of clock drift. */
+export const LEASE_WAIT_MS = 3_300;
+
+const settings = record({
+  /** The group of NFS servers that exports the file system. */
+  group: str,
+  /** The IP addresses and CIDR ranges that have access. */
+  clients: list(str, { max: MAX_CLIENT_RANGES }),
+  isReadOnly: bool,
+  squashesRoot: bool,
+  /** The quota. 0 means no limit. */
+  maxBytes: u53,
+  maxFiles: u53,
+});
+export type Settings = TypeOf<typeof settings>;
+
+export const DEFAULT_GROUP = "default";
+export const DEFAULT_SETTINGS: Settings = {
+  group: DEFAULT_GROUP,
+  clients: ["127.0.0.0/8", "::1"],
+  isReadOnly: false,
+  squashesRoot: false,
+  maxBytes: 0,
+  maxFiles: 0,
+};
+
+const rootAttributes = record({ uid: u32, gid: u32, mode: u16 });
+export type RootAttributes = TypeOf<typeof rootAttributes>;
+
+/** As in /tmp, every user can create files. */
+export const DEFAULT_ROOT: RootAttributes = { uid: 0, gid: 0, mode: 0o1777 };
+
+const owner = record({
+  client: checked(str, parsePeerName),
+  /** The name under which the server is registered. */
+  server: str,
+  label: str,
+});
+export type Owner = TypeOf<typeof owner>;
+
+/** A record is also the file system's `Layout`. */
+export const fileSystemRecord = versioned(
+  1,
+  record({
+    name: str,
+    id: str,
+    revision: u53,
+    createdMs: u53,
+    metadataPool: poolIdCodec,
+    dataPool: poolIdCodec,
+    /** Authenticates file handles (invariant F5). Never show it to users. */
+    secret: bytes,
+    /** The initial attributes of the root directory. */
+    root: rootAttributes,
+    settings,
+    /** The last server, unless it has released the file system. It may have crashed. */
+    owner: optional(owner),
+    /** A map epoch that has the pools, and by which all evicted owners were blocklisted. */
+    fenceEpoch: epochCodec,
+    /** The objects are being deleted. The record is deleted last. */
+    isRemoving: bool,
+  }),
+);
+export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
+
+export class Catalog extends RecordCatalog<FileSystemRecord> {
+  constructor(access: CatalogAccess) {
+    super(FS_SERVICE, fileSystemRecord, access);
+  }
+}
+
+export function isExportedBy(group: string, entry: FileSystemRecord): boolean {
+  return !entry.isRemoving && entry.settings.group === group;
+}
+
+export function laterEpoch(left: Epoch, right: Epoch): Epoch {
+  return left > right ? left : right;
+}
+
+export function checkSettings(value: Settings): Settings {
+  const { group, clients, maxBytes, maxFiles } = value;
+  checkName("group", group);
+  checkInteger("size quota", maxBytes, Number.MAX_SAFE_INTEGER);
+  checkInteger("file quota", maxFiles, Number.MAX_SAFE_INTEGER);
+  if (clients.length > MAX_CLIENT_RANGES)
+    throw new FileSystemError(
+      "INVALID",
+      `too many client addresses (${clients.length}): use up to ${MAX_CLIENT_RANGES} CIDR ranges`,
+    );
+  const invalid = clients.find(
+    (each) => each.length > MAX_RANGE_LENGTH || each.includes("%") || !parseIpRange(each),
+  );
+  if (invalid === undefined) return value;
+  throw new FileSystemError(
+    "INVALID",
+    `invalid client address ${JSON.stringify(invalid.slice(0, 60))}: use an IP address or a CIDR range, such as 10.0.0.0/24`,
+  );
+}
+
+export function checkRoot(root: RootAttributes): RootAttributes {
+  checkInteger("user ID", root.uid, MAX_ID);
+  checkInteger("group ID", root.gid, MAX_ID);
+  checkInteger("mode", root.mode, MAX_MODE, 8);
+  return root;
+}
+
+export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
+  if (isRemoving)
+    throw new FileSystemError(
+      "BUSY",
+      `file system ${name} is being removed; to finish, run kelp fs rm ${name}`,
+    );
+}
+
+function checkInteger(what: string, value: number, max: number, radix = 10): void {
+  if (Number.isInteger(value) && value >= 0 && value <= max) return;
+  throw new FileSystemError(
+    "INVALID",
+    `invalid ${what} ${value.toString(radix)}: use an integer from 0 to ${max.toString(radix)}`,
+  );
+}

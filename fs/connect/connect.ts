@@ -1,0 +1,103 @@
+/** Connects the file system library and the NFS server to a cluster. */
+import { randomBytes } from "node:crypto";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { PromiseCache } from "../../cluster/base/promise-cache.ts";
+import {
+  type ConnectionOptions,
+  ServiceConnection,
+} from "../../cluster/client/service-connection.ts";
+import { readEpochNode } from "../../cluster/coordination/map-reader.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import type { PoolDfRow } from "../../cluster/message/query.ts";
+import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { type FileSystemEnvironment, FS_SERVICE } from "../catalog/environment.ts";
+import { FileSystems } from "../catalog/file-systems.ts";
+
+const POOL_DF_TTL_MS = 10_000;
+const POOL_DF_TIMEOUT_MS = 1_000;
+
+export interface FileSystemConnectionOptions
+  extends ConnectionOptions,
+    Partial<Pick<FileSystemEnvironment, "randomBytes">> {}
+
+/** Wait for `client.ready()` before using `fileSystems`. */
+export class FileSystemConnection extends ServiceConnection {
+  readonly environment: FileSystemEnvironment;
+  readonly fileSystems: FileSystems;
+  readonly #poolDfQueries: PromiseCache<void>;
+  #poolDf: readonly PoolDfRow[] = [];
+  /** Every create and link checks the metadata pool, so the last result is cached. */
+  #fullness: { map: OsdMap | undefined; pool: PoolId; isFull: boolean } | undefined;
+
+  constructor(options: FileSystemConnectionOptions) {
+    super(FS_SERVICE, options);
+    const { zookeeper, io } = options;
+    const { client } = this;
+    this.#poolDfQueries = new PromiseCache(io.clock, { ttlMs: POOL_DF_TTL_MS, maxSize: 1 });
+    this.environment = {
+      ...this.fencing,
+      client,
+      randomBytes: options.randomBytes ?? randomBytes,
+      syncMap: async () => {
+        const { epoch } = await withRetries(zookeeper, async () => {
+          await zookeeper.sync(PATHS.mapEpoch);
+          return await readEpochNode(zookeeper);
+        });
+        await client.waitForEpoch(epoch);
+        return epoch;
+      },
+      ensurePools: (author, name) => this.ensurePools(author, name),
+      isPoolDeleted: (pool) =>
+        client.map !== undefined && pool <= client.map.poolIdMax && !client.map.pools.has(pool),
+      isPoolFull: (pool) => {
+        const { map } = client;
+        if (this.#fullness?.pool !== pool || this.#fullness.map !== map)
+          this.#fullness = { map, pool, isFull: map !== undefined && isPoolFull(map, pool) };
+        return this.#fullness.isFull;
+      },
+      readFreeBytes: (pool) => this.#readFreeBytes(pool),
+    };
+    this.fileSystems = new FileSystems(this.environment);
+  }
+
+  async #readFreeBytes(pool: PoolId): Promise<number | undefined> {
+    await this.#poolDfQueries.get("", () => this.#queryPoolDf());
+    const row = this.#poolDf.find((each) => each.pool === pool);
+    if (row?.maxAvailBytes === undefined) return undefined;
+    const belowQuota = (row.quotaBytes || Number.POSITIVE_INFINITY) - row.storedBytes;
+    return Math.max(0, Math.floor(Math.min(row.maxAvailBytes, belowQuota)));
+  }
+
+  /** Keeps the last figures if the controller is slow, so that `df` works without a quorum. */
+  #queryPoolDf(): Promise<void> {
+    const { clock, log } = this.fencing;
+    return new Promise((resolve) => {
+      const timer = clock.after(POOL_DF_TIMEOUT_MS, resolve);
+      void this.request({ type: "queryPoolDf" }, { timeoutMs: POOL_DF_TTL_MS })
+        .then((response) => {
+          if (response.type === "poolDf") this.#poolDf = response.rows;
+        })
+        .catch((error: unknown) => log.debug("cannot read the free space of the pools", { error }))
+        .finally(() => {
+          timer.cancel();
+          resolve();
+        });
+    });
+  }
+}
+
+function isPoolFull(map: OsdMap, pool: PoolId): boolean {
+  const { isQuotaFull = false, pgNum = 0 } = map.pools.get(pool) ?? {};
+  const full = new Set<number>(
+    [...map.osds].flatMap(([osd, { fullness }]) => (fullness === "full" ? osd : [])),
+  );
+  if (isQuotaFull || full.size === 0) return isQuotaFull;
+  const placement = placementOf(map);
+  for (let seed = 0; seed < pgNum; seed++) {
+    const sets = [placement.pgToUp({ pool, seed }), placement.pgToActing({ pool, seed })];
+    if (sets.some(({ osds }) => osds.some((osd) => full.has(osd)))) return true;
+  }
+  return false;
+}

@@ -1,0 +1,249 @@
+/**
+ * Reads, writes and truncates the data of files (invariant F4).
+ *
+ * A write stores its data first, and then commits the extent, size and mtime. A crash in between
+ * can leave bytes beyond the extent's length, which reads ignore and the next extension removes.
+ *
+ * Reads and writes share a lock per file, which a truncation takes exclusively. Writes that create
+ * or extend an object also exclude each other. Removing a file takes no lock.
+ */
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { waitForAll } from "../../cluster/base/concurrency.ts";
+import { ObjectLocks } from "../../cluster/base/object-locks.ts";
+import { type ByteRange, type ObjectRange, splitRange } from "../../cluster/client/striping.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
+import { FileError } from "../store/errors.ts";
+import type { MetadataStore } from "../store/metadata-store.ts";
+import { checkResult } from "../store/objects.ts";
+import {
+  dataAddress,
+  type Extent,
+  extentTable,
+  type Inode,
+  OBJECT_SIZE,
+  RESERVED_TABLE,
+} from "../store/schema.ts";
+import type { Transaction } from "../store/transaction.ts";
+import {
+  type CallContext,
+  checkFileSize,
+  continueTrim,
+  recordReply,
+  requireInode,
+  updateInode,
+} from "./inodes.ts";
+import type { ObjectAllocator } from "./object-allocator.ts";
+import { checkDataAccess, modeAfterWrite } from "./permissions.ts";
+import type { Caller, FileSystemOptions, Outcome, ReadResult } from "./types.ts";
+
+const ZEROS = new Uint8Array(OBJECT_SIZE);
+
+export interface FileDataOptions extends Pick<FileSystemOptions, "layout" | "quota"> {
+  readonly store: MetadataStore;
+  readonly allocator: ObjectAllocator;
+  readonly modify: <T>(caller: Caller, body: (context: CallContext) => T) => Promise<T>;
+}
+
+/** The part of a write that falls into one object. */
+interface ObjectWrite extends ObjectRange {
+  readonly caller: Caller;
+  readonly ino: number;
+  readonly data: Uint8Array;
+  /** The bytes that the call has written once this part is done. */
+  readonly writtenCount: number;
+  readonly isLast: boolean;
+}
+
+export class FileData {
+  readonly #options: FileDataOptions;
+  readonly #store: MetadataStore;
+  readonly #locks = new ObjectLocks();
+  /** The bytes that writes in flight will add. They count against the quota. */
+  #pendingBytes = 0;
+
+  constructor(options: FileDataOptions) {
+    this.#options = options;
+    this.#store = options.store;
+  }
+
+  read(caller: Caller, ino: number, { offset, length: maxLength }: ByteRange): Promise<ReadResult> {
+    return this.#withLock(`${ino}`, "shared", async () => {
+      const { inode, length, ranges, extents } = await this.#store.transact((transaction) => {
+        const inode = requireInode(transaction, ino);
+        checkDataAccess(caller, inode, "read");
+        const length = Math.max(0, Math.min(maxLength, inode.size - offset));
+        const ranges = [...splitRange({ offset, length }, OBJECT_SIZE)];
+        const extents = ranges.map(({ index }) => findExtent(transaction, inode, index));
+        return { inode, length, ranges, extents };
+      });
+      const reads = ranges.map((range, position) =>
+        this.#readObject(ino, extents[position], range),
+      );
+      const parts = (await waitForAll(reads)).flat();
+      return { inode, parts, length, isEnd: offset + length >= inode.size };
+    });
+  }
+
+  /** If a write spans objects and a later one fails, the outcome is a short write. */
+  write(caller: Caller, ino: number, offset: number, data: Uint8Array): Promise<Outcome> {
+    return this.#withLock(`${ino}`, "shared", async () => {
+      const inode = await this.#prepareChange(caller, ino);
+      checkFileSize(offset + data.byteLength);
+      let outcome: Outcome = { value: 0, file: { before: inode, after: inode } };
+      for (const range of splitRange({ offset, length: data.byteLength }, OBJECT_SIZE)) {
+        const writtenCount = outcome.value + range.length;
+        const part = data.subarray(outcome.value, writtenCount);
+        const isLast = writtenCount === data.byteLength;
+        try {
+          outcome = await this.#writeObject({
+            caller,
+            ino,
+            data: part,
+            writtenCount,
+            isLast,
+            ...range,
+          });
+        } catch (error) {
+          if (outcome.value === 0 || !(error instanceof FileError)) throw error;
+          break;
+        }
+      }
+      return outcome;
+    });
+  }
+
+  /** Runs a transaction that changes the size of a file, while no read or write of it is running. */
+  resize(caller: Caller, ino: number, body: (context: CallContext) => Outcome): Promise<Outcome> {
+    return this.#withLock(`${ino}`, "exclusive", async () => {
+      await this.#prepareChange(caller, ino);
+      const { outcome, lastExtent } = await this.#options.modify(caller, (context) => {
+        const { transaction } = context;
+        const { usedBytes } = requireInode(transaction, ino);
+        const outcome = recordReply(context, body(context));
+        const after = requireInode(transaction, ino);
+        const index = Math.floor(after.size / OBJECT_SIZE);
+        const hasShrunk = after.usedBytes < usedBytes;
+        return { outcome, lastExtent: hasShrunk && transaction.get(extentTable(ino), index) };
+      });
+      // Shortening the object only frees space, so the result does not matter.
+      if (lastExtent)
+        await this.#operate(lastExtent.object, [{ type: "truncate", size: lastExtent.length }]);
+      return outcome;
+    });
+  }
+
+  /** Checks write access, and finishes an earlier truncation so that its data cannot reappear. */
+  async #prepareChange(caller: Caller, ino: number): Promise<Inode> {
+    for (;;) {
+      const inode = await this.#store.transact((transaction) => {
+        const inode = requireInode(transaction, ino);
+        checkDataAccess(caller, inode, "write");
+        if (inode.isTrimming) continueTrim(transaction, ino);
+        return inode;
+      });
+      if (!inode.isTrimming) return inode;
+    }
+  }
+
+  async #readObject(ino: number, extent: Extent | undefined, range: ByteRange) {
+    const { offset } = range;
+    const length = Math.min(range.length, (extent?.length ?? 0) - offset);
+    if (extent === undefined || length <= 0) return [ZEROS.subarray(0, range.length)];
+    const result = await this.#operate(extent.object, [{ type: "read", offset, length }]);
+    const data = checkResult(result)?.data;
+    if (data?.byteLength !== length) return await this.#throwMissing(ino, extent.object);
+    return length === range.length ? [data] : [data, ZEROS.subarray(length, range.length)];
+  }
+
+  async #writeObject(write: ObjectWrite): Promise<Outcome> {
+    const { ino, index, offset, length } = write;
+    const result = await this.#withLock(`${ino}.${index}`, "exclusive", async () => {
+      const extent = await this.#store.transact((transaction) =>
+        findExtent(transaction, requireInode(transaction, ino), index),
+      );
+      const isOverwrite = extent !== undefined && offset + length <= extent.length;
+      return isOverwrite ? extent : await this.#extend(write, extent);
+    });
+    if ("value" in result) return result;
+    // Overwrites leave the extent as it is, so they run concurrently.
+    await this.#writeData(write, result.object, { type: "assertExists" });
+    return await this.#options.modify(write.caller, (context) => commitWrite(context, write, 0));
+  }
+
+  async #extend(write: ObjectWrite, previous: Extent | undefined): Promise<Outcome> {
+    const { allocator, modify, quota } = this.#options;
+    const length = write.offset + write.length;
+    const addedBytes = length - (previous?.length ?? 0);
+    const object = previous?.object ?? (await allocator.allocate());
+    let isPending = true;
+    const endPending = (): void => {
+      if (isPending) this.#pendingBytes -= addedBytes;
+      isPending = false;
+    };
+    this.#pendingBytes += addedBytes;
+    try {
+      const { maxBytes } = quota();
+      if (maxBytes > 0 && this.#store.counters.usedBytes + this.#pendingBytes > maxBytes)
+        throw new FileError("DQUOT");
+      await this.#writeData(write, object, previous && { type: "truncate", size: previous.length });
+      return await modify(write.caller, (context) => {
+        const { transaction } = context;
+        if (previous === undefined) transaction.delete(RESERVED_TABLE, object);
+        transaction.put(extentTable(write.ino), write.index, { object, length });
+        transaction.onCommit = endPending;
+        return commitWrite(context, write, addedBytes);
+      });
+    } catch (error) {
+      endPending();
+      if (previous === undefined && error instanceof FileError) await allocator.discard([object]);
+      throw error;
+    }
+  }
+
+  /** `guard` must fail on a missing object, so that a write cannot recreate a removed file's data. */
+  async #writeData(write: ObjectWrite, object: number, guard: ObjectStep | undefined) {
+    const { ino, offset, length, data } = write;
+    const step = { type: "write", offset, length } as const;
+    const result = await this.#operate(object, guard ? [guard, step] : [step], data);
+    if (checkResult(result) === undefined) await this.#throwMissing(ino, object);
+  }
+
+  /** Throws STALE if the file has been removed meanwhile, and otherwise reports lost data. */
+  async #throwMissing(ino: number, object: number): Promise<never> {
+    await this.#store.transact((transaction) => requireInode(transaction, ino));
+    const name = dataAddress(this.#options.layout, object).object;
+    throw new FileError("IO", `object ${name} of inode ${ino} is missing or too short`);
+  }
+
+  #operate(object: number, steps: readonly ObjectStep[], data = EMPTY_BYTES) {
+    return this.#store.client.operate(dataAddress(this.#options.layout, object), steps, { data });
+  }
+
+  async #withLock<T>(name: string, mode: "shared" | "exclusive", body: () => Promise<T>) {
+    await this.#locks.acquire(name, mode === "exclusive");
+    try {
+      return await body();
+    } finally {
+      this.#locks.release(name);
+    }
+  }
+}
+
+function findExtent(transaction: Transaction, { ino, usedBytes }: Inode, index: number) {
+  if (usedBytes === 0) transaction.assumeEmpty(extentTable(ino));
+  return transaction.get(extentTable(ino), index);
+}
+
+function commitWrite(context: CallContext, write: ObjectWrite, addedBytes: number): Outcome {
+  const { transaction, caller, nowNs } = context;
+  const inode = requireInode(transaction, write.ino);
+  transaction.counters.usedBytes += addedBytes;
+  const file = updateInode(context, inode, {
+    size: Math.max(inode.size, write.index * OBJECT_SIZE + write.offset + write.length),
+    usedBytes: inode.usedBytes + addedBytes,
+    mode: modeAfterWrite(caller, inode),
+    mtimeNs: nowNs,
+  });
+  const outcome = { value: write.writtenCount, file };
+  return write.isLast ? recordReply(context, outcome) : outcome;
+}

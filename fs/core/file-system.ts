@@ -1,0 +1,282 @@
+/**
+ * One open file system: the operations that the NFS procedures call.
+ *
+ * Every change is durable before its call returns. A FileError is a final result. After any other
+ * error the outcome is unknown, and the client must retransmit the call.
+ */
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { TransientMap } from "../../cluster/base/transient-map.ts";
+import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
+import { FileError } from "../store/errors.ts";
+import { MetadataStore } from "../store/metadata-store.ts";
+import type { Reply } from "../store/reply-cache.ts";
+import { type ByteString, type Counters, type Inode, ROOT_INO } from "../store/schema.ts";
+import type { Transaction } from "../store/transaction.ts";
+import { findSlot, listEntries, type Slot } from "./directories.ts";
+import { FileData } from "./file-data.ts";
+import {
+  allocateInode,
+  type CallContext,
+  findInode,
+  recordReply,
+  requireInode,
+  setAttributes,
+  updateInode,
+} from "./inodes.ts";
+import { create, link, remove, rename } from "./namespace.ts";
+import { ObjectAllocator } from "./object-allocator.ts";
+import { EXECUTE, permissionsOf } from "./permissions.ts";
+import type {
+  AttributeChanges,
+  Caller,
+  FileSystemOptions,
+  Listing,
+  ListOptions,
+  Location,
+  NewFile,
+  Outcome,
+  ReadResult,
+} from "./types.ts";
+
+/** Maximum inodes that all listings of a file system load at a time. */
+const MAX_CONCURRENT_LOADS = 32;
+const ERROR_LOG_INTERVAL_MS = 10_000;
+const NS_PER_MS = 1_000_000n;
+const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
+
+export class FileSystem {
+  readonly #options: FileSystemOptions;
+  readonly #store: MetadataStore;
+  readonly #allocator: ObjectAllocator;
+  readonly #data: FileData;
+  readonly #runningCalls = new TransientMap<ByteString, Promise<Outcome>>();
+  readonly #loadSlots = new Semaphore(MAX_CONCURRENT_LOADS);
+  readonly #drained = new Waiters();
+  #runningCount = 0;
+  #isClosing = false;
+  #lastTimeNs = 0n;
+  #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
+
+  /** Replays the journal, or creates the root directory. The previous server must be fenced. */
+  static async open(options: FileSystemOptions): Promise<FileSystem> {
+    const fileSystem = new FileSystem(await MetadataStore.open(options), options);
+    try {
+      await fileSystem.#modify(SUPERUSER, (context) => {
+        if (context.transaction.counters.nextIno !== ROOT_INO) return;
+        const fields = { type: "directory", parent: ROOT_INO, ...options.root } as const;
+        updateInode(context, allocateInode(context, fields), {});
+      });
+      await fileSystem.#allocator.recover();
+      return fileSystem;
+    } catch (error) {
+      fileSystem.abort(error);
+      throw error;
+    }
+  }
+
+  private constructor(store: MetadataStore, options: FileSystemOptions) {
+    const allocator = new ObjectAllocator(store, options);
+    this.#options = options;
+    this.#store = store;
+    this.#allocator = allocator;
+    this.#data = new FileData({ ...options, store, allocator, modify: this.#modify });
+  }
+
+  get usage(): Counters {
+    return this.#store.counters;
+  }
+
+  getAttributes(ino: number): Promise<Inode> {
+    return this.#query((transaction) => requireInode(transaction, ino));
+  }
+
+  lookup(caller: Caller, location: Location): Promise<Pick<Slot, "directory" | "inode">> {
+    return this.#query((transaction) => findSlot(transaction, caller, location));
+  }
+
+  async list(caller: Caller, ino: number, options: ListOptions): Promise<Listing> {
+    const listing = await this.#query((transaction) =>
+      listEntries(transaction, caller, ino, options),
+    );
+    if (!options.withInodes || !(permissionsOf(caller, listing.directory) & EXECUTE))
+      return listing;
+    // One transaction would load the uncached inodes one after another.
+    const entries = [...listing.entries];
+    await forEachConcurrently(entries.entries(), this.#loadSlots, async ([position, entry]) => {
+      const inode = await this.#query((transaction) => findInode(transaction, entry.ino));
+      entries[position] = { inode, ...entry };
+    });
+    return { ...listing, entries };
+  }
+
+  read(caller: Caller, ino: number, range: ByteRange): Promise<ReadResult> {
+    return this.#track(() => this.#data.read(caller, ino, range));
+  }
+
+  write(caller: Caller, ino: number, offset: number, data: Uint8Array): Promise<Outcome> {
+    return this.#once(caller, () => this.#data.write(caller, ino, offset, data));
+  }
+
+  /** Fails with NOT_SYNC if `guardCtimeNs` is set and differs from the file's ctime. */
+  setAttributes(
+    caller: Caller,
+    ino: number,
+    changes: AttributeChanges,
+    guardCtimeNs?: bigint,
+  ): Promise<Outcome> {
+    const body = (context: CallContext): Outcome => {
+      const inode = requireInode(context.transaction, ino);
+      if ((guardCtimeNs ?? inode.ctimeNs) !== inode.ctimeNs) throw new FileError("NOT_SYNC");
+      return { value: 0, file: setAttributes(context, inode, changes) };
+    };
+    if (changes.size === undefined) return this.#modifyOnce(caller, body);
+    return this.#once(caller, () => this.#data.resize(caller, ino, body));
+  }
+
+  create(caller: Caller, location: Location, newFile: NewFile): Promise<Outcome> {
+    return this.#once(caller, () => this.#create(caller, location, newFile));
+  }
+
+  link(caller: Caller, ino: number, location: Location): Promise<Outcome> {
+    return this.#modifyOnce(caller, (context) => link(context, ino, location));
+  }
+
+  remove(caller: Caller, location: Location): Promise<Outcome> {
+    return this.#modifyOnce(caller, (context) => remove(context, location, false));
+  }
+
+  removeDirectory(caller: Caller, location: Location): Promise<Outcome> {
+    return this.#modifyOnce(caller, (context) => remove(context, location, true));
+  }
+
+  rename(caller: Caller, from: Location, to: Location): Promise<Outcome> {
+    return this.#modifyOnce(caller, (context) => rename(context, from, to));
+  }
+
+  /** Finishes the running calls. If this resolves, no object operation is in flight. */
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    await this.#allocator.stop();
+    while (this.#runningCount > 0) await this.#drained.wait();
+    await this.#store.close();
+  }
+
+  /** Stops without waiting. Also call this after `onFailure`. */
+  abort(reason: unknown): void {
+    void this.#allocator.stop();
+    this.#store.stop(reason);
+  }
+
+  /** Resizing an existing file needs its lock, and therefore a second transaction. */
+  async #create(caller: Caller, location: Location, newFile: NewFile): Promise<Outcome> {
+    const { size } = newFile.attributes;
+    const needsResize = ({ directory }: Outcome) => directory === undefined && size !== undefined;
+    for (;;) {
+      const outcome = await this.#modify(caller, (context) => {
+        const created = create(context, location, newFile);
+        return needsResize(created) ? created : recordReply(context, created);
+      });
+      if (!needsResize(outcome)) return outcome;
+      const ino = outcome.value;
+      try {
+        return await this.#data.resize(caller, ino, (context) => ({
+          value: ino,
+          file: setAttributes(context, requireInode(context.transaction, ino), { size }),
+        }));
+      } catch (error) {
+        // Start over if the file was removed. The client would apply STALE to the directory.
+        if (!(error instanceof FileError && error.code === "STALE")) throw error;
+      }
+    }
+  }
+
+  #query<T>(body: (transaction: Transaction) => T): Promise<T> {
+    return this.#track(() => this.#store.transact(body));
+  }
+
+  readonly #modify = <T>(caller: Caller, body: (context: CallContext) => T): Promise<T> =>
+    this.#store.transact((transaction) => {
+      const result = body({
+        transaction,
+        caller,
+        nowNs: this.#nextTimeNs(),
+        limits: this.#options,
+      });
+      if (transaction.counters.usedBytes < this.usage.usedBytes)
+        transaction.onCommit = () => this.#allocator.scheduleCollection();
+      return result;
+    });
+
+  #modifyOnce(caller: Caller, body: (context: CallContext) => Outcome): Promise<Outcome> {
+    return this.#once(caller, () =>
+      this.#modify(caller, (context) => recordReply(context, body(context))),
+    );
+  }
+
+  /** Executes a call unless it is a retransmission of a running or finished one (invariant F3). */
+  async #once({ callId }: Caller, execute: () => Promise<Outcome>): Promise<Outcome> {
+    if (callId === undefined) return await this.#track(execute);
+    const original = this.#runningCalls.get(callId);
+    if (original !== undefined) return await original;
+    const running = this.#track(() => this.#replayOrExecute(callId, execute));
+    this.#runningCalls.set(callId, running);
+    try {
+      return await running;
+    } finally {
+      this.#runningCalls.delete(callId);
+    }
+  }
+
+  async #replayOrExecute(callId: ByteString, execute: () => Promise<Outcome>): Promise<Outcome> {
+    const reply = this.#store.findReply(callId);
+    if (reply?.error !== undefined) throw new FileError(reply.error);
+    if (reply !== undefined) return { value: reply.value };
+    try {
+      const outcome = await execute();
+      await this.#ensureRecorded({ callId, error: undefined, value: outcome.value });
+      return outcome;
+    } catch (error) {
+      if (error instanceof FileError)
+        await this.#ensureRecorded({ callId, error: error.code, value: 0 });
+      throw error;
+    }
+  }
+
+  /** Journals the reply to a call that has no final transaction: a failure or a short write. */
+  async #ensureRecorded(reply: Reply): Promise<void> {
+    if (this.#store.findReply(reply.callId) !== undefined) return;
+    await this.#store.transact(({ replies }) => replies.push(reply));
+  }
+
+  async #track<T>(execute: () => Promise<T>): Promise<T> {
+    if (this.#isClosing) throw new ClusterError("INTERRUPTED", "the file system is closing");
+    this.#runningCount += 1;
+    try {
+      return await execute();
+    } catch (error) {
+      if (error instanceof FileError && error.code === "IO") this.#logIoError(error);
+      throw error;
+    } finally {
+      this.#runningCount -= 1;
+      if (this.#isClosing) this.#drained.wakeAll();
+    }
+  }
+
+  /** NFS gives the client only an error code, so the log has to name the damaged object. */
+  #logIoError({ message }: FileError): void {
+    const { clock, log, layout } = this.#options;
+    if (clock.nowMs() < this.#nextErrorLogAtMs) return;
+    this.#nextErrorLogAtMs = clock.nowMs() + ERROR_LOG_INTERVAL_MS;
+    log.error(`I/O error: ${message}`, { fileSystem: layout.id });
+  }
+
+  /** Clients detect changes by timestamp, so changes within one millisecond get distinct ones. */
+  #nextTimeNs(): bigint {
+    const wallMs = BigInt(Math.floor(this.#options.clock.wallMs()));
+    const isSameMs = this.#lastTimeNs / NS_PER_MS === wallMs;
+    this.#lastTimeNs = isSameMs ? this.#lastTimeNs + 1n : wallMs * NS_PER_MS;
+    return this.#lastTimeNs;
+  }
+}

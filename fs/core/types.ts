@@ -1,0 +1,100 @@
+/** The arguments and results of file operations. */
+import type { StoreOptions } from "../store/metadata-store.ts";
+import type { ByteString, Inode } from "../store/schema.ts";
+
+export const MAX_NAME_SIZE = 255;
+export const MAX_TARGET_SIZE = 4_095;
+export const MAX_FILE_SIZE = 2 ** 50;
+export const MAX_LINKS = 65_000;
+/** A directory is stored in one object, which recovery copies as a whole. */
+export const MAX_DIRECTORY_ENTRIES = 1_000_000;
+
+/** A limit of 0 means none. */
+export interface Quota {
+  readonly maxBytes: number;
+  readonly maxFiles: number;
+}
+
+export interface FileSystemOptions extends StoreOptions {
+  /** The attributes of the root directory, if the file system is new. */
+  readonly root: Pick<Inode, "uid" | "gid" | "mode">;
+  readonly quota: () => Quota;
+  /** Whether the metadata pool has reached its quota or has a full OSD. */
+  readonly isFull: () => boolean;
+}
+
+export interface Caller {
+  readonly uid: number;
+  readonly gid: number;
+  readonly groups: readonly number[];
+  /** Up to 16 bytes that identify a modifying call. A retransmission gets the first outcome. */
+  readonly callId?: ByteString | undefined;
+}
+
+/** A name in a directory. */
+export interface Location {
+  readonly directory: number;
+  readonly name: ByteString;
+}
+
+export interface AttributeChanges {
+  readonly mode?: number | undefined;
+  readonly uid?: number | undefined;
+  readonly gid?: number | undefined;
+  readonly size?: number | undefined;
+  readonly atimeNs?: bigint | "now" | undefined;
+  readonly mtimeNs?: bigint | "now" | undefined;
+}
+
+export interface NewFile extends Pick<Inode, "type" | "target" | "device" | "verifier"> {
+  readonly attributes: AttributeChanges;
+  /** Accepts an existing regular file, and applies only the size to it. */
+  readonly isUnchecked?: boolean;
+}
+
+/** An inode immediately before and after an operation (NFS's weak cache consistency data). */
+export interface InodeChange {
+  readonly before: Inode;
+  readonly after: Inode;
+}
+
+/** The result of a modifying call. A retransmission may get only `value`. */
+export interface Outcome {
+  /** The inode number from `create`, or the byte count from `write`. Otherwise 0. */
+  readonly value: number;
+  /** The file that was created, linked, written or given new attributes. */
+  readonly file?: InodeChange;
+  /** The directory that was changed. For a rename, this is the source. */
+  readonly directory?: InodeChange;
+  readonly targetDirectory?: InodeChange;
+}
+
+export interface ListedEntry {
+  readonly name: ByteString;
+  readonly ino: number;
+  /** Continues the listing after this entry, even if the entry has been removed. */
+  readonly cookie: number;
+  readonly inode?: Inode | undefined;
+}
+
+export interface ListOptions {
+  /** 0 starts a listing, whose first entries are "." and "..". */
+  readonly cookie: number;
+  readonly limit: number;
+  /** Adds the entries' inodes, if the caller may search the directory. */
+  readonly withInodes: boolean;
+}
+
+export interface Listing {
+  readonly directory: Inode;
+  readonly entries: readonly ListedEntry[];
+  readonly isEnd: boolean;
+}
+
+export interface ReadResult {
+  readonly inode: Inode;
+  /** The data in order. The buffers must not be modified. */
+  readonly parts: readonly Uint8Array[];
+  readonly length: number;
+  readonly isEnd: boolean;
+}

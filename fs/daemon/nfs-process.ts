@@ -1,0 +1,160 @@
+/** Assembles and starts an NFS server process. It keeps no local state. */
+import { readFile, readlink } from "node:fs/promises";
+import { createServer } from "node:net";
+import { hostname, networkInterfaces } from "node:os";
+import { processIo } from "../../cluster/client/service-connection.ts";
+import {
+  announceService,
+  formatServiceUrl,
+  joinCluster,
+  type ServiceOptions,
+  serveMetrics,
+} from "../../cluster/coordination/service-daemon.ts";
+import { limitConnections } from "../../cluster/net/limited-network.ts";
+import { listenOn, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
+import { Metrics } from "../../cluster/runtime/metrics.ts";
+import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
+import { checkName } from "../catalog/environment.ts";
+import { DEFAULT_GROUP } from "../catalog/record.ts";
+import { FileSystemConnection } from "../connect/connect.ts";
+import { NfsServer, registerWithRpcbind } from "../nfs/server.ts";
+import { GroupMember, type OpenPort } from "../server/group-member.ts";
+import { PageCache } from "../store/page-cache.ts";
+import { addNfsMetrics, type ServerState } from "./nfs-metrics.ts";
+
+/** Linux clients reconnect 3, 9 and 21 s after a crash, so a standby must listen within 9 s. */
+export const NFS_SESSION_TIMEOUT_MS = 5_000;
+
+export interface RunNfsOptions extends ServiceOptions {
+  readonly listen: string;
+  readonly group?: string | undefined;
+  /** The host in the registered URL. Defaults to the listen address, or else to `host`. */
+  readonly publicHost?: string | undefined;
+  /** Registers with the host's rpcbind while the server is active. */
+  readonly rpcbind?: boolean | undefined;
+  /** Called when the server has become active and is listening, and when it stops being active. */
+  readonly onActiveChange?: ((isActive: boolean) => void) | undefined;
+}
+
+export interface RunningNfsServer {
+  readonly name: string;
+  /** The address on which the server listens while it is active. */
+  readonly address: string;
+  /** `nfs://host:port`. */
+  readonly url: string;
+  readonly metrics: Metrics;
+  readonly httpAddress: string | undefined;
+  isActive(): boolean;
+  /** Whether the server is active and can read the catalog. */
+  isReady(): boolean;
+}
+
+/** Resolves when the server is accepting connections, or has become a standby. */
+export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsServer> {
+  const { keyring, log, shutdown, fail, host } = options;
+  const group = checkName("group", options.group ?? DEFAULT_GROUP);
+  const zookeeper = await joinCluster("nfs", options);
+  const machine = { clock, network: limitConnections(options.network ?? tcpNetwork) };
+  const io = processIo({ machine, keyring, log, fail });
+  const connection = new FileSystemConnection({
+    zookeeper,
+    io,
+    log,
+    fail,
+    label: `nfs on ${host}`,
+  });
+  shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });
+  await connection.client.ready();
+  const state: ServerState = { group, isActive: false, serving: undefined };
+  const metrics = new Metrics();
+  const { observe, onTenureFailure } = addNfsMetrics(metrics, state);
+  const httpAddress = await serveMetrics(options, {
+    metrics,
+    whyNotReady: () => whyNotReady(state),
+  });
+  const name = io.newId();
+  const address = await choosePort(options.listen);
+  const url = formatServiceUrl("nfs", options, address);
+  let registration: ReturnType<typeof announceService> | undefined;
+  const member = new GroupMember({
+    zookeeper,
+    environment: connection.environment,
+    name,
+    group,
+    endpoint: `${await identifyNetwork()} ${address}`,
+    cache: new PageCache(),
+    fail,
+    onTenureFailure,
+    listen: async (exports) => {
+      const server = new NfsServer({ exports, clock, log, observe });
+      const port = await openPort(server, address, options.rpcbind === true);
+      state.serving = { server, exports };
+      return {
+        close: () => {
+          state.serving = undefined;
+          return port.close();
+        },
+      };
+    },
+    onActiveChange: (isActive) => {
+      state.isActive = isActive;
+      registration?.updateGroup({ name: group, isActive });
+      options.onActiveChange?.(isActive);
+    },
+  });
+  shutdown.register({ name: "NFS port", phase: "stop accepting", close: () => member.stop() });
+  await member.started();
+  registration = announceService("nfs", options, zookeeper, {
+    name,
+    address,
+    publicUrl: url,
+    httpAddress,
+    group: { name: group, isActive: state.isActive },
+  });
+  if (!state.isActive) log.info(`standing by for group ${group}`);
+  const isReady = () => whyNotReady(state) === undefined;
+  return { name, address, url, metrics, httpAddress, isActive: () => state.isActive, isReady };
+}
+
+/** Only the active server is ready, so that a load balancer can follow it. */
+function whyNotReady({ group, isActive, serving }: ServerState): string | undefined {
+  if (!isActive) return `standby for group ${group}`;
+  return serving?.exports.isCurrent ? undefined : "cannot read the catalog of file systems";
+}
+
+async function openPort(
+  server: NfsServer,
+  address: string,
+  usesRpcbind: boolean,
+): Promise<OpenPort> {
+  const boundAddress = await server.listen(address);
+  if (!usesRpcbind) return server;
+  try {
+    const unregister = await registerWithRpcbind(boundAddress);
+    return { close: () => unregister().then(() => server.close()) };
+  } catch (error) {
+    await server.close();
+    throw error;
+  }
+}
+
+/** Replaces port 0 with a free port. The address must stay the same while the process runs. */
+async function choosePort(address: string): Promise<string> {
+  if (parseAddress(address).port !== 0) return address;
+  const listener = await listenOn(createServer(), address);
+  await listener.close();
+  return listener.address;
+}
+
+/** Identifies the network stack. Containers can share a host name without sharing their ports. */
+async function identifyNetwork(): Promise<string> {
+  try {
+    const bootId = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
+    return `${bootId.trim()} ${await readlink("/proc/self/ns/net")}`;
+  } catch {
+    const external = Object.values(networkInterfaces())
+      .flat()
+      .find((each) => each?.internal === false);
+    return `${hostname()} ${external?.address}`;
+  }
+}

@@ -1,0 +1,70 @@
+/** Applies an export's options to a call (invariant F5), and identifies the call and its caller. */
+import { hash } from "node:crypto";
+import { isInRange, parseIpRange } from "../../cluster/base/ip-range.ts";
+import { memoize } from "../../cluster/base/memoize.ts";
+import { freshXxh64, payloadChecksum } from "../../cluster/wire/checksum.ts";
+import { bytes, encode, list, record, str, u32, u64 } from "../../cluster/wire/codec.ts";
+import type { Caller } from "../core/types.ts";
+import type { Call } from "../rpc/service.ts";
+import { CLIENT_ID_SIZE } from "../store/reply-cache.ts";
+import type { ByteString } from "../store/schema.ts";
+import type { ExportOptions } from "./exports.ts";
+
+const NOBODY = 65_534;
+const ANONYMOUS = { machineName: new Uint8Array(), uid: NOBODY, gid: NOBODY, groups: [] };
+const CALL_DIGEST_SIZE = 9;
+/** Arguments beyond this size are first reduced with xxHash, because SHA-256 would slow WRITE. */
+const MAX_DIGESTED_SIZE = 1_024;
+
+const matchers = new WeakMap<readonly string[], (host: string) => boolean>();
+
+export function allowsHost({ clients }: ExportOptions, host: string): boolean {
+  let matches = matchers.get(clients);
+  if (matches === undefined) {
+    matches = createMatcher(clients);
+    matchers.set(clients, matches);
+  }
+  return matches(host);
+}
+
+function createMatcher(clients: readonly string[]): (host: string) => boolean {
+  const ranges = clients.flatMap((client) => parseIpRange(client) ?? []);
+  return memoize((host) => ranges.some((range) => isInRange(host, range)));
+}
+
+const squash = (id: number): number => (id === 0 ? NOBODY : id);
+
+export function callerOf(call: Call, options: ExportOptions, callId?: ByteString): Caller {
+  const { uid, gid, groups } = call.credential ?? ANONYMOUS;
+  if (!options.squashesRoot) return { uid, gid, groups, callId };
+  return { uid: squash(uid), gid: squash(gid), groups: groups.map(squash), callId };
+}
+
+/** Omits the client's port and the credential's stamp, which can change in a retransmission. */
+const callIdentity = record({
+  host: str,
+  xid: u32,
+  procedure: u32,
+  credential: record({ machineName: bytes, uid: u32, gid: u32, groups: list(u32, { max: 16 }) }),
+  args: bytes,
+  argsChecksum: u64,
+});
+
+const identifyClient = memoize((host) => hash("sha256", host, "binary").slice(0, CLIENT_ID_SIZE));
+
+/** Returns the ID by which any server recognizes a retransmission of the call (invariant F3). */
+export function identifyCall(call: Call): ByteString {
+  const { xid, procedure, credential, encodedArgs } = call;
+  const { host } = call.peer;
+  // The checksums of a WRITE's data are cached, and reused when the data is sent to an OSD.
+  const { data = [encodedArgs] } = call.args as { data?: readonly Uint8Array[] };
+  const identity = encode(callIdentity, {
+    host,
+    xid,
+    procedure: procedure.id,
+    credential: credential ?? ANONYMOUS,
+    args: encodedArgs.subarray(0, MAX_DIGESTED_SIZE),
+    argsChecksum: encodedArgs.length > MAX_DIGESTED_SIZE ? payloadChecksum(data, freshXxh64) : 0n,
+  });
+  return identifyClient(host) + hash("sha256", identity, "binary").slice(0, CALL_DIGEST_SIZE);
+}

@@ -1,0 +1,86 @@
+/** The steps that precede every NFS procedure: find the export, authorize, and verify the handle. */
+import type { FileSystem } from "../core/file-system.ts";
+import type { Caller, InodeChange } from "../core/types.ts";
+import type { Call, Handler } from "../rpc/service.ts";
+import { FileError } from "../store/errors.ts";
+import type { Inode } from "../store/schema.ts";
+import { allowsHost, callerOf, identifyCall } from "./access.ts";
+import type { Export, ExportTable } from "./exports.ts";
+import { fileSystemIdOf, type HandleSigner, signerOf } from "./handles.ts";
+import type { Attributes, Failure, Wcc } from "./protocol.ts";
+
+const NO_DEVICE = { major: 0, minor: 0 };
+
+/** An authorized call. */
+export interface Context {
+  readonly exported: Export;
+  readonly files: FileSystem;
+  readonly signer: HandleSigner;
+  readonly caller: Caller;
+  /** The inode that the call's first handle names. */
+  readonly ino: number;
+}
+
+export type Operation<Args, Result> = (context: Context, args: Args) => Promise<Result>;
+
+export function createHandler<Args extends { readonly handle: Uint8Array }, Result>(
+  exports: ExportTable,
+  kind: "read" | "modify",
+  operation: Operation<Args, Result>,
+): Handler<Args, Result | Failure> {
+  const checkOptions = ({ options }: Export, { peer }: Call): Failure | undefined => {
+    if (!allowsHost(options, peer.host)) return { status: "ACCES" };
+    return kind === "modify" && options.isReadOnly ? { status: "ROFS" } : undefined;
+  };
+  const run = async (args: Args, call: Call): Promise<Result | Failure> => {
+    try {
+      const id = fileSystemIdOf(args.handle);
+      if (id === undefined) return { status: "BADHANDLE" };
+      const exported = await exports.findById(id);
+      if (exported === undefined) return { status: "STALE" };
+      const refusal = checkOptions(exported, call);
+      if (refusal !== undefined) return refusal;
+      const signer = signerOf(exported);
+      const ino = signer.verify(args.handle);
+      if (ino === undefined) return { status: "BADHANDLE" };
+      const files = await exported.fileSystem();
+      // During a takeover, the client may have given up and the options may have changed.
+      call.peer.signal.throwIfAborted();
+      const callId = kind === "modify" ? identifyCall(call) : undefined;
+      const caller = callerOf(call, exported.options, callId);
+      const context = { exported, files, signer, caller, ino };
+      return checkOptions(exported, call) ?? (await operation(context, args));
+    } catch (error) {
+      return toFailure(error);
+    }
+  };
+  return { run };
+}
+
+/** Rethrows any error but a FileError, because the outcome of the call is unknown. */
+export function toFailure(error: unknown): Failure {
+  if (error instanceof FileError) return { status: error.code };
+  throw error;
+}
+
+export function attributesOf({ signer }: Context, inode: Inode): Attributes {
+  return {
+    type: inode.type,
+    mode: inode.mode,
+    nlink: inode.nlink,
+    uid: inode.uid,
+    gid: inode.gid,
+    size: inode.size,
+    usedBytes: inode.usedBytes,
+    device: inode.device ?? NO_DEVICE,
+    fsid: signer.fsid,
+    ino: inode.ino,
+    atimeNs: inode.atimeNs,
+    mtimeNs: inode.mtimeNs,
+    ctimeNs: inode.ctimeNs,
+  };
+}
+
+export function wccOf(context: Context, change: InodeChange | undefined): Wcc | undefined {
+  return change && { before: change.before, after: attributesOf(context, change.after) };
+}

@@ -1,0 +1,2 @@
+/** NFS and MOUNT share this port. */
+export const DEFAULT_NFS_PORT = 2049;

@@ -1,0 +1,210 @@
+/**
+ * One client's connection: reassembles records and runs their calls concurrently.
+ *
+ * Each call acquires its memory in one step, because calls that hold some memory while they wait for
+ * more could deadlock. A large record does so before it is received. A small record does so after it
+ * has been decoded, when the size of its result is known.
+ */
+import { EMPTY_BYTES, transientBytes } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import type { Account, Group, MemoryBudget } from "../../cluster/net/budget.ts";
+import type { Channel } from "../../cluster/net/channel.ts";
+import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
+import { uninitializedBytes } from "../../cluster/wire/writer.ts";
+import { encodeRefusal, encodeResult, LAST_FRAGMENT, MARK_SIZE, sizeOf } from "./message.ts";
+import { type Call, decodeCall, type Peer, type RefusedCall, type Service } from "./service.ts";
+
+/** Leaves room for the headers of a 1 MiB WRITE. */
+export const MAX_RECORD_SIZE = (1 << 20) + 4_096;
+const MAX_SMALL_RECORD_SIZE = 2_048;
+/** The memory reserved for every call. It covers a small record and a small result. */
+const CALL_COST = 16 << 10;
+const NEVER = Number.POSITIVE_INFINITY;
+
+export interface CallSummary {
+  /** The procedure's name in lower case, or "unknown" after an RPC error. */
+  readonly procedure: string;
+  /** The size of the arguments. */
+  readonly receivedBytes: number;
+  readonly sentBytes: number;
+}
+
+/** `error` is an RPC error such as GARBAGE_ARGS, or the status of a result other than OK. */
+export type CallObserver = (call: CallSummary, latencyMs: number, error?: string) => void;
+
+export interface ConnectionOptions {
+  readonly services: readonly Service[];
+  readonly clock: Clock;
+  readonly budget: MemoryBudget;
+  readonly observe?: CallObserver | undefined;
+  /** Called if a handler rejects while the connection is open. */
+  onFailure(call: Call, error: unknown): void;
+}
+
+export class RpcConnection implements Account, Peer {
+  readonly host: string;
+  readonly signal: AbortSignal;
+  readonly group: Group;
+  usedBytes = 0;
+  /** When the latest record began, or the connection was opened. */
+  activeAtMs: number;
+  readonly #channel: Channel;
+  readonly #options: ConnectionOptions;
+  readonly #replies: ReplyQueue;
+  readonly #mark = Buffer.alloc(MARK_SIZE);
+  /** The first `#size` bytes hold the fragments that have been announced so far. */
+  #record = EMPTY_BYTES;
+  #size = 0;
+  /** Set while a large record is being received. */
+  #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
+  /** Set once no more calls are accepted. */
+  #closeReason: string | undefined;
+
+  constructor(channel: Channel, host: string, group: Group, options: ConnectionOptions) {
+    this.host = host;
+    this.signal = channel.signal;
+    this.group = group;
+    this.activeAtMs = options.clock.nowMs();
+    this.#channel = channel;
+    this.#options = options;
+    this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
+    options.budget.open(this);
+    this.signal.addEventListener("abort", () => this.#onClosed());
+    this.#expectMark();
+  }
+
+  stalledSinceMs(): number {
+    return Math.min(this.#receiving?.sinceMs ?? NEVER, this.#replies.sendingSinceMs);
+  }
+
+  close(reason: string): void {
+    this.#channel.close(reason);
+  }
+
+  /** Accepts no more calls, and closes the connection once the running ones are answered. */
+  finish(reason: string): void {
+    this.#closeReason ??= reason;
+    this.#channel.stopReading();
+    this.#release(this.#resetRecord());
+  }
+
+  readonly #expectMark = (): void => {
+    if (this.#closeReason === undefined) this.#channel.expect(this.#mark, this.#onMark);
+  };
+
+  readonly #onMark = (): void => {
+    const { clock } = this.#options;
+    if (this.#size === 0) this.activeAtMs = clock.nowMs();
+    const mark = this.#mark.readUInt32BE();
+    const isLast = mark >= LAST_FRAGMENT;
+    const size = this.#size + (mark & ~LAST_FRAGMENT);
+    if (size > MAX_RECORD_SIZE) {
+      this.close(`a record of ${size} bytes exceeds the limit of ${MAX_RECORD_SIZE}`);
+    } else if (size <= this.#record.length) {
+      this.#receiveFragment(this.#record, size, isLast);
+    } else if (size <= MAX_SMALL_RECORD_SIZE) {
+      this.#receiveFragment(transientBytes(isLast ? size : MAX_SMALL_RECORD_SIZE), size, isLast);
+    } else {
+      const capacity = isLast ? size : MAX_RECORD_SIZE;
+      const cost = CALL_COST + capacity;
+      this.#acquire(cost, () => {
+        this.#receiving = { cost, sinceMs: clock.nowMs() };
+        const record = uninitializedBytes(capacity);
+        record.set(this.#record.subarray(0, this.#size));
+        this.#receiveFragment(record, size, isLast);
+      });
+    }
+  };
+
+  #receiveFragment(record: Uint8Array, size: number, isLast: boolean): void {
+    const fragment = record.subarray(this.#size, size);
+    this.#record = record;
+    this.#size = size;
+    const next = isLast ? this.#onRecord : this.#expectMark;
+    if (fragment.length === 0) next();
+    else this.#channel.expect(fragment, next);
+  }
+
+  readonly #onRecord = (): void => {
+    const call = decodeCall(this.#options.services, this, this.#record.subarray(0, this.#size));
+    if (call === undefined) {
+      this.close("a record is not an RPC call");
+      return;
+    }
+    const acquired = this.#resetRecord();
+    const resultCost = "refusal" in call ? 0 : (call.procedure.resultCost?.(call.args) ?? 0);
+    if (acquired === 0) {
+      const cost = CALL_COST + resultCost;
+      this.#acquire(cost, () => this.#start(call, cost));
+    } else if (resultCost === 0) {
+      this.#start(call, acquired);
+    } else {
+      // No procedure has both large arguments and a large result.
+      this.#start({ xid: call.xid, refusal: { type: "GARBAGE_ARGS" } }, acquired);
+    }
+  };
+
+  /** Forgets the current record, and returns the memory that was acquired for it. */
+  #resetRecord(): number {
+    const cost = this.#receiving?.cost ?? 0;
+    this.#receiving = undefined;
+    this.#record = EMPTY_BYTES;
+    this.#size = 0;
+    return cost;
+  }
+
+  #start(call: Call | RefusedCall, cost: number): void {
+    if ("refusal" in call) {
+      const reply = encodeRefusal(call.xid, call.refusal);
+      const summary = { procedure: "unknown", receivedBytes: 0, sentBytes: sizeOf(reply) };
+      this.#options.observe?.(summary, 0, call.refusal.type);
+      this.#replies.push(reply, cost);
+    } else {
+      void this.#execute(call, cost, this.activeAtMs);
+    }
+    this.#expectMark();
+  }
+
+  async #execute(call: Call, cost: number, startedAtMs: number): Promise<void> {
+    const { procedure, encodedArgs } = call;
+    const { clock, observe, onFailure } = this.#options;
+    try {
+      const result = await procedure.run(call.args, call);
+      this.signal.throwIfAborted();
+      const reply = encodeResult(call.xid, procedure.result, result);
+      observe?.(
+        { procedure: procedure.name, receivedBytes: encodedArgs.length, sentBytes: sizeOf(reply) },
+        clock.nowMs() - startedAtMs,
+        result.status === "OK" ? undefined : result.status,
+      );
+      this.#replies.push(reply, cost);
+    } catch (error) {
+      if (!this.signal.aborted) onFailure(call, error);
+      // The outcome is unknown. The client reconnects and retransmits the call (invariant F3).
+      this.close("a call failed");
+      this.#release(cost);
+    }
+  }
+
+  #acquire(cost: number, proceed: () => void): void {
+    const { budget } = this.#options;
+    if (budget.tryAcquire(this, cost)) proceed();
+    else
+      budget.wait(this, cost, () => {
+        if (this.#closeReason === undefined) proceed();
+        else this.#release(cost);
+      });
+  }
+
+  #release(cost: number): void {
+    this.#options.budget.release(this, cost);
+    if (this.#closeReason !== undefined && this.usedBytes === 0) this.close(this.#closeReason);
+  }
+
+  /** Running calls keep their memory until they end. */
+  #onClosed(): void {
+    this.#closeReason ??= "the connection was closed";
+    this.#options.budget.close(this);
+    this.#options.budget.release(this, this.#resetRecord() + this.#replies.discard());
+  }
+}

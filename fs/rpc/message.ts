@@ -1,0 +1,168 @@
+/** The messages of ONC RPC version 2, and their record marking over TCP (RFC 5531). */
+import { assert } from "../../cluster/base/assert.ts";
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { type Codec, checked, record, type TypeOf } from "../../cluster/wire/codec.ts";
+import type { Reader } from "../../cluster/wire/reader.ts";
+import { Writer } from "../../cluster/wire/writer.ts";
+import { array, empty, opaque, paddingOf, uint, union } from "./xdr.ts";
+
+export const RPC_VERSION = 2;
+export const AUTH_NONE = 0;
+export const AUTH_SYS = 1;
+export const AUTH_BADCRED = 1;
+/** Each fragment of a record starts with a mark: its size, plus LAST_FRAGMENT if it is the last. */
+export const MARK_SIZE = 4;
+export const LAST_FRAGMENT = 2 ** 31;
+const CALL = 0;
+const REPLY = 1;
+const PADDING = new Uint8Array(3);
+
+export interface Procedure<Args = unknown, Result = unknown> {
+  readonly id: number;
+  readonly args: Codec<Args>;
+  readonly result: Codec<Result>;
+}
+
+export interface Program {
+  readonly id: number;
+  readonly version: number;
+  readonly procedures: Readonly<Record<string, Procedure>>;
+}
+
+export type NameOf<P extends Program> = keyof P["procedures"] & string;
+export type ArgsOf<P extends Program, N extends NameOf<P>> = TypeOf<P["procedures"][N]["args"]>;
+export type ResultOf<P extends Program, N extends NameOf<P>> = TypeOf<P["procedures"][N]["result"]>;
+
+const auth = record({ flavor: uint, body: opaque(400) });
+export const NO_AUTH = { flavor: AUTH_NONE, body: EMPTY_BYTES };
+
+/** The body of an AUTH_SYS credential. */
+export const systemCredential = record({
+  stamp: uint,
+  machineName: opaque(255),
+  uid: uint,
+  gid: uint,
+  groups: array(uint, 16),
+});
+export type Credential = TypeOf<typeof systemCredential>;
+
+const constant = (expected: number) =>
+  checked(uint, (value) => (value === expected ? value : undefined));
+
+export const callHeader = record({
+  xid: uint,
+  direction: constant(CALL),
+  rpcVersion: uint,
+  program: uint,
+  version: uint,
+  procedure: uint,
+  credential: auth,
+  verifier: auth,
+});
+export type CallHeader = TypeOf<typeof callHeader>;
+
+const versionRange = record({ low: uint, high: uint });
+const acceptStatus = union({
+  SUCCESS: { id: 0, body: empty },
+  PROG_UNAVAIL: { id: 1, body: empty },
+  PROG_MISMATCH: { id: 2, body: versionRange },
+  PROC_UNAVAIL: { id: 3, body: empty },
+  GARBAGE_ARGS: { id: 4, body: empty },
+  SYSTEM_ERR: { id: 5, body: empty },
+});
+const rejectStatus = union({
+  RPC_MISMATCH: { id: 0, body: versionRange },
+  AUTH_ERROR: { id: 1, body: record({ reason: uint }) },
+});
+export type ReplyStatus = TypeOf<typeof acceptStatus> | TypeOf<typeof rejectStatus>;
+
+const replyHeader = record({
+  xid: uint,
+  direction: constant(REPLY),
+  body: union({
+    accepted: { id: 0, body: record({ verifier: auth, status: acceptStatus }) },
+    denied: { id: 1, body: record({ status: rejectStatus }) },
+  }),
+});
+
+/** Encodes records of one fragment, as lists of buffers for a vectored write. */
+class RecordWriter extends Writer {
+  /** Buffers that follow the written bytes. */
+  tail: Uint8Array[] = [];
+
+  begin(): void {
+    this.reset();
+    this.tail.length = 0;
+    this.skip(MARK_SIZE);
+  }
+
+  end(): Uint8Array[] {
+    const size = this.length - MARK_SIZE + sizeOf(this.tail);
+    this.rewrite(0, () => uint.encode(this, LAST_FRAGMENT + size));
+    return [this.finish(), ...this.tail.splice(0)];
+  }
+}
+
+const writer = new RecordWriter(8 << 10);
+const anyOpaque = opaque();
+
+/** Opaque data that is never copied. It must be a message's last field, and decodes as one part. */
+export const payload: Codec<readonly Uint8Array[]> = {
+  encode(out, parts) {
+    assert(out instanceof RecordWriter, "a payload must be encoded as part of a record");
+    const size = sizeOf(parts);
+    uint.encode(out, size);
+    out.tail.push(...parts);
+    if (paddingOf(size) > 0) out.tail.push(PADDING.subarray(0, paddingOf(size)));
+  },
+  decode: (input) => [anyOpaque.decode(input)],
+};
+
+export function sizeOf(parts: readonly Uint8Array[]): number {
+  return parts.reduce((sum, part) => sum + part.length, 0);
+}
+
+export function encodeCall<Args>(
+  header: Omit<CallHeader, "direction" | "rpcVersion" | "verifier">,
+  codec: Codec<Args>,
+  args: Args,
+): Uint8Array[] {
+  writer.begin();
+  callHeader.encode(writer, {
+    direction: CALL,
+    rpcVersion: RPC_VERSION,
+    verifier: NO_AUTH,
+    ...header,
+  });
+  codec.encode(writer, args);
+  return writer.end();
+}
+
+export function encodeResult<T>(xid: number, codec: Codec<T>, result: T): Uint8Array[] {
+  beginReply(xid, { type: "SUCCESS" });
+  codec.encode(writer, result);
+  return writer.end();
+}
+
+export function encodeRefusal(xid: number, status: ReplyStatus): Uint8Array[] {
+  beginReply(xid, status);
+  return writer.end();
+}
+
+function beginReply(xid: number, status: ReplyStatus): void {
+  writer.begin();
+  replyHeader.encode(writer, {
+    xid,
+    direction: REPLY,
+    body:
+      status.type === "RPC_MISMATCH" || status.type === "AUTH_ERROR"
+        ? { type: "denied", status }
+        : { type: "accepted", verifier: NO_AUTH, status },
+  });
+}
+
+/** If the status is SUCCESS, the procedure's result follows in `input`. */
+export function decodeReplyHeader(input: Reader): { xid: number; status: ReplyStatus } {
+  const { xid, body } = replyHeader.decode(input);
+  return { xid, status: body.status };
+}

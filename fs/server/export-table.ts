@@ -1,0 +1,152 @@
+/**
+ * The file systems of an active server.
+ *
+ * One read of the catalog per second renews all leases, delivers changed settings, and finds new
+ * and removed file systems. A lookup reports a file system as missing only after a read of its own.
+ */
+import { ClusterError } from "../../cluster/base/error.ts";
+import { Poller } from "../../cluster/base/poller.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
+import { FileSystems } from "../catalog/file-systems.ts";
+import { type FileSystemRecord, LEASE_MS } from "../catalog/record.ts";
+import type { ExportTable } from "../nfs/exports.ts";
+import { FileError } from "../store/errors.ts";
+import { type ExportContext, ServedExport } from "./served-export.ts";
+
+const RENEW_MS = 1_000;
+/** The file systems of a server share this many cached replies equally. */
+const MAX_REPLIES = 300_000;
+const MIN_REPLY_SHARES = 3;
+/** The server resumes a removal after this time, in case the process that started it has crashed. */
+export const RESUME_REMOVAL_MS = 60_000;
+
+export class CatalogExports implements ExportTable {
+  readonly #context: ExportContext;
+  readonly #fileSystems: FileSystems;
+  /** All file systems in the catalog by ID, including those of other groups. */
+  readonly #exports = new Map<string, ServedExport>();
+  /** When to resume each unfinished removal, by ID. */
+  readonly #removals = new Map<string, number>();
+  readonly #closed = new AbortController();
+  readonly #readEnded = new Waiters();
+  #poller: Poller | undefined;
+  #startedReadCount = 0;
+  #lastRead: { readonly number: number; readonly error?: unknown } = { number: 0 };
+  #currentUntilMs = Number.NEGATIVE_INFINITY;
+  #hasLookups = false;
+
+  constructor(context: Omit<ExportContext, "maxReplies">) {
+    const maxReplies = () => MAX_REPLIES / Math.max(MIN_REPLY_SHARES, this.list().length);
+    this.#context = { ...context, maxReplies };
+    this.#fileSystems = new FileSystems(context.environment);
+  }
+
+  /** The file systems of this server's group, as last read. */
+  list(): ServedExport[] {
+    return [...this.#exports.values()].filter(({ isExported }) => isExported);
+  }
+
+  /** Whether the catalog has been read within the duration of a lease. */
+  get isCurrent(): boolean {
+    return this.#context.environment.clock.nowMs() < this.#currentUntilMs;
+  }
+
+  /** Starts taking over the group's file systems. `onFailure` is called only for a bug. */
+  start(onFailure: (error: unknown) => void): void {
+    const options = { intervalMs: RENEW_MS, poll: () => this.#poll(), onFailure };
+    this.#poller = new Poller(this.#context.environment.clock, options);
+    this.#poller.wake();
+  }
+
+  async findByName(name: string): Promise<ServedExport | undefined> {
+    return (await this.#refresh()).find((each) => each.name === name);
+  }
+
+  findById(id: string): ServedExport | Promise<ServedExport | undefined> {
+    const known = this.#exports.get(id);
+    if (known?.isExported && this.isCurrent) return known;
+    return this.#refresh().then((exports) => exports.find((each) => each.id === id));
+  }
+
+  /** Waits for a read that starts after this call. Concurrent calls share it. */
+  async #refresh(): Promise<ServedExport[]> {
+    const { signal } = this.#closed;
+    const wanted = this.#startedReadCount + 1;
+    this.#hasLookups = true;
+    this.#poller?.wake();
+    while (this.#lastRead.number < wanted && !signal.aborted) await this.#readEnded.wait();
+    signal.throwIfAborted();
+    if (this.#lastRead.error !== undefined) throw this.#lastRead.error;
+    return this.list();
+  }
+
+  /** Finishes the running calls, releases the file systems, and closes. */
+  async release(): Promise<void> {
+    await Promise.all([...this.#exports.values()].map((each) => each.release()));
+    this.close();
+  }
+
+  /** Stops at once. The next owner of each file system has to fence this server. */
+  close(): void {
+    const reason = new ClusterError("INTERRUPTED", "the server is no longer active");
+    this.#closed.abort(reason);
+    this.#poller?.stop();
+    this.#readEnded.wakeAll();
+    for (const each of this.#exports.values()) each.close(reason);
+    this.#exports.clear();
+  }
+
+  async #poll(): Promise<void> {
+    const { clock, log } = this.#context.environment;
+    const number = ++this.#startedReadCount;
+    const sentAtMs = clock.nowMs();
+    const read = await this.#readCatalog().catch((error: unknown) => ({ error }));
+    if (this.#closed.signal.aborted) return;
+    const error = "error" in read ? read.error : undefined;
+    if (!("error" in read)) this.#apply(read, sentAtMs);
+    else if (this.#lastRead.error === undefined) log.warn("cannot read the catalog", { error });
+    this.#lastRead = { number, error };
+    this.#readEnded.wakeAll();
+  }
+
+  async #readCatalog(): Promise<FileSystemRecord[]> {
+    const { findPool, syncMap } = this.#context.environment;
+    const hasLookups = this.#hasLookups;
+    this.#hasLookups = false;
+    // Creating the first file system creates the pool, which this server's map may not show yet.
+    if (hasLookups && findPool() === undefined) await syncMap();
+    return await this.#fileSystems.list();
+  }
+
+  #apply(records: readonly FileSystemRecord[], sentAtMs: number): void {
+    this.#currentUntilMs = sentAtMs + LEASE_MS;
+    const ids = new Set(records.map(({ id }) => id));
+    for (const [id, removed] of this.#exports) {
+      if (ids.has(id)) continue;
+      removed.close(new FileError("STALE"));
+      this.#exports.delete(id);
+      this.#removals.delete(id);
+    }
+    for (const record of records) {
+      const served = this.#exports.get(record.id) ?? new ServedExport(this.#context, record);
+      this.#exports.set(record.id, served);
+      served.update(record, sentAtMs);
+      if (record.isRemoving && record.settings.group === this.#context.group)
+        this.#resumeRemovalIfDue(record);
+    }
+  }
+
+  #resumeRemovalIfDue(record: FileSystemRecord): void {
+    const { clock, log } = this.#context.environment;
+    const { signal } = this.#closed;
+    const dueAtMs = this.#removals.get(record.id) ?? clock.nowMs() + RESUME_REMOVAL_MS;
+    const isDue = clock.nowMs() >= dueAtMs;
+    this.#removals.set(record.id, isDue ? Number.POSITIVE_INFINITY : dueAtMs);
+    if (!isDue) return;
+    log.info(`resuming the removal of file system ${record.name}`);
+    this.#fileSystems.finishRemoval(record, { signal }).catch((error: unknown) => {
+      this.#removals.delete(record.id);
+      if (!signal.aborted) log.warn(`cannot remove file system ${record.name}`, { error });
+    });
+  }
+}

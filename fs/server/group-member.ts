@@ -1,0 +1,216 @@
+/**
+ * Decides whether this server is the active one of its group, which listens and owns the group's
+ * file systems. The election only provides availability; tenures provide safety (invariant F2).
+ *
+ * - The leader listens before it takes the file systems over. Calls wait meanwhile, which is faster
+ *   than a client's backoff after a refused connection.
+ * - The active server stays active until it knows of a successor, so it outlasts a loss of quorum.
+ * - Only one process can hold a port. A server that holds the leader's own port therefore deletes
+ *   the leader's znode, instead of waiting for that session to expire.
+ */
+import { isClusterError } from "../../cluster/base/error.ts";
+import { Poller } from "../../cluster/base/poller.ts";
+import { Latch, Waiters } from "../../cluster/base/waiters.ts";
+import { NFS_GROUPS_PATH } from "../../cluster/coordination/paths.ts";
+import { encode, record, str, tryDecode } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
+import { LeaderElection } from "../../cluster/zookeeper/recipe/leader-election.ts";
+import { sortBySequence } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import { CatalogExports } from "./export-table.ts";
+import type { ExportContext } from "./served-export.ts";
+
+const POLL_MS = 1_000;
+/** A leader that cannot listen for this long yields to a server with another address. */
+const RESIGN_MS = 2_000;
+/** A leader also yields after this many polls without a current catalog. An OSD fails over sooner. */
+const MAX_STALE_POLLS = 20;
+
+/** The data of an election znode. */
+export const nfsCandidate = versioned(1, record({ name: str, endpoint: str }));
+
+export interface OpenPort {
+  /** Stops listening and closes all connections. */
+  close(): Promise<void>;
+}
+
+export interface GroupMemberOptions
+  extends Omit<ExportContext, "confirmLeadership" | "maxReplies"> {
+  readonly zookeeper: ZooKeeperClient;
+  /** Identifies the port. Two servers may have the same value only if they cannot both listen. */
+  readonly endpoint: string;
+  /** Starts serving `exports`. Rejects with CANNOT_LISTEN if the port is unavailable. */
+  readonly listen: (exports: CatalogExports) => Promise<OpenPort>;
+  readonly onActiveChange?: ((isActive: boolean) => void) | undefined;
+  readonly fail: (error: unknown) => void;
+}
+
+export class GroupMember {
+  readonly #options: GroupMemberOptions;
+  readonly #path: string;
+  readonly #election: LeaderElection;
+  readonly #candidates: MemberList;
+  readonly #poller: Poller;
+  readonly #roleChanged = new Waiters();
+  readonly #decided = new Latch();
+  #term: { readonly exports: CatalogExports; readonly port: OpenPort } | undefined;
+  #listenFailure: { readonly error: Error; readonly sinceMs: number } | undefined;
+  #reconciling: Promise<void> | undefined;
+  #stalePollCount = 0;
+  #isActive = false;
+
+  /** Joins the election immediately. */
+  constructor(options: GroupMemberOptions) {
+    const { zookeeper: client, environment, name, group, endpoint, fail } = options;
+    const path = childPath(NFS_GROUPS_PATH, group);
+    this.#options = options;
+    this.#path = path;
+    this.#poller = new Poller(environment.clock, {
+      intervalMs: POLL_MS,
+      poll: () => {
+        this.#reconciling = this.#reconcile();
+        return this.#reconciling;
+      },
+      onFailure: fail,
+    });
+    this.#candidates = new MemberList({
+      client,
+      path,
+      onChange: this.#poller.wake,
+      onFailure: fail,
+    });
+    this.#election = new LeaderElection({
+      client,
+      path,
+      id: name,
+      address: encode(nfsCandidate, { name, endpoint }),
+      onRole: (_, error) => {
+        if (error !== undefined) fail(error);
+        this.#roleChanged.wakeAll();
+        this.#poller.wake();
+      },
+    });
+  }
+
+  /** Undefined on a standby. */
+  get exports(): CatalogExports | undefined {
+    return this.#term?.exports;
+  }
+
+  get isActive(): boolean {
+    return this.#isActive;
+  }
+
+  /** Resolves once the server is active or a standby. Rejects if it is alone and cannot listen. */
+  async started(): Promise<void> {
+    await this.#decided.released;
+    const isAlone = this.#candidates.members.size === 1;
+    if (this.#listenFailure !== undefined && isAlone) throw this.#listenFailure.error;
+  }
+
+  /** Hands over. The port closes after the release, so a standby has no reason to fence. */
+  async stop(): Promise<void> {
+    this.#poller.stop();
+    await this.#reconciling;
+    await this.#term?.exports.release();
+    await this.#endTerm();
+    await Promise.all([this.#election.stop(), this.#candidates.stop()]);
+  }
+
+  async #reconcile(): Promise<void> {
+    const { zookeeper, name, endpoint } = this.#options;
+    const candidates = this.#listCandidates();
+    const [leader] = candidates;
+    const isLeading = this.#election.role === "leading";
+    const hasRival = !isLeading && leader !== undefined && leader.name !== name;
+    if (isLeading) await this.#lead();
+    else if (zookeeper.status !== "connected") {
+      if (this.exports?.list().some(({ isTakenOver }) => isTakenOver)) await this.#endTerm();
+    } else if (hasRival) {
+      if (leader.endpoint !== endpoint) await this.#endTerm();
+      else if ((await this.#beginTerm()) === undefined) this.#deleteCandidate(leader.path);
+    }
+    if (!isLeading) this.#listenFailure = undefined;
+    this.#setActive(this.#term !== undefined && this.#election.role !== "waiting");
+    const hasJoined = candidates.some((each) => each.name === name);
+    if (hasJoined && (isLeading || (hasRival && this.#term === undefined))) this.#decided.release();
+  }
+
+  async #lead(): Promise<void> {
+    const { environment, endpoint } = this.#options;
+    const error = await this.#beginTerm();
+    const nowMs = environment.clock.nowMs();
+    if (error !== undefined && this.#listenFailure === undefined)
+      environment.log.warn(`elected, but ${error.message}`);
+    this.#listenFailure = error && (this.#listenFailure ?? { error, sinceMs: nowMs });
+    const cannotListen = nowMs - (this.#listenFailure?.sinceMs ?? nowMs) >= RESIGN_MS;
+    this.#stalePollCount = this.exports?.isCurrent ? 0 : this.#stalePollCount + 1;
+    if (!cannotListen && this.#stalePollCount < MAX_STALE_POLLS) return;
+    this.#stalePollCount = 0;
+    const { ownPath } = this.#election;
+    if (ownPath !== undefined && this.#listCandidates().some((each) => each.endpoint !== endpoint))
+      this.#deleteCandidate(ownPath);
+  }
+
+  /** Starts listening if necessary. Returns the error if the port is unavailable. */
+  async #beginTerm(): Promise<Error | undefined> {
+    if (this.#term !== undefined) return undefined;
+    const confirmLeadership = (signal: AbortSignal) => this.#confirmLeadership(signal);
+    const exports = new CatalogExports({ ...this.#options, confirmLeadership });
+    try {
+      this.#term = { exports, port: await this.#options.listen(exports) };
+    } catch (error) {
+      if (isClusterError(error, "CANNOT_LISTEN")) return error;
+      throw error;
+    }
+    exports.start(this.#options.fail);
+    return undefined;
+  }
+
+  async #endTerm(): Promise<void> {
+    const term = this.#term;
+    this.#term = undefined;
+    this.#setActive(false);
+    term?.exports.close();
+    await term?.port.close();
+  }
+
+  #setActive(isActive: boolean): void {
+    if (isActive === this.#isActive) return;
+    const { environment, group, onActiveChange } = this.#options;
+    this.#isActive = isActive;
+    environment.log.info(`${isActive ? "now" : "no longer"} the active server of group ${group}`);
+    onActiveChange?.(isActive);
+  }
+
+  /** The role alone is stale after a pause, so this checks the znode in a transaction. */
+  async #confirmLeadership(signal: AbortSignal): Promise<void> {
+    const { zookeeper, environment } = this.#options;
+    while (!signal.aborted) {
+      const check = this.#election.check();
+      if (check !== undefined && (await zookeeper.multi([check]).catch(() => false))) return;
+      await this.#roleChanged.waitWithTimeout(environment.clock, POLL_MS);
+    }
+  }
+
+  /** Returns the last known candidates, the leader first. */
+  #listCandidates() {
+    const { members } = this.#candidates;
+    return sortBySequence([...members.keys()]).map((node) => ({
+      path: childPath(this.#path, node),
+      ...tryDecode(nfsCandidate, members.get(node) ?? new Uint8Array()),
+    }));
+  }
+
+  /** A live candidate rejoins at the end of the queue. The next poll repeats a failed attempt. */
+  #deleteCandidate(path: string): void {
+    const { zookeeper, environment } = this.#options;
+    zookeeper
+      .delete(path)
+      .catch((error: unknown) =>
+        environment.log.debug("cannot delete an election znode", { path, error }),
+      );
+  }
+}

@@ -1,0 +1,191 @@
+/**
+ * One period in which a server owns a file system, under one client name (invariant F2).
+ *
+ * A tenure blocklists the recorded owner, replaces it in the catalog, and waits for its lease to
+ * expire. A record without an owner means that no lease is running and no operation is in flight.
+ * A tenure that cannot promise both leaves its name in the record, for its successor to fence.
+ */
+import { sleep } from "../../cluster/base/clock.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { Latch, Waiters } from "../../cluster/base/waiters.ts";
+import { guardClient, type LockClient, type ObjectClient } from "../../cluster/client/fencing.ts";
+import type { FileSystemEnvironment } from "../catalog/environment.ts";
+import {
+  Catalog,
+  type FileSystemRecord,
+  isExportedBy,
+  LEASE_MS,
+  LEASE_WAIT_MS,
+  laterEpoch,
+} from "../catalog/record.ts";
+import { FileSystem } from "../core/file-system.ts";
+import type { PageCache } from "../store/page-cache.ts";
+
+/** A release that takes longer is abandoned. Less than the deadline of a process's shutdown. */
+const RELEASE_TIMEOUT_MS = 5_000;
+
+export interface ServerContext {
+  readonly environment: FileSystemEnvironment;
+  /** Unique to this process. */
+  readonly name: string;
+  readonly group: string;
+  readonly cache: PageCache;
+  /** The current size limit of one file system's reply cache. */
+  readonly maxReplies: () => number;
+  /**
+   * Resolves once the coordinator has confirmed that this server leads its group. This keeps two
+   * servers from evicting each other in turn. Safety does not depend on it.
+   */
+  readonly confirmLeadership: (signal: AbortSignal) => Promise<void>;
+}
+
+export interface TenureEvents {
+  readonly onOpen: () => void;
+  /** `error` is undefined if the tenure ended on request. */
+  readonly onEnd: (error: unknown) => void;
+}
+
+export class Tenure {
+  readonly #context: ServerContext;
+  readonly #events: TenureEvents;
+  readonly #session: LockClient;
+  readonly #client: ObjectClient;
+  readonly #catalog: Catalog;
+  readonly #stopping = new Latch();
+  readonly #ended = new AbortController();
+  readonly #leaseChanged = new Waiters();
+  #record: FileSystemRecord;
+  /** "waiting" means that the record names this tenure, but the predecessor may have a lease. */
+  #phase: "claiming" | "waiting" | "owning" | "releasing" = "claiming";
+  #leaseUntilMs = Number.NEGATIVE_INFINITY;
+  #fileSystem: FileSystem | undefined;
+
+  constructor(context: ServerContext, record: FileSystemRecord, events: TenureEvents) {
+    const { openLockClient, findPool } = context.environment;
+    this.#context = context;
+    this.#record = record;
+    this.#events = events;
+    this.#session = openLockClient();
+    this.#client = guardClient(this.#session.client, (error) => {
+      this.abandon(error);
+      throw this.#ended.signal.reason;
+    });
+    this.#catalog = new Catalog({ client: this.#client, findPool });
+    this.#run().then(() => this.abandon(), this.abandon);
+  }
+
+  /** Undefined unless the file system accepts calls. */
+  get fileSystem(): FileSystem | undefined {
+    return this.#stopping.isReleased ? undefined : this.#fileSystem;
+  }
+
+  /** Renews the lease or ends the tenure, given the result of a read that began at `sentAtMs`. */
+  observe(record: FileSystemRecord, sentAtMs: number): void {
+    if (record.revision < this.#record.revision) return;
+    this.#record = record;
+    if (this.#phase === "claiming" || this.#phase === "releasing") return;
+    if (!this.#isOwner(record)) {
+      this.abandon(
+        new ClusterError("FENCED", `${record.owner?.label ?? "another server"} has taken over`),
+      );
+      return;
+    }
+    this.#leaseUntilMs = Math.max(this.#leaseUntilMs, sentAtMs + LEASE_MS);
+    this.#leaseChanged.wakeAll();
+  }
+
+  /** Ends the tenure after the running calls, so that the successor can start at once. */
+  release(): void {
+    if (this.#stopping.isReleased) return;
+    this.#stopping.release();
+    const timer = this.#context.environment.clock.after(RELEASE_TIMEOUT_MS, () =>
+      this.abandon(new ClusterError("TIMEOUT", `the release took over ${RELEASE_TIMEOUT_MS} ms`)),
+    );
+    this.#ended.signal.addEventListener("abort", () => timer.cancel());
+    if (this.#phase !== "owning") this.abandon();
+  }
+
+  /** Ends the tenure at once, without changing the record. */
+  readonly abandon = (error?: unknown): void => {
+    if (this.#ended.signal.aborted) return;
+    const message = `this server no longer owns file system ${this.#record.name}`;
+    this.#ended.abort(new ClusterError("INTERRUPTED", message, { cause: error }));
+    this.#stopping.release();
+    this.#leaseChanged.wakeAll();
+    this.#fileSystem?.abort(error);
+    void this.#session.client.close();
+    this.#events.onEnd(error);
+  };
+
+  async #run(): Promise<void> {
+    const { cache, maxReplies, environment } = this.#context;
+    const { clock, log, isPoolFull } = environment;
+    const predecessor = await this.#claim();
+    if (predecessor !== undefined) await sleep(clock, LEASE_WAIT_MS);
+    await this.#client.waitForEpoch(this.#record.fenceEpoch);
+    this.#ended.signal.throwIfAborted();
+    this.#phase = "owning";
+    const { id, metadataPool, dataPool, root } = this.#record;
+    const fileSystem = await FileSystem.open({
+      client: this.#client,
+      layout: { id, metadataPool, dataPool },
+      clock,
+      log,
+      cache,
+      maxReplies,
+      root,
+      quota: () => this.#record.settings,
+      isFull: () => isPoolFull(metadataPool),
+      waitForLease: this.#waitForLease,
+      onFailure: this.abandon,
+    });
+    this.#fileSystem = fileSystem;
+    if (!this.#stopping.isReleased) this.#events.onOpen();
+    await this.#stopping.released;
+    if (this.#ended.signal.aborted) return fileSystem.abort(this.#ended.signal.reason);
+    await fileSystem.close();
+    this.#phase = "releasing";
+    await this.#catalog.update(this.#record, (record) =>
+      this.#isOwner(record) ? { ...record, owner: undefined } : record,
+    );
+  }
+
+  /** Makes this tenure the recorded owner. Returns the owner that it has evicted, if any. */
+  async #claim(): Promise<FileSystemRecord["owner"]> {
+    const { environment, name: server, group, confirmLeadership } = this.#context;
+    const { clock, log, label, blocklist } = environment;
+    const owner = { client: this.#session.name, server, label };
+    await this.#client.waitForEpoch(this.#record.fenceEpoch);
+    for (let record = await this.#catalog.require(this.#record); isExportedBy(group, record); ) {
+      const { name, owner: predecessor } = record;
+      // Confirm after the read, so that the predecessor cannot be a later leader of this group.
+      await confirmLeadership(this.#ended.signal);
+      this.#ended.signal.throwIfAborted();
+      if (predecessor !== undefined)
+        log.info(`blocklisting ${predecessor.label}, which has not released file system ${name}`);
+      const epoch = predecessor ? await blocklist(predecessor.client) : record.fenceEpoch;
+      const sentAtMs = clock.nowMs();
+      record = await this.#catalog.update(record, (current) => {
+        if (current.owner?.client !== predecessor?.client) return current;
+        if (!isExportedBy(group, current)) return current;
+        return { ...current, owner, fenceEpoch: laterEpoch(current.fenceEpoch, epoch) };
+      });
+      if (!this.#isOwner(record)) continue;
+      this.#phase = "waiting";
+      this.observe(record.revision < this.#record.revision ? this.#record : record, sentAtMs);
+      return predecessor;
+    }
+    throw new ClusterError("INTERRUPTED", `group ${group} no longer exports the file system`);
+  }
+
+  readonly #waitForLease = (): Promise<void> | undefined => {
+    const { signal } = this.#ended;
+    if (signal.aborted) return Promise.reject(signal.reason);
+    if (this.#context.environment.clock.nowMs() < this.#leaseUntilMs) return undefined;
+    return this.#leaseChanged.wait().then(this.#waitForLease);
+  };
+
+  #isOwner({ owner }: FileSystemRecord): boolean {
+    return owner?.client === this.#session.name;
+  }
+}

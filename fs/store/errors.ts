@@ -1,0 +1,31 @@
+/** The NFSv3 names of the errors. The journal stores an index, so add new codes only at the end. */
+export const FILE_ERROR_CODES = [
+  "PERM",
+  "NOENT",
+  "IO",
+  "ACCES",
+  "EXIST",
+  "NOTDIR",
+  "ISDIR",
+  "INVAL",
+  "FBIG",
+  "NOSPC",
+  "MLINK",
+  "NAMETOOLONG",
+  "NOTEMPTY",
+  "DQUOT",
+  "STALE",
+  "NOT_SYNC",
+] as const;
+export type FileErrorCode = (typeof FILE_ERROR_CODES)[number];
+
+/** An expected failure. Nothing has changed, unless a write fails with IO or STALE. */
+export class FileError extends Error {
+  override readonly name = "FileError";
+  readonly code: FileErrorCode;
+
+  constructor(code: FileErrorCode, message: string = code) {
+    super(message);
+    this.code = code;
+  }
+}

@@ -1,0 +1,178 @@
+/**
+ * The metadata cache. A page holds all rows in one key range of a table, so it also answers lookups
+ * of absent keys. Pages exist only in memory, and evicting one never requires a write.
+ */
+import { END_KEY, kindOf, measureRow, type Table } from "./schema.ts";
+
+const MAX_CACHE_BYTES = 96 << 20;
+/** Eviction stops at this fraction of the limit, so that it runs rarely. */
+const LOW_WATER_RATIO = 0.95;
+const PAGE_OVERHEAD_BYTES = 400;
+/** Larger pages are split, which bounds the memory that a transaction pins for each row. */
+const MAX_PAGE_BYTES = 32 << 10;
+
+export interface PageContents {
+  readonly from: number;
+  until: number;
+  /** In ascending order. */
+  readonly keys: number[];
+  readonly rows: object[];
+  /** The page's contents are durable once the journal record with this number is. */
+  sequence: number;
+}
+
+export interface Page extends PageContents {
+  readonly table: Table;
+  /** The number of waiting transactions that need the page. */
+  pinCount: number;
+  wasUsed: boolean;
+  bytes: number;
+}
+
+/** Bounds the pages of all file systems in a process, by second-chance eviction. */
+export class PageCache {
+  readonly #maxBytes: number;
+  /** Oldest first. */
+  readonly pages = new Map<Page, PageIndex>();
+  usedBytes = 0;
+
+  constructor(maxBytes = MAX_CACHE_BYTES) {
+    this.#maxBytes = maxBytes;
+  }
+
+  evict(): void {
+    if (this.usedBytes <= this.#maxBytes) return;
+    for (const [page, index] of this.pages) {
+      if (this.usedBytes <= this.#maxBytes * LOW_WATER_RATIO) return;
+      if (page.wasUsed) {
+        page.wasUsed = false;
+        this.pages.delete(page);
+        this.pages.set(page, index);
+      } else if (page.pinCount === 0) index.remove(page);
+    }
+  }
+}
+
+/** The cached pages of one file system. */
+export class PageIndex {
+  readonly #cache: PageCache;
+  /** The pages of each table are sorted and do not overlap. */
+  readonly #tables = new Map<Table, Page[]>();
+
+  constructor(cache: PageCache) {
+    this.#cache = cache;
+  }
+
+  hasPages(table: Table): boolean {
+    return this.#tables.has(table);
+  }
+
+  find(table: Table, key: number): Page | undefined {
+    const pages = this.#tables.get(table);
+    const page = pages?.[findPagePosition(pages, key)];
+    return page !== undefined && page.from <= key ? page : undefined;
+  }
+
+  /** Returns the uncached range around a key that is in no page. */
+  findGap(table: Table, key: number): { from: number; until: number } {
+    const pages = this.#tables.get(table) ?? [];
+    const position = findPagePosition(pages, key);
+    return { from: pages[position - 1]?.until ?? 0, until: pages[position]?.from ?? END_KEY };
+  }
+
+  /** The page must lie within a gap. */
+  add(table: Table, { from, until, keys, rows, sequence }: PageContents): void {
+    const page = { table, from, until, keys, rows, sequence, pinCount: 0, wasUsed: true, bytes: 0 };
+    const pages = this.#tables.get(table);
+    if (pages === undefined) this.#tables.set(table, [page]);
+    else pages.splice(findPagePosition(pages, from), 0, page);
+    this.#cache.pages.set(page, this);
+    this.#resize(page, PAGE_OVERHEAD_BYTES + measureRows(rows));
+  }
+
+  remove(page: Page): void {
+    const pages = this.#tables.get(page.table) ?? [];
+    pages.splice(findPagePosition(pages, page.from), 1);
+    if (pages.length === 0) this.#tables.delete(page.table);
+    this.#cache.pages.delete(page);
+    this.#cache.usedBytes -= page.bytes;
+  }
+
+  clear(): void {
+    for (const page of [...this.#tables.values()].flat().reverse()) this.remove(page);
+  }
+
+  /** Sets or deletes a row, if its page is cached. */
+  update(table: Table, key: number, row: object | undefined, sequence: number): void {
+    const page = this.find(table, key);
+    if (page === undefined) return;
+    page.sequence = sequence;
+    const previous = setRow(page, key, row);
+    this.#resize(page, (row ? measureRow(row) : 0) - (previous ? measureRow(previous) : 0));
+    if (page.keys.length === 0) this.#mergeEmpty(page);
+  }
+
+  #resize(page: Page, addedBytes: number): void {
+    page.bytes += addedBytes;
+    this.#cache.usedBytes += addedBytes;
+    if (page.bytes > MAX_PAGE_BYTES && page.keys.length > 1) this.#split(page);
+  }
+
+  #split(page: Page): void {
+    const { table, until, sequence } = page;
+    const middle = page.keys.length >> 1;
+    const keys = page.keys.splice(middle);
+    const rows = page.rows.splice(middle);
+    const from = keys[0] as number;
+    page.until = from;
+    this.#resize(page, -measureRows(rows));
+    this.add(table, { from, until, keys, rows, sequence });
+  }
+
+  #mergeEmpty(page: Page): void {
+    const { table, from, until, sequence } = page;
+    const previous = this.find(table, from - 1);
+    // An empty extent table usually belongs to a removed file, and is not read again.
+    if (previous !== undefined || kindOf(table) === "extents") this.remove(page);
+    if (previous !== undefined) Object.assign(previous, { until, sequence });
+  }
+}
+
+/** Sets or deletes a row, and returns the row that it replaces. */
+export function setRow({ keys, rows }: PageContents, key: number, row: object | undefined) {
+  const position = findKeyPosition(keys, key);
+  const previous = keys[position] === key ? rows[position] : undefined;
+  if (row !== undefined && previous !== undefined) rows[position] = row;
+  else if (row !== undefined) {
+    keys.splice(position, 0, key);
+    rows.splice(position, 0, row);
+  } else if (previous !== undefined) {
+    keys.splice(position, 1);
+    rows.splice(position, 1);
+  }
+  return previous;
+}
+
+/** Returns the position of the first key that is at least `key`. */
+export function findKeyPosition(keys: readonly number[], key: number): number {
+  return partitionPoint(keys, (each) => each < key);
+}
+
+/** Returns the position of the first page that ends after `key`. */
+function findPagePosition(pages: readonly Page[], key: number): number {
+  return partitionPoint(pages, ({ until }) => until <= key);
+}
+
+function partitionPoint<T>(items: readonly T[], isBefore: (item: T) => boolean): number {
+  let low = 0;
+  for (let high = items.length; low < high; ) {
+    const middle = (low + high) >> 1;
+    if (isBefore(items[middle] as T)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function measureRows(rows: readonly object[]): number {
+  return rows.reduce((sum: number, row) => sum + measureRow(row), 0);
+}

@@ -1,0 +1,96 @@
+/**
+ * A metadata transaction. Its body is synchronous, so transactions are serializable without locks.
+ * Reading an uncached row throws a CacheMiss; the store then loads the row and runs the body again.
+ */
+import type { RowChange } from "./journal.ts";
+import { findKeyPosition, type Page, type PageIndex } from "./page-cache.ts";
+import type { Reply } from "./reply-cache.ts";
+import { type Counters, END_KEY, INODES_PER_TABLE, type Table } from "./schema.ts";
+
+/** Not an Error, because capturing a stack trace would cost more than the transaction. */
+export class CacheMiss {
+  readonly table: Table;
+  readonly key: number;
+  /** The key at which loading should start. */
+  readonly pageStart: number;
+
+  constructor(table: Table, key: number, alignment: number) {
+    this.table = table;
+    this.key = key;
+    this.pageStart = key - (key % alignment);
+  }
+}
+
+export interface ScanOptions {
+  readonly from?: number;
+  readonly until?: number;
+  readonly limit: number;
+  /** A cache miss loads from a multiple of this key, so that neighbouring lookups share a page. */
+  readonly alignment?: number;
+}
+
+export class Transaction {
+  readonly changes: RowChange[] = [];
+  readonly replies: Reply[] = [];
+  readonly counters: { -readonly [Name in keyof Counters]: number };
+  /** The last journal record on which the rows that were read may depend. */
+  readSequence = 0;
+  /** Called when the changes take effect in memory, before they are durable. */
+  onCommit: (() => void) | undefined;
+  readonly #pages: PageIndex;
+
+  constructor(pages: PageIndex, counters: Counters) {
+    this.#pages = pages;
+    this.counters = { ...counters };
+  }
+
+  /** Sees this transaction's own changes. */
+  get<Row extends object>(table: Table<Row>, key: number): Row | undefined {
+    const own = this.changes.findLast((change) => change.table === table && change.key === key);
+    if (own !== undefined) return own.row as Row | undefined;
+    const { keys, rows } = this.#readPage(table, key, INODES_PER_TABLE);
+    const position = findKeyPosition(keys, key);
+    return keys[position] === key ? (rows[position] as Row) : undefined;
+  }
+
+  /** Returns rows in key order. Does not see this transaction's own changes. */
+  scan<Row extends object>(
+    table: Table<Row>,
+    { from = 0, until = END_KEY, limit, alignment = 1 }: ScanOptions,
+  ): { key: number; row: Row }[] {
+    const found: { key: number; row: Row }[] = [];
+    for (let next = from; next < until && found.length < limit; ) {
+      const { keys, rows, until: pageEnd } = this.#readPage(table, next, alignment);
+      for (let position = findKeyPosition(keys, next); position < keys.length; position++) {
+        const key = keys[position] as number;
+        if (key >= until || found.length === limit) break;
+        found.push({ key, row: rows[position] as Row });
+      }
+      next = pageEnd;
+    }
+    return found;
+  }
+
+  put<Row extends object>(table: Table<Row>, key: number, row: NoInfer<Row>): void {
+    this.changes.push({ table, key, row });
+  }
+
+  delete(table: Table, key: number): void {
+    this.changes.push({ table, key, row: undefined });
+  }
+
+  /** Avoids loading a table that is empty according to rows that this transaction has read. */
+  assumeEmpty(table: Table): void {
+    if (this.#pages.hasPages(table)) return;
+    const sequence = this.readSequence;
+    this.#pages.add(table, { from: 0, until: END_KEY, keys: [], rows: [], sequence });
+  }
+
+  #readPage(table: Table, key: number, alignment: number): Page {
+    const page = this.#pages.find(table, key);
+    if (page === undefined) throw new CacheMiss(table, key, alignment);
+    page.wasUsed = true;
+    this.readSequence = Math.max(this.readSequence, page.sequence);
+    return page;
+  }
+}

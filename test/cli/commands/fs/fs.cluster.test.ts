@@ -1,0 +1,110 @@
+/** `kelp fs` and the admin API's routes, against a cluster from `kelp up`. The tests run in order. */
+import { expect, onTestFinished, test } from "vitest";
+import { createUser, signingClient } from "../../../admin/api-client.ts";
+import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
+import { useLocalCluster } from "../../../support/cluster/local-cluster.ts";
+import { runInProcess } from "../../kelp-command.ts";
+
+const cluster = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd");
+const kelp = (line: string) => runInProcess([...line.split(" "), "--dir", cluster.info.dir]);
+
+async function json(line: string) {
+  const { out, err } = await kelp(`${line} --json`);
+  return JSON.parse(out || err);
+}
+
+async function mount(path: string): Promise<NfsClient> {
+  const client = await NfsClient.mount(cluster.info.nfs ?? "", path);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+test("a rejected command creates no pool", async () => {
+  for (const [line, exitCode, message] of [
+    ["create a/b", 2, "invalid file system name"],
+    ["create a --clients example.com", 2, "invalid client address"],
+    ["create a --mode 999", 2, "octal mode"],
+    ["create a --owner 9999999999:0", 2, "invalid user ID"],
+    ["create a --pool absent", 3, "pool absent does not exist"],
+    ["set a", 2, "nothing to change"],
+    ["check a", 3, "does not exist"],
+    ["mount-command a --server $(id)", 2, "HOST:PORT"],
+  ] as const)
+    expect(await kelp(`fs ${line}`)).toMatchObject({
+      exitCode,
+      err: expect.stringContaining(message),
+    });
+  expect((await kelp("pool ls")).out).not.toContain("filesystems");
+});
+
+test("a new file system is writable at once", async () => {
+  expect(await json("fs create home")).not.toHaveProperty("secret");
+  const client = await mount("/home");
+  expect(await client.getAttributes(client.root)).toMatchObject({ mode: 0o1777 });
+  await client.write(await client.create(client.root, "notes"), 0, new Uint8Array(5));
+  const servers = [{ address: cluster.info.nfs, isActive: true }];
+  expect(await json("fs ls")).toMatchObject([
+    { state: "active", usage: { bytes: 5, files: 2 }, servers },
+  ]);
+  expect(await kelp("fs check home")).toMatchObject({
+    exitCode: 0,
+    out: expect.stringContaining("no problems"),
+  });
+});
+
+test("set changes only the given settings", async () => {
+  await kelp("fs set home --read-only --root-squash");
+  const settings = { isReadOnly: true, squashesRoot: true, maxBytes: 1 << 30 };
+  expect(await json("fs set home --quota 1G")).toMatchObject(settings);
+  expect(await json("fs set home --no-read-only --clients none")).toMatchObject({
+    ...settings,
+    isReadOnly: false,
+  });
+  await expect(mount("/home")).rejects.toThrow("ACCES");
+});
+
+test("mount-command names the server's port, and quotes for the shell", async () => {
+  const port = cluster.info.nfs?.split(":")[1];
+  expect((await kelp("fs mount-command home --os linux")).out).toBe(
+    `sudo mount -t nfs -o vers=3,proto=tcp,nolock,port=${port},mountport=${port},nosuid,nodev 127.0.0.1:/home ./home\n`,
+  );
+  expect((await kelp("fs mount-command home /a;b --os macos --server [::1]")).out).toContain(
+    "locallocks,port=2049,mountport=2049,nosuid,nodev '[::1]:/home' '/a;b'",
+  );
+});
+
+test("check reports lost data, and rm still removes the file system", async () => {
+  const { id } = await json("fs info home");
+  const listObjects = async () => (await kelp("object ls filesystems")).out;
+  await kelp(`object rm filesystems ${/\w{16}\.data\.\d+/.exec(await listObjects())?.[0]}`);
+  expect(await kelp("fs check home")).toMatchObject({
+    exitCode: 1,
+    out: expect.stringContaining("1 problem."),
+  });
+  expect(await kelp("fs rm home")).toMatchObject({ exitCode: 3 });
+  expect(await json("fs rm home --yes-i-really-mean-it")).toEqual({ name: "home", removed: true });
+  expect(await listObjects()).not.toContain(id);
+});
+
+test("the admin API manages a file system that has no server", async () => {
+  await createUser(cluster, "root", "--admin");
+  const request = async (method: string, path: string, body?: object) => {
+    const client = signingClient(cluster.info.dashboard, "root");
+    const { status, text } = await client.send(
+      method,
+      `/v1/file-systems${path}`,
+      JSON.stringify(body) ?? "",
+    );
+    return { status, ...JSON.parse(text) };
+  };
+  const body = { name: "spare", group: "other" };
+  expect(await request("POST", "", body)).toMatchObject({ status: 201, state: "offline" });
+  expect(await request("POST", "", body)).toMatchObject({ status: 409, code: "EXISTS" });
+  expect(await request("PATCH", "/spare", { readOnly: true })).toMatchObject({ status: 400 });
+  expect(await request("GET", "/spare")).toEqual({ status: 200, ...(await json("fs info spare")) });
+  expect((await kelp("fs mount-command spare")).err).toContain("no NFS server of group other");
+  expect(await request("DELETE", "/spare")).toMatchObject({ status: 202, state: "removing" });
+  await expect
+    .poll(() => request("GET", "/spare"), { timeout: 30_000 })
+    .toMatchObject({ status: 404 });
+});

@@ -1,0 +1,52 @@
+import { expect, test } from "vitest";
+import { MAX_PROCESS_BYTES, MAX_STALL_MS, MemoryBudget } from "../../../cluster/net/budget.ts";
+import { FakeClock } from "../../gateway/store/fake-cluster.ts";
+
+const MIB = 1 << 20;
+
+function setUp() {
+  const clock = new FakeClock();
+  const budget = new MemoryBudget(clock);
+  /** Opens a connection that requests `cost` bytes. */
+  const request = (cost: number, group = { usedBytes: 0 }, stalledSinceMs = Infinity) => {
+    const account = {
+      group,
+      usedBytes: 0,
+      stalledSinceMs: () => (account.usedBytes > 0 ? stalledSinceMs : Infinity),
+      close: () => {
+        budget.close(account);
+        budget.release(account, account.usedBytes);
+      },
+    };
+    budget.open(account);
+    if (!budget.tryAcquire(account, cost)) budget.wait(account, cost, () => {});
+    return account;
+  };
+  return { clock, budget, request };
+}
+
+test("one client's connections leave room for other clients", () => {
+  const { budget, request } = setUp();
+  const group = { usedBytes: 0 };
+  for (let count = 0; count < 100; count++) request(16 * MIB, group);
+  expect(budget.usedBytes).toBe(MAX_PROCESS_BYTES / 2);
+  expect(request(16 * MIB).usedBytes).toBe(16 * MIB);
+});
+
+test("smaller requests do not overtake one that waits for the process limit", () => {
+  const { request } = setUp();
+  const [first] = [request(30 * MIB), request(30 * MIB)];
+  const waiting = [request(20 * MIB), request(MIB)];
+  expect(waiting.map(({ usedBytes }) => usedBytes)).toEqual([0, 0]);
+  first.close();
+  expect(waiting.map(({ usedBytes }) => usedBytes)).toEqual([20 * MIB, MIB]);
+});
+
+test("at the process limit, only stalled connections are closed", () => {
+  const { clock, request } = setUp();
+  const accounts = [request(30 * MIB, undefined, 0), request(30 * MIB), request(20 * MIB)];
+  clock.advance(MAX_STALL_MS - 1);
+  expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([30, 30, 0]);
+  clock.advance(MAX_STALL_MS);
+  expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([0, 30, 20]);
+});

@@ -1,0 +1,114 @@
+/** NFS servers without their protocol, on a fake coordinator and cluster, in virtual time. */
+import { expect, onTestFinished } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { epoch, type PoolId } from "../../../cluster/base/ids.ts";
+import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
+import { FileSystems } from "../../../fs/catalog/file-systems.ts";
+import { GroupMember } from "../../../fs/server/group-member.ts";
+import { PageCache } from "../../../fs/store/page-cache.ts";
+import { ROOT_INO } from "../../../fs/store/schema.ts";
+import { MemoryCluster } from "../../block/volume/memory-cluster.ts";
+import { ClientFixture } from "../../cluster/zookeeper/client/client-fixture.ts";
+import { DATA_POOL, FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
+import { ROOT } from "../core/fixture.ts";
+
+interface ServerOptions extends Partial<FileSystemEnvironment> {
+  readonly group?: string;
+  readonly endpoint?: string;
+}
+
+export type Server = Awaited<ReturnType<ServerFixture["addServer"]>>;
+
+export class ServerFixture extends ClientFixture {
+  readonly cluster = new MemoryCluster(this.clock);
+  readonly deletedPools = new Set<PoolId>();
+  /** The server that listens on each endpoint. */
+  readonly ports = new Map<string, string>();
+  readonly fileSystems = new FileSystems(
+    this.#createEnvironment("operator", new FakeClient(this.cluster.objects)),
+  );
+  readonly #failures: unknown[] = [];
+
+  constructor() {
+    super(1, 4_096);
+    onTestFinished(() => expect(this.#failures).toEqual([]));
+  }
+
+  async addServer(
+    name: string,
+    { group = "default", endpoint = name, ...overrides }: ServerOptions = {},
+  ) {
+    const address = `${name}:2181`;
+    await this.start(address);
+    const zookeeper = this.client({ servers: address, renews: true });
+    const objects = new FakeClient(this.cluster.objects);
+    const member = new GroupMember({
+      zookeeper,
+      environment: { ...this.#createEnvironment(name, objects), ...overrides },
+      name,
+      group,
+      endpoint,
+      cache: new PageCache(),
+      fail: (error) => this.#failures.push(error),
+      listen: async () => {
+        if (this.ports.has(endpoint)) throw new ClusterError("CANNOT_LISTEN", "the port is in use");
+        this.ports.set(endpoint, name);
+        return { close: async () => void this.ports.delete(endpoint) };
+      },
+    });
+    await this.until(member.started());
+    return { member, zookeeper, objects, disconnect: () => this.kill(address) };
+  }
+
+  /** Waits until the server is active, and looks up an export. */
+  async find({ member }: { readonly member: GroupMember }, name = "home") {
+    await this.untilTrue(() => member.isActive);
+    return await this.until(assertDefined(member.exports, "the exports").findByName(name));
+  }
+
+  async open(server: Server, name = "home") {
+    const served = assertDefined(await this.find(server, name), `export ${name}`);
+    return await this.until(Promise.resolve(served.fileSystem()));
+  }
+
+  /** Creates a file of three bytes, and returns its inode number. */
+  async writeFile(server: Server, name = "home"): Promise<number> {
+    const fileSystem = await this.open(server, name);
+    const location = { directory: ROOT_INO, name: "file" };
+    const { value } = await this.until(
+      fileSystem.create(ROOT, location, { type: "file", attributes: {} }),
+    );
+    await this.until(fileSystem.write(ROOT, value, 0, Uint8Array.of(1, 2, 3)));
+    return value;
+  }
+
+  #createEnvironment(label: string, objects: FakeClient): FileSystemEnvironment {
+    const shared = this.cluster.createEnvironment(label, objects);
+    const list: FakeClient["list"] = (pool, options) =>
+      this.deletedPools.has(pool)
+        ? Promise.reject(new Error("no such pool"))
+        : objects.list(pool, options);
+    return {
+      ...shared,
+      client: { ...shared.client, list },
+      findPool: () => INDEX_POOL,
+      randomBytes: (size) => new Uint8Array(size),
+      syncMap: async () => epoch(1),
+      ensurePools: async (_, name) => (name === undefined ? INDEX_POOL : DATA_POOL),
+      isPoolDeleted: (pool) => this.deletedPools.has(pool),
+      isPoolFull: () => this.cluster.objects.isFull,
+      readFreeBytes: async () => 1_000,
+    };
+  }
+}
+
+/** Starts the server "a" with the file system "home", which has one file and its own data pool. */
+export async function startServing() {
+  const fixture = new ServerFixture();
+  const { fileSystems, cluster } = fixture;
+  const record = await fileSystems.create("home", { dataPool: "data" });
+  const first = await fixture.addServer("a");
+  const ino = await fixture.writeFile(first);
+  return { fixture, fileSystems, cluster, record, first, ino };
+}

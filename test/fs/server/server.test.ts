@@ -1,0 +1,220 @@
+import { describe, expect, test, vi } from "vitest";
+import { epoch, type PoolId } from "../../../cluster/base/ids.ts";
+import { LEASE_MS } from "../../../fs/catalog/record.ts";
+import { journalAddress, ROOT_INO } from "../../../fs/store/schema.ts";
+import { INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
+import { ROOT } from "../core/fixture.ts";
+import { type Server, ServerFixture, startServing } from "./fixture.ts";
+
+/** Cuts a server off from the coordinator, and expires its session. */
+async function depose(fixture: ServerFixture, server: Server): Promise<void> {
+  await server.disconnect();
+  fixture.server.expire(server.zookeeper.sessionId);
+}
+
+async function measureTakeoverMs(fixture: ServerFixture, server: Server, ino: number) {
+  const startMs = fixture.clock.nowMs();
+  const fileSystem = await fixture.open(server);
+  expect(await fixture.until(fileSystem.getAttributes(ino))).toMatchObject({ size: 3 });
+  return fixture.clock.nowMs() - startMs;
+}
+
+describe("failover", () => {
+  test.each(["a", "b"])(
+    "a shutdown hands over to endpoint %s without fencing",
+    async (endpoint) => {
+      const { fixture, cluster, first, ino } = await startServing();
+      const second = await fixture.addServer("b", { endpoint });
+      await fixture.advanceClock(5_000);
+      expect([...fixture.ports.values()]).toEqual(["a"]);
+      await fixture.until(first.member.stop());
+      expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(500);
+      expect(cluster.blocklist.size).toBe(0);
+    },
+  );
+
+  test("a server that gets the leader's port does not wait for its session to expire", async () => {
+    const { fixture, cluster, first, ino } = await startServing();
+    const second = await fixture.addServer("b", { endpoint: "a" });
+    await first.disconnect();
+    void first.objects.pauseAfter(0);
+    fixture.ports.clear();
+    expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(5_000);
+    expect(cluster.blocklist.size).toBe(1);
+  });
+
+  test("an isolated server stops answering from its cache before its successor starts", async () => {
+    const { fixture, first, ino } = await startServing();
+    const second = await fixture.addServer("b");
+    const old = await fixture.open(first);
+    void first.objects.pauseAfter(0);
+    await depose(fixture, first);
+    await fixture.open(second);
+    const refused = expectRejection(old.getAttributes(ino), "INTERRUPTED");
+    fixture.clock.after(100, () => first.objects.resume());
+    await fixture.until(refused);
+    // The catalog alone tells the old server to close its port.
+    await fixture.untilTrue(() => !fixture.ports.has("a"));
+  });
+
+  test("a successor that stops during the lease wait does not release", async () => {
+    const { fixture, fileSystems, cluster, first, ino } = await startServing();
+    const second = await fixture.addServer("b");
+    const third = await fixture.addServer("c");
+    void first.objects.pauseAfter(0);
+    await depose(fixture, first);
+    await fixture.advanceClock(1_000);
+    expect((await fileSystems.require("home")).owner?.server).toBe("b");
+    await fixture.until(second.member.stop());
+    expect(await measureTakeoverMs(fixture, third, ino)).toBeGreaterThan(LEASE_MS);
+    expect(cluster.blocklist.size).toBe(2);
+  });
+
+  test("a deposed server does not fence its successor", async () => {
+    const { fixture, cluster, first } = await startServing();
+    const second = await fixture.addServer("b");
+    await depose(fixture, first);
+    const fileSystem = await fixture.open(second);
+    await fixture.start("a:2181");
+    await fixture.advanceClock(30_000);
+    expect([cluster.blocklist.size, ...fixture.ports.values()]).toEqual([1, "b"]);
+    expect(await fixture.open(second)).toBe(fileSystem);
+  });
+
+  test("the active server outlasts a loss of quorum, and the expiry of its session", async () => {
+    const { fixture, first, ino } = await startServing();
+    const fileSystem = await fixture.open(first);
+    await depose(fixture, first);
+    await fixture.advanceClock(60_000);
+    await fixture.until(fileSystem.write(ROOT, ino, 0, Uint8Array.of(9)));
+    await fixture.start("a:2181");
+    await fixture.advanceClock(30_000);
+    expect(await fixture.open(first)).toBe(fileSystem);
+  });
+
+  test("a leader that cannot listen yields to another address", async () => {
+    const { fixture, first, ino } = await startServing();
+    fixture.ports.set("b", "another program");
+    await fixture.addServer("b");
+    const third = await fixture.addServer("c");
+    await fixture.until(first.member.stop());
+    expect(await measureTakeoverMs(fixture, third, ino)).toBeLessThan(4_000);
+  });
+
+  test("a leader that cannot reach the OSDs yields to another address", async () => {
+    const { fixture, first, ino } = await startServing();
+    const second = await fixture.addServer("b");
+    void first.objects.pauseAfter(0);
+    expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(35_000);
+  });
+
+  test("a file system whose checkpoints fail is reopened with backoff", async () => {
+    const { fixture, cluster, first } = await startServing();
+    const operate = first.objects.operate.bind(first.objects);
+    first.objects.operate = async (address, steps, options) =>
+      address.object.includes("shard") && steps[0]?.type === "setRows"
+        ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
+        : await operate(address, steps, options);
+    await fixture.advanceClock(180_000);
+    expect(cluster.blocklist.size).toBeGreaterThan(3);
+    expect(cluster.blocklist.size).toBeLessThan(12);
+  });
+
+  test("the only server fails to start if it cannot listen", async () => {
+    const fixture = new ServerFixture();
+    fixture.ports.set("a", "another program");
+    await expectRejection(fixture.addServer("a"), "CANNOT_LISTEN");
+  });
+
+  test("after an unknown outcome, the server fences its own client and reopens", async () => {
+    const { fixture, fileSystems, cluster, first, ino } = await startServing();
+    const { owner } = await fileSystems.require("home");
+    const old = await fixture.open(first);
+    first.objects.dropResponseTo((steps) => steps.some(({ type }) => type === "setRows"));
+    await expectRejection(fixture.until(old.setAttributes(ROOT, ino, { mode: 1 })), "INTERRUPTED");
+    expect(await measureTakeoverMs(fixture, first, ino)).toBeLessThan(5_000);
+    expect([...cluster.blocklist]).toEqual([owner?.client]);
+  });
+
+  test("a file system that cannot be opened is retried with backoff, and affects no other", async () => {
+    const { fixture, fileSystems, cluster, first } = await startServing();
+    const { object } = journalAddress(await fileSystems.create("broken"));
+    const operate = first.objects.operate.bind(first.objects);
+    first.objects.operate = async (address, ...rest) =>
+      address.object === object
+        ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
+        : await operate(address, ...rest);
+    const healthy = await fixture.open(first);
+    await expectRejection(fixture.open(first, "broken"), "TIMEOUT");
+    await fixture.advanceClock(120_000);
+    expect(cluster.blocklist.size).toBeLessThan(10);
+    expect(await fixture.open(first)).toBe(healthy);
+    first.objects.operate = operate;
+    await fixture.advanceClock(10_000);
+    await fixture.writeFile(first, "broken");
+  });
+});
+
+describe("exports", () => {
+  test("a new file system is found at once, even if the server's map lacks the pool", async () => {
+    const fixture = new ServerFixture();
+    let pool: PoolId | undefined;
+    const syncMap = async () => {
+      pool = INDEX_POOL;
+      return epoch(1);
+    };
+    const server = await fixture.addServer("a", { findPool: () => pool, syncMap });
+    await fixture.fileSystems.create("home", { root: { uid: 7, mode: 0o750 } });
+    const root = await fixture.until((await fixture.open(server)).getAttributes(ROOT_INO));
+    expect(root).toMatchObject({ uid: 7, gid: 0, mode: 0o750 });
+  });
+
+  test("changed settings reach an open file system", async () => {
+    const { fixture, fileSystems, first, ino } = await startServing();
+    const served = await fixture.find(first);
+    const fileSystem = await fixture.open(first);
+    expect(await served?.capacity()).toMatchObject({ totalBytes: 1_003, freeBytes: 1_000 });
+    await fileSystems.set("home", { squashesRoot: true, maxBytes: 2, maxFiles: 5 });
+    await fixture.advanceClock(1_001);
+    expect(served?.options.squashesRoot).toBe(true);
+    expect(await served?.capacity()).toEqual({
+      totalBytes: 2,
+      freeBytes: 0,
+      totalFiles: 5,
+      freeFiles: 3,
+    });
+    await expectRejection(fixture.until(fileSystem.write(ROOT, ino, 3, Uint8Array.of(4))), "DQUOT");
+  });
+
+  test("a file system moves to another group and back", async () => {
+    const { fixture, fileSystems, first, ino } = await startServing();
+    const second = await fixture.addServer("b", { group: "other" });
+    for (const [group, from, to] of [
+      ["other", first, second],
+      ["default", second, first],
+    ] as const) {
+      await fileSystems.set("home", { group });
+      expect(await measureTakeoverMs(fixture, to, ino)).toBeLessThan(5_000);
+      expect(await fixture.find(from)).toBeUndefined();
+    }
+  });
+
+  test("an idle server sends one request per second, and unknown handles share reads", async () => {
+    const { fixture, fileSystems, first } = await startServing();
+    await fileSystems.create("second");
+    await fixture.advanceClock(20_500);
+    const operate = vi.spyOn(first.objects, "operate");
+    await fixture.advanceClock(10_000);
+    expect(operate).toHaveBeenCalledTimes(10);
+    const lookups = Array.from({ length: 100 }, (_, id) => first.member.exports?.findById(`${id}`));
+    expect(new Set(await Promise.all(lookups))).toEqual(new Set([undefined]));
+    expect(operate).toHaveBeenCalledTimes(12);
+  });
+
+  test("a lookup fails if the catalog is unreadable, instead of finding nothing", async () => {
+    const { fixture, first } = await startServing();
+    first.objects.dropResponseTo(() => true);
+    await expectRejection(fixture.find(first, "new"), "TIMEOUT");
+  });
+});

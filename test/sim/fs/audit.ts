@@ -1,0 +1,80 @@
+/** The checks of stored state. */
+import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
+import { checkFileSystem } from "../../../fs/check/check.ts";
+import { ROOT_INO } from "../../../fs/store/schema.ts";
+import type { Mount } from "./mount.ts";
+import { callForEach } from "./workload.ts";
+
+const REPEATED_CALLS = 50;
+/** Exceeds the delay after which a server retries a failed deletion. */
+const COLLECTION_TIMEOUT_MS = 20_000;
+const POLL_MS = 500;
+
+/** The consistency check must find no problem, whatever the servers are doing. */
+export async function expectConsistent(
+  { world, record }: Mount,
+  { client }: FileSystemEnvironment,
+) {
+  const report = await checkFileSystem({ client, layout: record });
+  for (const { message } of report.problems)
+    world.simulation.reportViolation(`${record.name}: ${message}`);
+  world.count("checks");
+  return report;
+}
+
+/** Reads and removes every file, and checks that nothing remains. No other call may be running. */
+export async function audit(mount: Mount): Promise<void> {
+  const { world, record, transport } = mount;
+  const { reportViolation } = world.simulation;
+  mount.isOrdered = true;
+  await callForEach(transport.repeats.slice(-REPEATED_CALLS), (repeat) => repeat());
+  await readTree(mount, ROOT_INO);
+  await world.runCommand((environment) => expectConsistent(mount, environment));
+  await emptyDirectory(mount, ROOT_INO);
+  mount.checkHistory();
+  await world.runCommand(async (environment) => {
+    for (let waitedMs = 0; ; waitedMs += POLL_MS) {
+      const name = await findDataObject(mount, environment);
+      if (name === undefined) break;
+      if (waitedMs > COLLECTION_TIMEOUT_MS) return reportViolation(`object ${name} has leaked`);
+      await world.sleep(POLL_MS);
+    }
+    const { inodeCount, usedBytes } = await expectConsistent(mount, environment);
+    if (inodeCount !== 1 || usedBytes !== 0)
+      reportViolation(`${record.name} still has ${inodeCount} inodes and ${usedBytes} bytes`);
+  });
+}
+
+/** Reads all attributes, and every range that a client has tried to write. */
+export async function readTree(mount: Mount, ino: number): Promise<void> {
+  if (`${await mount.getAttributes(ino)}`.startsWith("directory")) {
+    await callForEach((await mount.list(ino, 200)).values(), (child) => readTree(mount, child));
+    return;
+  }
+  const writes = mount.data.changes.filter(
+    (each) => each.ino === ino && Number.isFinite(each.until),
+  );
+  await callForEach(writes, ({ from, until }) => mount.read(ino, from, until - from));
+}
+
+async function emptyDirectory(mount: Mount, directory: number): Promise<void> {
+  await callForEach(await mount.list(directory, 200), async ([name, ino]) => {
+    if ((await mount.remove({ directory, name })) !== "ISDIR") return;
+    await emptyDirectory(mount, ino);
+    await mount.remove({ directory, name }, true);
+  });
+}
+
+async function findDataObject(
+  { record: { id, dataPool } }: Mount,
+  { client }: FileSystemEnvironment,
+) {
+  for (
+    let page = await client.list(dataPool);
+    ;
+    page = await client.list(dataPool, { cursor: page.cursor })
+  ) {
+    const found = page.objects.find(({ name }) => name.startsWith(`${id}.data.`));
+    if (found !== undefined || page.cursor === undefined) return found?.name;
+  }
+}

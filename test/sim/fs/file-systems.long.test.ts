@@ -1,0 +1,34 @@
+import { describe, expect, test } from "vitest";
+import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
+import { fileSystems, fileSystemsInMemory } from "./file-systems.ts";
+
+const SCALE = IS_LONG_RUN ? 20 : 1;
+const OUTCOMES = [
+  "rename",
+  "link",
+  "setAttributes",
+  "repeated replies",
+  "evictions",
+  "checks",
+  "NOSPC",
+  "DQUOT",
+  "large",
+];
+
+describe("file system simulations", { timeout: 300_000 }, () => {
+  test("the fs scenario passes its first seeds", async () => {
+    const summaries = await runSeeds(fileSystems, seedsUpTo(SCALE));
+    expect(sumCounter(summaries, "create")).toBeGreaterThan(SCALE);
+  });
+
+  test("the fs-memory scenario passes its first seeds", async () => {
+    const summaries = await runSeeds(fileSystemsInMemory, seedsUpTo(6 * SCALE));
+    expect(sumCounter(summaries, "write")).toBeGreaterThan(200 * SCALE);
+    for (const outcome of OUTCOMES)
+      expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(0);
+  });
+
+  test(`the fs-memory scenario passes a random seed: ${RANDOM_SEED}`, async () => {
+    await runSeeds(fileSystemsInMemory, [RANDOM_SEED]);
+  });
+});
