@@ -348,7 +348,9 @@ describeInBrowser("the Buckets page", () => {
     expect(await listChoices(/^KMS key/)).toEqual(["Select a key", "mine"]);
     await page.getByLabel("KMS key").selectOption("mine");
     await submit(page, "Save encryption");
-    const home = { Bucket, Key: "home.html", Body: "Hello", ContentType: "text/html" };
+    // Without an icon, Chromium requests /favicon.ico, which the bucket refuses.
+    const Body = '<link rel="icon" href="data:,">Hello';
+    const home = { Bucket, Key: "home.html", Body, ContentType: "text/html" };
     expect((await s3.putObject({ ...home, ACL: "public-read" })).SSEKMSKeyId).toBe("mine");
 
     await button(page, "Edit website").click();
