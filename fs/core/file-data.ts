@@ -89,6 +89,9 @@ export class FileData {
     return this.#withLock(`${ino}`, "shared", async () => {
       const inode = await this.#prepareChange(caller, ino);
       checkFileSize(offset + data.byteLength);
+      // New data is visible before its commit, and must never run with the file's old privileges.
+      if (data.byteLength > 0 && modeAfterWrite(caller, inode) !== inode.mode)
+        await this.#options.modify(caller, (context) => clearPrivileges(context, ino));
       let outcome: Outcome = { value: 0, file: { before: inode, after: inode } };
       for (const range of splitRange({ offset, length: data.byteLength }, OBJECT_SIZE)) {
         const writtenCount = outcome.value + range.length;
@@ -232,6 +235,11 @@ export class FileData {
 function findExtent(transaction: Transaction, { ino, usedBytes }: Inode, index: number) {
   if (usedBytes === 0) transaction.assumeEmpty(extentTable(ino));
   return transaction.get(extentTable(ino), index);
+}
+
+function clearPrivileges(context: CallContext, ino: number): void {
+  const inode = requireInode(context.transaction, ino);
+  updateInode(context, inode, { mode: modeAfterWrite(context.caller, inode) });
 }
 
 function commitWrite(context: CallContext, write: ObjectWrite, addedBytes: number): Outcome {

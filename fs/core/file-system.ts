@@ -77,7 +77,7 @@ export class FileSystem {
   }
 
   private constructor(store: MetadataStore, options: FileSystemOptions) {
-    const allocator = new ObjectAllocator(store, options);
+    const allocator = new ObjectAllocator(store, options, () => this.#runningCount > 0);
     this.#options = options;
     this.#store = store;
     this.#allocator = allocator;

@@ -22,6 +22,11 @@ import { continueTrim } from "./inodes.ts";
 
 const BATCH_SIZE = 128;
 const MAX_CONCURRENT_DELETES = 16;
+/**
+ * While clients are busy, a collection deletes one object at a time. After this long it runs at
+ * full speed, so that garbage cannot accumulate without bound.
+ */
+const MAX_THROTTLED_MS = 30_000;
 /** Lets the garbage of several calls accumulate. */
 const COLLECT_DELAY_MS = 500;
 const RETRY_DELAY_MS = 10_000;
@@ -29,6 +34,7 @@ const RETRY_DELAY_MS = 10_000;
 export class ObjectAllocator {
   readonly #store: MetadataStore;
   readonly #options: StoreOptions;
+  readonly #isBusy: () => boolean;
   readonly #reserved: number[] = [];
   #reserving: Promise<void> | undefined;
   #collecting: Promise<void> | undefined;
@@ -36,9 +42,10 @@ export class ObjectAllocator {
   #mayHaveGarbage = false;
   #isStopped = false;
 
-  constructor(store: MetadataStore, options: StoreOptions) {
+  constructor(store: MetadataStore, options: StoreOptions, isBusy: () => boolean) {
     this.#store = store;
     this.#options = options;
+    this.#isBusy = isBusy;
   }
 
   /** Discards the reservations of earlier servers. Call this before `allocate`. */
@@ -97,6 +104,8 @@ export class ObjectAllocator {
 
   /** An unfound object or shard is skipped and retried later, so that it delays no others. */
   async #collect(): Promise<void> {
+    const { clock, log } = this.#options;
+    const throttledUntilMs = clock.nowMs() + MAX_THROTTLED_MS;
     this.#mayHaveGarbage = false;
     let error: unknown;
     const onError = (cause: unknown): void => {
@@ -105,14 +114,17 @@ export class ObjectAllocator {
     try {
       for await (const inos of this.#listBatches(TRIM_TABLE))
         for (const ino of inos) await this.#trim(ino).catch(onError);
-      for await (const objects of this.#listBatches(GARBAGE_TABLE))
-        await this.#delete(objects, onError);
+      for await (const objects of this.#listBatches(GARBAGE_TABLE)) {
+        const isThrottled = this.#isBusy() && clock.nowMs() < throttledUntilMs;
+        const slots = new Semaphore(isThrottled ? 1 : MAX_CONCURRENT_DELETES);
+        await this.#delete(objects, slots, onError);
+      }
     } catch (cause) {
       onError(cause);
     }
     this.#timer = undefined;
     if (error !== undefined && !this.#isStopped) {
-      this.#options.log.warn("cannot delete the data of removed files; will retry", { error });
+      log.warn("cannot delete the data of removed files; will retry", { error });
       this.scheduleCollection(RETRY_DELAY_MS);
     } else if (this.#mayHaveGarbage) this.scheduleCollection();
   }
@@ -122,9 +134,9 @@ export class ObjectAllocator {
       isTrimming = await this.#store.transact((transaction) => continueTrim(transaction, ino));
   }
 
-  async #delete(objects: readonly number[], onError: (error: unknown) => void): Promise<void> {
+  async #delete(objects: readonly number[], slots: Semaphore, onError: (error: unknown) => void) {
     const deleted: number[] = [];
-    await forEachConcurrently(objects, new Semaphore(MAX_CONCURRENT_DELETES), (object) =>
+    await forEachConcurrently(objects, slots, (object) =>
       this.#store.client
         .operate(dataAddress(this.#options.layout, object), [{ type: "remove" }])
         .then(checkResult)

@@ -1,4 +1,6 @@
+import { setImmediate } from "node:timers/promises";
 import { beforeEach, describe, expect, test } from "vitest";
+import { Latch } from "../../../cluster/base/waiters.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import {
   type AttributeChanges,
@@ -9,6 +11,7 @@ import {
 } from "../../../fs/core/types.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { type Inode, OBJECT_SIZE, ROOT_INO } from "../../../fs/store/schema.ts";
+import { FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { LAYOUT, MemoryStorage, ROOT } from "./fixture.ts";
 
 const ALICE: Caller = { uid: 1, gid: 10, groups: [20] };
@@ -44,6 +47,16 @@ async function read(ino: number, offset = 0, length = 100, caller = ROOT): Promi
 async function restart(how: "close" | "abort", options?: Partial<FileSystemOptions>) {
   await fs[how](undefined);
   fs = await storage.open(options);
+}
+
+/** Restarts with a client that waits for `intercept` before each operation on a data object. */
+function interceptData(intercept: () => Promise<unknown>) {
+  const client = new FakeClient(storage.cluster);
+  const operate: FakeClient["operate"] = async (address, ...rest) => {
+    if (address.pool === LAYOUT.dataPool) await intercept();
+    return await client.operate(address, ...rest);
+  };
+  return restart("close", { client: { operate } });
 }
 
 function expectDataObjects(count: number) {
@@ -156,6 +169,36 @@ describe("data", () => {
     expect(fs.usage.usedBytes).toBe(5);
   });
 
+  test("garbage is deleted slowly while a call runs, but only at first", async () => {
+    const stalledWrite = new Latch();
+    let intercept = async () => {};
+    await interceptData(() => intercept());
+    const ino = await make("file", at("a"));
+    await Promise.all(
+      Array.from({ length: 200 }, (_, index) => write(ino, index * OBJECT_SIZE, "x")),
+    );
+    await fs.remove(ROOT, at("a"));
+    const concurrency: number[] = [];
+    let runningCount = 0;
+    const observeDelete = async () => {
+      concurrency.push(++runningCount);
+      storage.clock.advance(1_000);
+      await setImmediate();
+      runningCount -= 1;
+    };
+    intercept = () => {
+      intercept = observeDelete;
+      storage.clock.advance(1_000);
+      return stalledWrite.released;
+    };
+    const writing = write(await make("file", at("b")), 0, "x");
+    await expect.poll(() => concurrency.length, { timeout: 20_000 }).toBe(200);
+    expect(Math.max(...concurrency.slice(0, 20))).toBe(1);
+    expect(Math.max(...concurrency)).toBeGreaterThan(1);
+    stalledWrite.release();
+    await writing;
+  });
+
   test("concurrent writes fill the quota exactly", async () => {
     await restart("close", { quota: () => ({ maxBytes: 12, maxFiles: 2 }) });
     const ino = await make("file", at("a"));
@@ -230,6 +273,14 @@ describe("permissions", () => {
     expect((await write(ino, 0, "x", BOB)).file?.after.mode).toBe(0o777);
     await fs.setAttributes(ROOT, ino, { mode: 0o6777 });
     expect((await fs.setAttributes(ROOT, ino, { uid: 1 })).file?.after.mode).toBe(0o777);
+  });
+
+  test("a write clears those bits before it stores its data", async () => {
+    const ino = await make("file", at("a"), { mode: 0o6777 });
+    const modes: number[] = [];
+    await interceptData(async () => modes.push((await fs.getAttributes(ino)).mode));
+    await write(ino, 0, "x", BOB);
+    expect(modes).toEqual([0o777]);
   });
 
   test("a directory loses those bits only if a user other than root changes its group", async () => {
