@@ -28,11 +28,11 @@ describe("the examples printed by kelp up", () => {
     await rm(directory, { recursive: true });
   }, START_TIMEOUT_MS);
 
-  /** Runs the block of lines under `heading` in a shell with a clean environment. */
-  async function paste(heading: RegExp): Promise<string> {
+  /** Runs the lines under `heading`, and then `check`, in a shell with a clean environment. */
+  async function paste(heading: RegExp, check = ""): Promise<string> {
     const lines = up?.stdout.split("\n") ?? [];
     const first = lines.findIndex((line) => heading.test(line)) + 1;
-    const script = lines.slice(first, lines.indexOf("", first)).join("\n");
+    const script = [...lines.slice(first, lines.indexOf("", first)), check].join("\n");
     // Outside the repository, the real npx would look for kelp in the registry.
     const npx = 'npx() { shift; "$NODE" "$KELP" "$@"; }';
     const { PATH } = process.env;
@@ -49,7 +49,8 @@ describe("the examples printed by kelp up", () => {
 
   interopTool({ command: "aws", debianPackage: "awscli" })("with the aws CLI", () => {
     test("upload a file with kelp s3 and list its bucket", async () => {
-      expect(await paste(/from another terminal:$/)).toMatch(/README\.md\n$/);
+      const list = `KELP_DIR=${join(directory, "cluster")} npx kelp s3 ls s3://photos`;
+      expect(await paste(/from another terminal:$/, list)).toMatch(/README\.md\n$/);
       expect(await paste(/^Use the AWS CLI/)).toMatch(/ photos\n$/);
     });
   });
