@@ -19,6 +19,8 @@ export const MAX_RECORD_SIZE = (1 << 20) + 4_096;
 const MAX_SMALL_RECORD_SIZE = 2_048;
 /** The memory reserved for every call. It covers a small record and a small result. */
 const CALL_COST = 16 << 10;
+/** Fragments are not charged to the memory budget, so a flood of them could block the event loop. */
+const MAX_FRAGMENTS_PER_TURN = 64;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export interface CallSummary {
@@ -55,6 +57,7 @@ export class RpcConnection implements Account, Peer {
   /** The first `#size` bytes hold the fragments that have been announced so far. */
   #record = EMPTY_BYTES;
   #size = 0;
+  #fragmentCount = 0;
   /** Set while a large record is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
   /** Set once no more calls are accepted. */
@@ -120,10 +123,16 @@ export class RpcConnection implements Account, Peer {
     const fragment = record.subarray(this.#size, size);
     this.#record = record;
     this.#size = size;
-    const next = isLast ? this.#onRecord : this.#expectMark;
+    const next = isLast ? this.#onRecord : this.#expectNextFragment;
     if (fragment.length === 0) next();
     else this.#channel.expect(fragment, next);
   }
+
+  readonly #expectNextFragment = (): void => {
+    if (++this.#fragmentCount % MAX_FRAGMENTS_PER_TURN === 0)
+      this.#options.clock.soon(this.#expectMark);
+    else this.#expectMark();
+  };
 
   readonly #onRecord = (): void => {
     const call = decodeCall(this.#options.services, this, this.#record.subarray(0, this.#size));

@@ -124,6 +124,14 @@ test.each([
   expect(observe).toHaveBeenLastCalledWith(summary, 0, undefined);
 });
 
+test("serves other connections during a flood of fragments", async () => {
+  const { client, connect, observe } = await start();
+  const flooder = await connect(STRANGER);
+  const flood = [new Uint8Array(32 << 10), recordOf(1, 0, 2, 77, 3, 1, ...NO_AUTH, 0)];
+  await Promise.all([flooder.send(1, flood), ping(client).then(() => ping(client))]);
+  expect(observe.mock.lastCall?.[0].procedure).toBe("echo");
+});
+
 test("does not copy a payload", () => {
   const part = new Uint8Array(5);
   expect(encodeResult(1, payload, [part])[1]).toBe(part);
