@@ -105,9 +105,11 @@ async function formCluster(guide: Guide): Promise<S3Load> {
   let banner = "";
   const tookMs = await timed("three hosts to HEALTH_OK", async () => {
     banner = await guide.follow("Create the cluster");
-    expect(await guide.host(1).try("kelp health --detail")).toMatchObject({
-      out: expect.stringContaining("S3 data has 1 replica; join 2 more hosts with disks"),
-    });
+    // The host agent publishes this warning in the background, possibly after bootstrap returns.
+    const readHealth = async () => (await guide.host(1).try("kelp health --detail")).out;
+    await expect
+      .poll(readHealth, { timeout: HEALTHY_WITHIN_MS })
+      .toContain("S3 data has 1 replica; join 2 more hosts with disks");
     await guide.follow("Join two more hosts");
     await guide.waitForHealth();
   });
