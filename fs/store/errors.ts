@@ -19,7 +19,10 @@ export const FILE_ERROR_CODES = [
 ] as const;
 export type FileErrorCode = (typeof FILE_ERROR_CODES)[number];
 
-/** An expected failure. Nothing has changed, unless a write fails with IO or STALE. */
+/**
+ * An expected failure. Nothing has changed, except that a failed write may have cleared the setuid
+ * and setgid bits, and may have stored data if the code is IO or STALE.
+ */
 export class FileError extends Error {
   override readonly name = "FileError";
   readonly code: FileErrorCode;
