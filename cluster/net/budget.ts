@@ -2,8 +2,12 @@
  * Bounds the memory of requests, from before a payload is received until the reply has been sent.
  *
  * Requests are admitted in order of arrival, within three limits: for the connection, for its group
- * (such as the connections of one client), and for the process. While a request waits for memory
- * that other connections hold, the connections whose clients have stalled are closed.
+ * (such as the connections of one client), and for the process. A group also waits while it holds
+ * as much as is free, like a port of a switch with dynamic buffer thresholds. N busy groups thus
+ * converge to 1/(N+1) of the memory each, and leave the same amount for a group that has been idle.
+ *
+ * While a request waits for memory that other connections hold, the connections whose clients have
+ * stalled are closed.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 
@@ -29,6 +33,8 @@ export interface Account {
   stalledSinceMs(): number;
   close(reason: string): void;
 }
+
+type Limit = "connection" | "group" | "share" | "process";
 
 export class MemoryBudget {
   readonly #clock: Clock;
@@ -82,16 +88,19 @@ export class MemoryBudget {
   }
 
   /** Returns the first limit that the request would exceed. */
-  #findLimit(account: Account, cost: number): "connection" | "group" | "process" | undefined {
+  #findLimit(account: Account, cost: number): Limit | undefined {
+    const groupBytes = account.group.usedBytes;
     if (exceeds(account.usedBytes, cost, MAX_CONNECTION_BYTES)) return "connection";
-    if (exceeds(account.group.usedBytes, cost, MAX_GROUP_BYTES)) return "group";
+    if (exceeds(groupBytes, cost, MAX_GROUP_BYTES)) return "group";
+    if (groupBytes > 0 && groupBytes >= MAX_PROCESS_BYTES - this.#usedBytes) return "share";
     return exceeds(this.#usedBytes, cost, MAX_PROCESS_BYTES) ? "process" : undefined;
   }
 
-  /** Admits waiting requests. Returns the groups that are at their limit, or "all". */
+  /** Admits waiting requests. Returns the groups whose memory the remaining requests wait for. */
   #admit(): ReadonlySet<Group> | "all" {
     const fullGroups = new Set<Group>();
     let isFull = false;
+    let isScarce = false;
     for (const [account, { cost, start }] of this.#waiting) {
       const limit = this.#findLimit(account, cost);
       const isReserved = account.usedBytes === 0 && cost <= RESERVED_BYTES;
@@ -99,12 +108,14 @@ export class MemoryBudget {
         this.#waiting.delete(account);
         this.#add(account, cost);
         queueMicrotask(start);
-      } else if (limit === "group") fullGroups.add(account.group);
-      else if (limit === "process" && !fullGroups.has(account.group)) isFull = true;
+      } else if (limit === "group" || limit === "share") {
+        fullGroups.add(account.group);
+        isScarce ||= limit === "share";
+      } else if (limit === "process" && !fullGroups.has(account.group)) isFull = true;
     }
     if (isFull || fullGroups.size > 0)
       this.#timer ??= this.#clock.after(STALL_CHECK_MS, () => this.#closeStalled());
-    return isFull ? "all" : fullGroups;
+    return isFull || isScarce ? "all" : fullGroups;
   }
 
   #closeStalled(): void {

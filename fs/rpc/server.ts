@@ -41,7 +41,7 @@ export class RpcServer {
   readonly #options: RpcServerOptions & ConnectionOptions;
   readonly #server: Server;
   readonly #connections = new Set<RpcConnection>();
-  /** The groups that have connections, by host or UNAUTHORIZED. */
+  /** By host or UNAUTHORIZED. A group outlives its connections while their calls are running. */
   readonly #groups = new Map<string, ConnectionGroup>();
   readonly #connectionClosed = new Waiters();
   #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
@@ -81,6 +81,8 @@ export class RpcServer {
       socket.destroy();
       return;
     }
+    for (const [key, { connections, usedBytes }] of this.#groups)
+      if (connections.size === 0 && usedBytes === 0) this.#groups.delete(key);
     const key = this.#options.isAuthorized(host) ? host : UNAUTHORIZED;
     const group = this.#groups.get(key) ?? { usedBytes: 0, connections: new Set() };
     const connection = new RpcConnection(new Channel(socket), host, group, this.#options);
@@ -91,7 +93,6 @@ export class RpcServer {
       this.#options.log.debug(`closed a connection: ${connection.signal.reason.message}`, { host });
       this.#connections.delete(connection);
       group.connections.delete(connection);
-      if (group.connections.size === 0) this.#groups.delete(key);
       this.#connectionClosed.wakeAll();
     });
     const [idlest] = this.#findEvictable().sort((a, b) => a.activeAtMs - b.activeAtMs);

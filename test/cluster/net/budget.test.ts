@@ -8,11 +8,19 @@ function setUp() {
   const clock = new FakeClock();
   const budget = new MemoryBudget(clock);
   /** Opens a connection that requests `cost` bytes. */
-  const request = (cost: number, group = { usedBytes: 0 }, stalledSinceMs = Infinity) => {
+  const request = (cost: number, group = { usedBytes: 0 }, stalls = false) => {
+    let admittedAtMs = Infinity;
+    let usedBytes = 0;
     const account = {
       group,
-      usedBytes: 0,
-      stalledSinceMs: () => (account.usedBytes > 0 ? stalledSinceMs : Infinity),
+      get usedBytes() {
+        return usedBytes;
+      },
+      set usedBytes(value) {
+        usedBytes = value;
+        admittedAtMs = clock.nowMs();
+      },
+      stalledSinceMs: () => (stalls ? admittedAtMs : Infinity),
       close: () => {
         budget.close(account);
         budget.release(account, account.usedBytes);
@@ -44,9 +52,39 @@ test("smaller requests do not overtake one that waits for the process limit", ()
 
 test("at the process limit, only stalled connections are closed", () => {
   const { clock, request } = setUp();
-  const accounts = [request(30 * MIB, undefined, 0), request(30 * MIB), request(20 * MIB)];
+  const accounts = [request(30 * MIB, undefined, true), request(30 * MIB), request(20 * MIB)];
   clock.advance(MAX_STALL_MS - 1);
   expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([30, 30, 0]);
   clock.advance(MAX_STALL_MS);
   expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([0, 30, 20]);
+});
+
+test.each([2, 8, 24])(
+  "%i clients with many stalled connections leave room for another",
+  (length) => {
+    const { clock, request } = setUp();
+    const groups = Array.from({ length }, () => ({ usedBytes: 0 }));
+    for (const group of groups)
+      for (let count = 0; count < 600 / length; count++) request(MIB, group, true);
+    clock.advance(2 * MAX_STALL_MS);
+    for (let second = 0; second < 10; second++) {
+      clock.advance(1_000);
+      const account = request(MIB);
+      expect(account.usedBytes).toBe(MIB);
+      account.close();
+    }
+  },
+);
+
+test("a stalled connection is closed if it reduces the share of a waiting group", () => {
+  const { clock, request } = setUp();
+  const group = { usedBytes: 0 };
+  const accounts = [
+    request(30 * MIB, undefined, true),
+    request(20 * MIB, group),
+    request(MIB, group),
+  ];
+  expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([30, 20, 0]);
+  clock.advance(MAX_STALL_MS);
+  expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([0, 20, 1]);
 });

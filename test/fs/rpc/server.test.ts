@@ -157,6 +157,19 @@ test("stops reading a connection whose results fill its memory", async () => {
   await calls;
 });
 
+test("charges a host for the running calls of its closed connections", async () => {
+  const { server, connect } = await start();
+  const first = await connect("127.0.0.2");
+  fetchMany(first, 19).catch(() => {});
+  await ping(first);
+  first.close();
+  await expect.poll(() => server.connectionCount).toBe(1);
+  const wait = vi.spyOn(server.budget, "wait");
+  fetchMany(await connect("127.0.0.2"), 30).catch(() => {});
+  await expect.poll(() => wait).toHaveBeenCalled();
+  expect(server.budget.usedBytes).toBeLessThanOrEqual(32 * MIB);
+});
+
 test("closes connections that read no replies when others need the memory", async () => {
   const { server, client, clock, gate, connect } = await start();
   gate.release();
