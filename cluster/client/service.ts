@@ -27,7 +27,7 @@ export interface Rows {
 }
 
 /** Returns functions that throw the service's errors. */
-export function createChecks({ createError }: Service) {
+export function createChecks({ createError }: Pick<Service, "createError">) {
   /** Returns a successful result, or undefined for the `expected` failure. Throws for any other. */
   function checkResult(result: OperationResult): Done;
   function checkResult(result: OperationResult, expected: OperationFailure): Done | undefined;

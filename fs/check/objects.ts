@@ -3,7 +3,7 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import { readUsage } from "../store/journal.ts";
-import { checkResult, type ObjectClient } from "../store/objects.ts";
+import { checkResult, type StoreClient } from "../store/objects.ts";
 import {
   type Counters,
   dataAddress,
@@ -130,10 +130,10 @@ function reportDamaged(
 }
 
 /** Returns undefined if the object is absent or unfound. */
-async function readSize(client: ObjectClient, address: ObjectAddress): Promise<number | undefined> {
+async function readSize(client: StoreClient, address: ObjectAddress): Promise<number | undefined> {
   const result = await client.operate(address, [{ type: "stat" }]);
   if (result.type === "failed" && result.failure.code === "UNFOUND") return undefined;
-  const stat = checkResult(result)?.results[0];
+  const stat = checkResult(result, "NOT_FOUND")?.results[0];
   return stat?.type === "stat" ? stat.size : undefined;
 }
 

@@ -12,7 +12,7 @@ import { tryDecode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { FileError } from "../store/errors.ts";
 import { type JournalHead, readHead, readRecords } from "../store/journal.ts";
-import { type ObjectClient, readRange } from "../store/objects.ts";
+import { readRange, type StoreClient } from "../store/objects.ts";
 import {
   type Counters,
   codecOf,
@@ -36,7 +36,7 @@ class JournalGap extends Error {}
 
 /** Runs `read` on an empty snapshot, and starts over if the snapshot falls behind the journal. */
 export async function withSnapshot<T>(
-  client: ObjectClient,
+  client: StoreClient,
   layout: Layout,
   read: (snapshot: Snapshot) => Promise<T>,
 ): Promise<T> {
@@ -66,13 +66,13 @@ export function isDamage(error: unknown): error is Error {
 export class Snapshot {
   readonly problems = new Problems();
   counters: Counters;
-  readonly #client: ObjectClient;
+  readonly #client: StoreClient;
   readonly #layout: Layout;
   /** A row that the journal has deleted is undefined, so that loading a shard cannot restore it. */
   readonly #tables = new Map<Table, Map<number, object | undefined>>();
   #sequence: number;
 
-  constructor(client: ObjectClient, layout: Layout, { checkpoint, counters }: JournalHead) {
+  constructor(client: StoreClient, layout: Layout, { checkpoint, counters }: JournalHead) {
     this.#client = client;
     this.#layout = layout;
     this.#sequence = checkpoint;

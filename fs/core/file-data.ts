@@ -130,7 +130,10 @@ export class FileData {
       });
       // Shortening the object only frees space, so the result does not matter.
       if (lastExtent)
-        await this.#operate(lastExtent.object, [{ type: "truncate", size: lastExtent.length }]);
+        await this.#operate(lastExtent.object, [
+          { type: "assertMinSize", size: lastExtent.length },
+          { type: "truncate", size: lastExtent.length },
+        ]);
       return outcome;
     });
   }
@@ -153,7 +156,7 @@ export class FileData {
     const length = Math.min(range.length, (extent?.length ?? 0) - offset);
     if (extent === undefined || length <= 0) return [ZEROS.subarray(0, range.length)];
     const result = await this.#operate(extent.object, [{ type: "read", offset, length }]);
-    const data = checkResult(result)?.data;
+    const data = checkResult(result, "NOT_FOUND")?.data;
     if (data?.byteLength !== length) return await this.#throwMissing(ino, extent.object);
     return length === range.length ? [data] : [data, ZEROS.subarray(length, range.length)];
   }
@@ -169,7 +172,7 @@ export class FileData {
     });
     if ("value" in result) return result;
     // Overwrites leave the extent as it is, so they run concurrently.
-    await this.#writeData(write, result.object, { type: "assertExists" });
+    await this.#writeData(write, result.object, [guardWrite(write, result)]);
     return await this.#options.modify(write.caller, (context) => commitWrite(context, write, 0));
   }
 
@@ -188,7 +191,10 @@ export class FileData {
       const { maxBytes } = quota();
       if (maxBytes > 0 && this.#store.counters.usedBytes + this.#pendingBytes > maxBytes)
         throw new FileError("DQUOT");
-      await this.#writeData(write, object, previous && { type: "truncate", size: previous.length });
+      const firstSteps: ObjectStep[] = previous
+        ? [guardWrite(write, previous), { type: "truncate", size: previous.length }]
+        : [];
+      await this.#writeData(write, object, firstSteps);
       return await modify(write.caller, (context) => {
         const { transaction } = context;
         if (previous === undefined) transaction.delete(RESERVED_TABLE, object);
@@ -203,12 +209,11 @@ export class FileData {
     }
   }
 
-  /** `guard` must fail on a missing object, so that a write cannot recreate a removed file's data. */
-  async #writeData(write: ObjectWrite, object: number, guard: ObjectStep | undefined) {
+  async #writeData(write: ObjectWrite, object: number, firstSteps: readonly ObjectStep[]) {
     const { ino, offset, length, data } = write;
     const step = { type: "write", offset, length } as const;
-    const result = await this.#operate(object, guard ? [guard, step] : [step], data);
-    if (checkResult(result) === undefined) await this.#throwMissing(ino, object);
+    const result = await this.#operate(object, [...firstSteps, step], data);
+    if (checkResult(result, "NOT_FOUND") === undefined) await this.#throwMissing(ino, object);
   }
 
   /** Throws STALE if the file has been removed meanwhile, and otherwise reports lost data. */
@@ -235,6 +240,11 @@ export class FileData {
 function findExtent(transaction: Transaction, { ino, usedBytes }: Inode, index: number) {
   if (usedBytes === 0) transaction.assumeEmpty(extentTable(ino));
   return transaction.get(extentTable(ino), index);
+}
+
+/** A write must neither recreate a removed file's object, nor replace lost data with zeros. */
+function guardWrite({ offset }: ObjectWrite, { length }: Extent): ObjectStep {
+  return { type: "assertMinSize", size: Math.min(offset, length) };
 }
 
 function clearPrivileges(context: CallContext, ino: number): void {

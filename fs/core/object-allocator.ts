@@ -139,7 +139,7 @@ export class ObjectAllocator {
     await forEachConcurrently(objects, slots, (object) =>
       this.#store.client
         .operate(dataAddress(this.#options.layout, object), [{ type: "remove" }])
-        .then(checkResult)
+        .then((result) => checkResult(result, "NOT_FOUND"))
         .then(() => deleted.push(object), onError),
     );
     await this.#store.transact((transaction) => {

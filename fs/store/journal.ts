@@ -21,7 +21,7 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { checkResult, type ObjectClient, readRange } from "./objects.ts";
+import { checkResult, readRange, type StoreClient } from "./objects.ts";
 import { type Reply, type ReplyGroup, replyCodec } from "./reply-cache.ts";
 import {
   type Counters,
@@ -87,9 +87,9 @@ export interface JournalHead {
   readonly checkpoint: number;
 }
 
-export async function readHead(client: ObjectClient, layout: Layout): Promise<JournalHead> {
+export async function readHead(client: StoreClient, layout: Layout): Promise<JournalHead> {
   const result = await client.operate(journalAddress(layout), [{ type: "getAttributes" }]);
-  const first = checkResult(result)?.results[0];
+  const first = checkResult(result, "NOT_FOUND")?.results[0];
   const attributes = first?.type === "attributes" ? first.attributes : undefined;
   const head = attributes?.get("head");
   const checkpoint = attributes?.get("checkpoint");
@@ -99,21 +99,21 @@ export async function readHead(client: ObjectClient, layout: Layout): Promise<Jo
   };
 }
 
-export async function readUsage(client: ObjectClient, layout: Layout): Promise<Counters> {
+export async function readUsage(client: StoreClient, layout: Layout): Promise<Counters> {
   return (await readHead(client, layout)).counters;
 }
 
 /** Yields the stored records whose sequence number exceeds `after`. */
-export function readRecords(client: ObjectClient, layout: Layout, after: number) {
+export function readRecords(client: StoreClient, layout: Layout, after: number) {
   return readEntries(client, layout, RECORD_PREFIX, after);
 }
 
 /** Yields the replies that each checkpoint has saved, as a record without changes. */
-export function readSavedReplies(client: ObjectClient, layout: Layout) {
+export function readSavedReplies(client: StoreClient, layout: Layout) {
   return readEntries(client, layout, REPLIES_PREFIX, 0);
 }
 
-async function* readEntries(client: ObjectClient, layout: Layout, prefix: number, after: number) {
+async function* readEntries(client: StoreClient, layout: Layout, prefix: number, after: number) {
   const until = encodeKey(prefix, END_KEY);
   for (let sequence = after; ; ) {
     const range = { from: encodeKey(prefix, sequence + 1), until, limit: READ_PAGE_SIZE };
@@ -141,7 +141,7 @@ interface Batch {
 }
 
 export interface JournalOptions {
-  readonly client: ObjectClient;
+  readonly client: StoreClient;
   readonly layout: Layout;
   readonly clock: Clock;
   readonly onFailure: (error: unknown) => void;

@@ -18,11 +18,11 @@ import {
   readRecords,
   readSavedReplies,
 } from "./journal.ts";
-import type { ObjectClient } from "./objects.ts";
+import type { StoreClient } from "./objects.ts";
 import { findKeyPosition, type Page, type PageCache, PageIndex, setRow } from "./page-cache.ts";
 import { type Reply, ReplyCache } from "./reply-cache.ts";
 import type { ByteString, Counters, Layout, Table } from "./schema.ts";
-import { type DirtyRows, readPage, writeShards } from "./shards.ts";
+import { type DirtyRows, hasStoredRoot, readPage, writeShards } from "./shards.ts";
 import { CacheMiss, Transaction } from "./transaction.ts";
 
 /** A checkpoint starts when this much has been journaled, or CHECKPOINT_DELAY_MS after a change. */
@@ -32,7 +32,7 @@ const CHECKPOINT_DELAY_MS = 5_000;
 const MAX_UNFLUSHED_BYTES = 4 << 20;
 
 export interface StoreOptions {
-  readonly client: ObjectClient;
+  readonly client: StoreClient;
   readonly layout: Layout;
   readonly clock: Clock;
   readonly log: Log;
@@ -46,7 +46,7 @@ export interface StoreOptions {
 
 export class MetadataStore {
   /** Stops the store if any operation rejects, even a read, and sends nothing afterwards. */
-  readonly client: ObjectClient;
+  readonly client: StoreClient;
   readonly #replies = new ReplyCache();
   readonly #options: StoreOptions;
   readonly #journal: Journal;
@@ -67,6 +67,9 @@ export class MetadataStore {
   static async open(options: StoreOptions): Promise<MetadataStore> {
     const { client, layout, clock } = options;
     const head = await readHead(client, layout);
+    // Starting with new counters would reuse object numbers, and overwrite the surviving data.
+    if (head.sequence === 0 && (await hasStoredRoot(client, layout)))
+      throw new ClusterError("STORE_CORRUPT", "the journal object is missing");
     const store = new MetadataStore(options, head);
     for await (const { sequence, replies } of readSavedReplies(client, layout)) {
       store.#replies.add(replies);

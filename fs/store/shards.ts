@@ -8,13 +8,15 @@ import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import { FileError } from "./errors.ts";
 import type { RowChange } from "./journal.ts";
-import { checkResult, type ObjectClient, readRange } from "./objects.ts";
+import { checkResult, readRange, type StoreClient } from "./objects.ts";
 import type { PageContents } from "./page-cache.ts";
 import {
   codecOf,
   decodeKey,
   encodeKey,
+  inodeTable,
   type Layout,
+  ROOT_INO,
   shardAddress,
   shardOf,
   type Table,
@@ -28,9 +30,15 @@ const MAX_CONCURRENT_WRITES = 8;
 /** The latest change of each row, by table and key. */
 export type DirtyRows = Map<Table, Map<number, RowChange>>;
 
+/** Whether a checkpoint has ever stored the root directory. */
+export async function hasStoredRoot(client: StoreClient, layout: Layout): Promise<boolean> {
+  const range = { table: inodeTable(ROOT_INO), from: ROOT_INO, until: ROOT_INO + 1 };
+  return (await readPage(client, layout, range)).rows.length > 0;
+}
+
 /** Reads the rows of a range. The result covers only its beginning if there are many. */
 export async function readPage(
-  client: ObjectClient,
+  client: StoreClient,
   layout: Layout,
   { table, from, until }: { table: Table; from: number; until: number },
 ): Promise<PageContents> {
@@ -50,7 +58,7 @@ export async function readPage(
   return { from, until: end, keys, rows, sequence: 0 };
 }
 
-export async function writeShards(client: ObjectClient, layout: Layout, dirty: DirtyRows) {
+export async function writeShards(client: StoreClient, layout: Layout, dirty: DirtyRows) {
   const byShard = new Map<number, RowChange[]>();
   for (const [table, rows] of dirty) {
     const changes = byShard.get(shardOf(table)) ?? [];
@@ -63,7 +71,7 @@ export async function writeShards(client: ObjectClient, layout: Layout, dirty: D
 }
 
 /** Applies changes to a shard, and deletes the object if they leave it empty. */
-async function writeShard(client: ObjectClient, address: ObjectAddress, changes: RowChange[]) {
+async function writeShard(client: StoreClient, address: ObjectAddress, changes: RowChange[]) {
   for (let start = 0; start < changes.length; start += ROWS_PER_WRITE) {
     const rows: OmapEntry[] = [];
     const keys: Uint8Array[] = [];
@@ -80,5 +88,6 @@ async function writeShard(client: ObjectClient, address: ObjectAddress, changes:
   }
   if (changes.some(({ row }) => row !== undefined)) return;
   const remaining = await readRange(client, address, { from: EMPTY_BYTES, limit: 1 });
-  if (remaining.rows.length === 0) checkResult(await client.operate(address, [{ type: "remove" }]));
+  if (remaining.rows.length === 0)
+    checkResult(await client.operate(address, [{ type: "remove" }]), "NOT_FOUND");
 }

@@ -77,7 +77,12 @@ const MAX_PRINTED_KEY_SIZE = 100;
 
 /** Steps that guard the rest of the operation. A missing object has no xattrs or omap entries. */
 export const CONDITION_HANDLERS: StepHandlers<
-  "assertExists" | "assertAbsent" | "assertVersion" | "compareAttribute" | "compareRow",
+  | "assertExists"
+  | "assertAbsent"
+  | "assertVersion"
+  | "assertMinSize"
+  | "compareAttribute"
+  | "compareRow",
   void | Promise<void>
 > = {
   assertExists: requireExists,
@@ -86,6 +91,11 @@ export const CONDITION_HANDLERS: StepHandlers<
     if (isSameVersion(draft.version, version)) return;
     const [found, expected] = [draft.version, version].map(formatVersion);
     fail("MISMATCH", `object version is ${found}, expected ${expected}`);
+  },
+  assertMinSize(draft, { size }) {
+    requireExists(draft);
+    if (draft.data.size < size)
+      fail("MISMATCH", `object has ${draft.data.size} bytes, expected at least ${size}`);
   },
   compareAttribute({ attributes }, { name, value }) {
     requireEqual(`xattr ${JSON.stringify(name)}`, attributes.get(name), value);

@@ -291,6 +291,20 @@ describe("permissions", () => {
   });
 });
 
+test("no change hides the loss of data from an object, but rewriting it repairs the file", async () => {
+  const ino = await make("file", at("a"));
+  await write(ino, 0, "abcdef");
+  const pool = LAYOUT.dataPool;
+  const [object = ""] = storage.cluster.namesIn(pool);
+  await new FakeClient(storage.cluster).operate({ pool, object }, [{ type: "truncate", size: 2 }]);
+  await expectError(write(ino, 6, "g"), "IO");
+  await expectError(write(ino, 3, "d"), "IO");
+  await fs.setAttributes(ROOT, ino, { size: 5 });
+  await expectError(read(ino), "IO");
+  await write(ino, 2, "CDEF");
+  expect(await read(ino)).toBe("abCDEF");
+});
+
 test.each(["close", "abort"] as const)(
   "retransmissions get the first outcome after %s",
   async (how) => {

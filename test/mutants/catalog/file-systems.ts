@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const directed = (title: string) => ({ test: "test/sim/invariants/file-systems.test.ts", title });
+const unit = (title: string) => ({ test: "test/fs/core/file-system.test.ts", title });
 
 export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
   {
@@ -95,9 +96,25 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/deleted-object-recreated",
     invariant: "F4: An overwrite never creates its object.",
     file: "fs/core/file-data.ts",
-    find: '{ type: "assertExists" }',
-    replace: "undefined",
+    find: "[guardWrite(write, result)]",
+    replace: "[]",
     killedBy: directed("behind a removed file"),
+  },
+  {
+    name: "file-systems/lost-data-padded",
+    invariant: "F4: A write never replaces lost data with zeros.",
+    file: "fs/core/file-data.ts",
+    find: "size: Math.min(offset, length)",
+    replace: "size: 0",
+    killedBy: unit("hides the loss of data"),
+  },
+  {
+    name: "file-systems/setuid-cleared-late",
+    invariant: "F4: A write clears the setuid and setgid bits before it stores data.",
+    file: "fs/core/file-data.ts",
+    find: "data.byteLength > 0 && modeAfterWrite",
+    replace: "data.byteLength < 0 && modeAfterWrite",
+    killedBy: unit("before it stores its data"),
   },
   {
     name: "file-systems/growth-during-trim",

@@ -33,6 +33,7 @@ const condition: fc.Arbitrary<ObjectStep> = fc.oneof(
     type: fc.constant("assertVersion" as const),
     version: fc.constantFrom(VERSION, VERSION_ZERO),
   }),
+  fc.record({ type: fc.constant("assertMinSize" as const), size: fc.nat(40) }),
   fc.record({ type: fc.constant("compareAttribute" as const), name, value: maybeValue }),
   fc.record({ type: fc.constant("compareRow" as const), key, value: maybeValue }),
 );

@@ -67,6 +67,9 @@ class ObjectModel {
         return object === undefined ? undefined : "EXISTS";
       case "assertVersion":
         return isSameVersion(this.#version, step.version) ? undefined : "MISMATCH";
+      case "assertMinSize":
+        if (object === undefined) return "NOT_FOUND";
+        return object.data.length < step.size ? "MISMATCH" : undefined;
       case "compareAttribute":
         return isSame(object?.attributes.get(step.name), step.value) ? undefined : "MISMATCH";
       case "compareRow":
