@@ -33,8 +33,9 @@ const entry = Type.Object({
   pool: Type.String({ description: "The name of the data pool, or its ID if it was deleted." }),
   createdMs: timeMs,
   ...settings.properties,
-  state: Type.Enum(["active", "starting", "offline", "removing"], {
-    description: "A file system is offline while its group has no active server.",
+  state: Type.Enum(["active", "starting", "failed", "offline", "removing"], {
+    description:
+      "A file system is offline while its group has no active server, and failed while that server cannot open it.",
   }),
   usage: Type.Optional(
     Type.Object(

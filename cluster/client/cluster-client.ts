@@ -100,6 +100,7 @@ export class ClusterClient {
     this.#firstMap.catch(() => {});
     this.#transport = attach({
       receive: () => {},
+      connectionChanged: (peer, isConnected) => this.#routes.onConnectionChanged(peer, isConnected),
       handleRequest: async () => {
         throw new ClusterError("REMOTE_FAILED", "clients do not accept requests");
       },
@@ -132,6 +133,11 @@ export class ClusterClient {
   /** Undefined until the first map arrives. */
   get map(): OsdMap | undefined {
     return this.#objecter.map;
+  }
+
+  /** Returns the OSDs that are up and that this client has used, but has no connection to. */
+  listDisconnectedOsds(): PeerName[] {
+    return this.#routes.listDisconnected();
   }
 
   /** Resolves once a map is available. Rejects if the client fails or closes first. */

@@ -11,7 +11,7 @@ export type ObjectClient = Pick<ClusterClient, "operate" | "waitForEpoch">;
 /** A client with its own name, so that blocklisting it affects only one volume or file system. */
 export interface LockClient {
   readonly name: PeerName;
-  readonly client: ObjectClient & Pick<ClusterClient, "close">;
+  readonly client: ObjectClient & Pick<ClusterClient, "close" | "listDisconnectedOsds">;
 }
 
 /** What a service needs from the cluster. `ServiceConnection` and the simulator supply it. */

@@ -13,6 +13,7 @@ import type { Transport } from "../net/transport.ts";
 export class OsdRoutes {
   readonly #transport: Pick<Transport<never>, "route">;
   readonly #peers = new Map<OsdId, PeerName>();
+  readonly #connected = new Set<PeerName>();
   #map: OsdMap | undefined;
 
   constructor(transport: Pick<Transport<never>, "route">) {
@@ -27,6 +28,15 @@ export class OsdRoutes {
     this.#peers.set(osd, peer);
     this.#route(osd, peer);
     return peer;
+  }
+
+  onConnectionChanged(peer: PeerName, isConnected: boolean): void {
+    if (isConnected) this.#connected.add(peer);
+    else this.#connected.delete(peer);
+  }
+
+  listDisconnected(): PeerName[] {
+    return [...this.#peers.values()].filter((peer) => !this.#connected.has(peer));
   }
 
   onMap(map: OsdMap): void {

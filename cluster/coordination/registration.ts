@@ -10,7 +10,18 @@ import { assert } from "../base/assert.ts";
 import { equalBytes } from "../base/bytes.ts";
 import { type Log, SILENT_LOG } from "../base/log.ts";
 import { advertiseBuild, RELEASE } from "../map/build.ts";
-import { bool, encode, optional, record, str, type TypeOf, tryDecode, u53 } from "../wire/codec.ts";
+import { MAX_FILE_SYSTEMS } from "../map/pool-info.ts";
+import {
+  bool,
+  encode,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u53,
+} from "../wire/codec.ts";
 import { extended, versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { MemberList, type Members, Registration } from "../zookeeper/recipe/service-registry.ts";
@@ -26,6 +37,13 @@ export const DAEMON_PATHS = {
   nfs: NFS_PATH,
 } as const;
 export type DaemonKind = keyof typeof DAEMON_PATHS;
+
+const nfsGroup = record({
+  name: str,
+  isActive: bool,
+  /** The file systems that the server has lost or cannot open. */
+  failedIds: list(str, { max: MAX_FILE_SYSTEMS }),
+});
 
 const FIRST_FIELDS = {
   /** Comma-separated `host:port` addresses. */
@@ -51,7 +69,7 @@ export const registeredDaemon = extended(
   record({
     ...SECOND_FIELDS,
     /** Set only by NFS servers, whose registrations older builds do not read. */
-    group: optional(record({ name: str, isActive: bool })),
+    group: optional(nfsGroup),
   }),
   ({ group }) => group !== undefined,
 );
@@ -213,6 +231,7 @@ function isSame(left: RegisteredDaemon, right: RegisteredDaemon): boolean {
     left.host === right.host &&
     left.version === right.version &&
     left.uuid === right.uuid &&
-    left.group?.isActive === right.group?.isActive
+    left.group?.isActive === right.group?.isActive &&
+    left.group?.failedIds.join() === right.group?.failedIds.join()
   );
 }

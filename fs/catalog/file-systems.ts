@@ -4,6 +4,7 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { type ListCursor, listedFraction } from "../../cluster/client/list-page.ts";
+import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import { readUsage } from "../store/journal.ts";
 import type { Counters } from "../store/schema.ts";
 import {
@@ -21,7 +22,6 @@ import {
   DEFAULT_SETTINGS,
   type FileSystemRecord,
   LEASE_WAIT_MS,
-  MAX_FILE_SYSTEMS,
   type RootAttributes,
   type Settings,
 } from "./record.ts";

@@ -20,8 +20,6 @@ import {
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { checkName, FileSystemError, FS_SERVICE } from "./environment.ts";
 
-/** A server has a cluster client for each file system, and reads the whole catalog every second. */
-export const MAX_FILE_SYSTEMS = 64;
 export const MAX_CLIENT_RANGES = 64;
 const MAX_RANGE_LENGTH = 49;
 const MAX_ID = 2 ** 32 - 1;

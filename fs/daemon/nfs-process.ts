@@ -76,6 +76,8 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const address = await choosePort(options.listen);
   const url = formatServiceUrl("nfs", options, address);
   let registration: ReturnType<typeof announceService> | undefined;
+  let failedIds: readonly string[] = [];
+  const describeGroup = () => ({ name: group, isActive: state.isActive, failedIds });
   const member = new GroupMember({
     zookeeper,
     environment: connection.environment,
@@ -96,9 +98,13 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
         },
       };
     },
+    onFailedChange: (ids) => {
+      failedIds = ids;
+      registration?.updateGroup(describeGroup());
+    },
     onActiveChange: (isActive) => {
       state.isActive = isActive;
-      registration?.updateGroup({ name: group, isActive });
+      registration?.updateGroup(describeGroup());
       options.onActiveChange?.(isActive);
     },
   });
@@ -109,7 +115,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     address,
     publicUrl: url,
     httpAddress,
-    group: { name: group, isActive: state.isActive },
+    group: describeGroup(),
   });
   if (!state.isActive) log.info(`standing by for group ${group}`);
   const isReady = () => whyNotReady(state) === undefined;

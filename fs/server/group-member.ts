@@ -25,8 +25,10 @@ import type { ExportContext } from "./served-export.ts";
 const POLL_MS = 1_000;
 /** A leader that cannot listen for this long yields to a server with another address. */
 const RESIGN_MS = 2_000;
-/** A leader also yields after this many polls without a current catalog. An OSD fails over sooner. */
-const MAX_STALE_POLLS = 20;
+/** A leader also yields after this many polls with a cluster problem. An OSD fails over sooner. */
+const MAX_UNHEALTHY_POLLS = 20;
+/** Limits handovers because of one OSD, which the other servers may be unable to reach as well. */
+const OSD_RESIGN_INTERVAL_MS = 600_000;
 
 /** The data of an election znode. */
 export const nfsCandidate = versioned(1, record({ name: str, endpoint: str }));
@@ -44,6 +46,8 @@ export interface GroupMemberOptions
   /** Starts serving `exports`. Rejects with CANNOT_LISTEN if the port is unavailable. */
   readonly listen: (exports: CatalogExports) => Promise<OpenPort>;
   readonly onActiveChange?: ((isActive: boolean) => void) | undefined;
+  /** Called with the IDs of the file systems that have failed, whenever that list changes. */
+  readonly onFailedChange?: ((ids: readonly string[]) => void) | undefined;
   readonly fail: (error: unknown) => void;
 }
 
@@ -58,7 +62,9 @@ export class GroupMember {
   #term: { readonly exports: CatalogExports; readonly port: OpenPort } | undefined;
   #listenFailure: { readonly error: Error; readonly sinceMs: number } | undefined;
   #reconciling: Promise<void> | undefined;
-  #stalePollCount = 0;
+  #unhealthyPollCount = 0;
+  #resignedAtMs = Number.NEGATIVE_INFINITY;
+  #failedIds: readonly string[] = [];
   #isActive = false;
 
   /** Joins the election immediately. */
@@ -133,25 +139,50 @@ export class GroupMember {
       else if ((await this.#beginTerm()) === undefined) this.#deleteCandidate(leader.path);
     }
     if (!isLeading) this.#listenFailure = undefined;
+    this.#reportFailed();
     this.#setActive(this.#term !== undefined && this.#election.role !== "waiting");
     const hasJoined = candidates.some((each) => each.name === name);
     if (hasJoined && (isLeading || (hasRival && this.#term === undefined))) this.#decided.release();
   }
 
   async #lead(): Promise<void> {
-    const { environment, endpoint } = this.#options;
+    const { environment } = this.#options;
     const error = await this.#beginTerm();
     const nowMs = environment.clock.nowMs();
     if (error !== undefined && this.#listenFailure === undefined)
       environment.log.warn(`elected, but ${error.message}`);
     this.#listenFailure = error && (this.#listenFailure ?? { error, sinceMs: nowMs });
     const cannotListen = nowMs - (this.#listenFailure?.sinceMs ?? nowMs) >= RESIGN_MS;
-    this.#stalePollCount = this.exports?.isCurrent ? 0 : this.#stalePollCount + 1;
-    if (!cannotListen && this.#stalePollCount < MAX_STALE_POLLS) return;
-    this.#stalePollCount = 0;
+    const problem = error?.message ?? this.#findClusterProblem(nowMs);
+    this.#unhealthyPollCount = problem === undefined ? 0 : this.#unhealthyPollCount + 1;
+    if (problem !== undefined && (cannotListen || this.#unhealthyPollCount >= MAX_UNHEALTHY_POLLS))
+      this.#resign(problem);
+  }
+
+  #findClusterProblem(nowMs: number): string | undefined {
+    if (!this.exports?.isCurrent) return "cannot read the catalog";
+    if (nowMs - this.#resignedAtMs < OSD_RESIGN_INTERVAL_MS) return undefined;
+    const [osd] = this.exports.list().flatMap((each) => each.listDisconnectedOsds());
+    return osd && `cannot connect to ${osd}, which is up`;
+  }
+
+  /** Does nothing unless the group has a server with another address. */
+  #resign(problem: string): void {
+    const { environment, endpoint } = this.#options;
     const { ownPath } = this.#election;
-    if (ownPath !== undefined && this.#listCandidates().some((each) => each.endpoint !== endpoint))
-      this.#deleteCandidate(ownPath);
+    this.#unhealthyPollCount = 0;
+    if (ownPath === undefined || this.#listCandidates().every((each) => each.endpoint === endpoint))
+      return;
+    environment.log.warn(`handing over to a standby: ${problem}`);
+    this.#resignedAtMs = environment.clock.nowMs();
+    this.#deleteCandidate(ownPath);
+  }
+
+  #reportFailed(): void {
+    const ids = this.exports?.list().flatMap(({ id, hasFailed }) => (hasFailed ? id : [])) ?? [];
+    if (ids.join() === this.#failedIds.join()) return;
+    this.#failedIds = ids;
+    this.#options.onFailedChange?.(ids);
   }
 
   /** Starts listening if necessary. Returns the error if the port is unavailable. */

@@ -32,6 +32,7 @@ export class ServedExport implements Export {
   #retryAtMs = Number.NEGATIVE_INFINITY;
   #retryDelayMs = MIN_RETRY_MS;
   #hasServed = false;
+  #hasFailed = false;
   #isReleasing = false;
   #closeReason: Error | undefined;
 
@@ -63,6 +64,15 @@ export class ServedExport implements Export {
     return this.#tenure?.fileSystem;
   }
 
+  /** Whether the last tenure ended with an error, and no later one has opened the file system. */
+  get hasFailed(): boolean {
+    return this.#hasFailed;
+  }
+
+  listDisconnectedOsds(): string[] {
+    return this.#tenure?.listDisconnectedOsds() ?? [];
+  }
+
   fileSystem(): FileSystem | Promise<FileSystem> {
     return this.openFileSystem ?? this.#waitForTenure();
   }
@@ -89,6 +99,7 @@ export class ServedExport implements Export {
     // The NFS server caches the parsed client list for as long as the array stays the same.
     if (record.revision !== this.#record.revision) this.#record = record;
     this.#hasServed &&= this.isExported;
+    this.#hasFailed &&= this.isExported;
     this.#tenure?.observe(this.#record, sentAtMs);
     if (this.#isReleasing || this.#findRefusal() !== undefined) {
       this.#tenure?.release();
@@ -119,11 +130,13 @@ export class ServedExport implements Export {
       onOpen: () => {
         log.info(`serving file system ${this.name}`);
         this.#hasServed = true;
+        this.#hasFailed = false;
         openedAtMs = clock.nowMs();
         this.#changed.wakeAll();
       },
       onEnd: (error) => {
         this.#tenure = undefined;
+        this.#hasFailed = error !== undefined;
         // Opening is not enough to end the backoff, because every checkpoint may fail afterwards.
         if (error === undefined || clock.nowMs() - openedAtMs >= MAX_RETRY_MS) {
           this.#retryAtMs = clock.nowMs();

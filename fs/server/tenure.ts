@@ -79,6 +79,10 @@ export class Tenure {
     return this.#stopping.isReleased ? undefined : this.#fileSystem;
   }
 
+  listDisconnectedOsds(): string[] {
+    return this.#session.client.listDisconnectedOsds();
+  }
+
   /** Renews the lease or ends the tenure, given the result of a read that began at `sentAtMs`. */
   observe(record: FileSystemRecord, sentAtMs: number): void {
     if (record.revision < this.#record.revision) return;

@@ -21,6 +21,7 @@ import {
 const STATE_BADGES = {
   active: <Badge tone="good">Active</Badge>,
   starting: <Badge tone="moving">Starting</Badge>,
+  failed: <Badge tone="bad">Failed</Badge>,
   offline: <Badge tone="bad">Offline</Badge>,
   removing: <Badge tone="warning">Removing</Badge>,
 };

@@ -70,7 +70,7 @@ export class MemoryCluster {
     const close = async (): Promise<void> => {
       isClosed = true;
     };
-    return { name, client: { ...shared, operate, close } };
+    return { name, client: { ...shared, operate, close, listDisconnectedOsds: () => [] } };
   }
 }
 

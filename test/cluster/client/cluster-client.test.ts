@@ -345,3 +345,23 @@ describe("a fenceable client (B2)", () => {
     await expect(fixture.until(waiting, 130_000)).rejects.toMatchObject({ code: "TIMEOUT" });
   });
 });
+
+test("reports a disconnected OSD until it is reachable again or marked down", async () => {
+  const osd = primaryOf("a");
+  const peer = peerName(`osd.${osd}`);
+  const stat = () => client.operate({ pool: POOL, object: "a" }, [{ type: "stat" }]);
+  await fixture.until(stat());
+  expect(client.listDisconnectedOsds()).toEqual([]);
+  for (const recover of [
+    () => fixture.startOsd(osd),
+    () => fixture.publish((map) => withOsdUp(map, osd, false)),
+  ]) {
+    fixture.network.detach(peer, "silence");
+    const result = stat();
+    await fixture.zookeeper.advanceClock(15_000);
+    expect(client.listDisconnectedOsds()).toEqual([peer]);
+    await recover();
+    await fixture.until(result);
+    expect(client.listDisconnectedOsds()).toEqual([]);
+  }
+});

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { processIo } from "../../../cluster/client/service-connection.ts";
 import { readRegistrations } from "../../../cluster/coordination/registration.ts";
-import { MAX_FILE_SYSTEMS } from "../../../fs/catalog/record.ts";
+import { MAX_FILE_SYSTEMS } from "../../../cluster/map/pool-info.ts";
 import { FileSystemConnection } from "../../../fs/connect/connect.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
 import { spawnKelp } from "../../support/cluster/daemon.ts";

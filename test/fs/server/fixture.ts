@@ -1,8 +1,8 @@
 /** NFS servers without their protocol, on a fake coordinator and cluster, in virtual time. */
-import { expect, onTestFinished } from "vitest";
+import { expect, onTestFinished, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { epoch, type PoolId } from "../../../cluster/base/ids.ts";
+import { epoch, type PeerName, type PoolId } from "../../../cluster/base/ids.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { GroupMember } from "../../../fs/server/group-member.ts";
@@ -25,6 +25,8 @@ export class ServerFixture extends ClientFixture {
   readonly deletedPools = new Set<PoolId>();
   /** The server that listens on each endpoint. */
   readonly ports = new Map<string, string>();
+  /** The OSDs that each server cannot connect to. */
+  readonly disconnectedOsds = new Map<string, PeerName[]>();
   readonly fileSystems = new FileSystems(
     this.#createEnvironment("operator", new FakeClient(this.cluster.objects)),
   );
@@ -43,6 +45,7 @@ export class ServerFixture extends ClientFixture {
     await this.start(address);
     const zookeeper = this.client({ servers: address, renews: true });
     const objects = new FakeClient(this.cluster.objects);
+    const onFailedChange = vi.fn();
     const member = new GroupMember({
       zookeeper,
       environment: { ...this.#createEnvironment(name, objects), ...overrides },
@@ -51,6 +54,7 @@ export class ServerFixture extends ClientFixture {
       endpoint,
       cache: new PageCache(),
       fail: (error) => this.#failures.push(error),
+      onFailedChange,
       listen: async () => {
         if (this.ports.has(endpoint)) throw new ClusterError("CANNOT_LISTEN", "the port is in use");
         this.ports.set(endpoint, name);
@@ -58,7 +62,7 @@ export class ServerFixture extends ClientFixture {
       },
     });
     await this.until(member.started());
-    return { member, zookeeper, objects, disconnect: () => this.kill(address) };
+    return { member, zookeeper, objects, onFailedChange, disconnect: () => this.kill(address) };
   }
 
   /** Waits until the server is active, and looks up an export. */
@@ -92,6 +96,11 @@ export class ServerFixture extends ClientFixture {
     return {
       ...shared,
       client: { ...shared.client, list },
+      openLockClient: () => {
+        const { name, client } = shared.openLockClient();
+        const listDisconnectedOsds = () => this.disconnectedOsds.get(label) ?? [];
+        return { name, client: { ...client, listDisconnectedOsds } };
+      },
       findPool: () => INDEX_POOL,
       randomBytes: (size) => new Uint8Array(size),
       syncMap: async () => epoch(1),

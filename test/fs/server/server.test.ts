@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from "vitest";
-import { epoch, type PoolId } from "../../../cluster/base/ids.ts";
+import { epoch, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { LEASE_MS } from "../../../fs/catalog/record.ts";
 import { journalAddress, ROOT_INO } from "../../../fs/store/schema.ts";
 import { INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
@@ -109,6 +109,27 @@ describe("failover", () => {
     expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(35_000);
   });
 
+  test("a leader that is cut off from one OSD yields, but not for a short outage", async () => {
+    const { fixture, first, ino } = await startServing();
+    const second = await fixture.addServer("b");
+    for (const osds of [[peerName("osd.1")], [], [peerName("osd.1")]]) {
+      fixture.disconnectedOsds.set("a", osds);
+      await fixture.advanceClock(15_000);
+    }
+    expect(first.member.isActive).toBe(true);
+    expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(12_000);
+  });
+
+  test("servers that are all cut off from one OSD yield only once in ten minutes", async () => {
+    const { fixture, cluster } = await startServing();
+    await fixture.addServer("b");
+    for (const name of ["a", "b"]) fixture.disconnectedOsds.set(name, [peerName("osd.1")]);
+    await fixture.advanceClock(590_000);
+    expect(cluster.blocklist.size).toBe(2);
+    await fixture.advanceClock(120_000);
+    expect(cluster.blocklist.size).toBe(4);
+  });
+
   test("a file system whose checkpoints fail is reopened with backoff", async () => {
     const { fixture, cluster, first } = await startServing();
     const operate = first.objects.operate.bind(first.objects);
@@ -139,7 +160,8 @@ describe("failover", () => {
 
   test("a file system that cannot be opened is retried with backoff, and affects no other", async () => {
     const { fixture, fileSystems, cluster, first } = await startServing();
-    const { object } = journalAddress(await fileSystems.create("broken"));
+    const broken = await fileSystems.create("broken");
+    const { object } = journalAddress(broken);
     const operate = first.objects.operate.bind(first.objects);
     first.objects.operate = async (address, ...rest) =>
       address.object === object
@@ -153,6 +175,8 @@ describe("failover", () => {
     first.objects.operate = operate;
     await fixture.advanceClock(10_000);
     await fixture.writeFile(first, "broken");
+    await fixture.advanceClock(1_000);
+    expect(first.onFailedChange.mock.calls).toEqual([[[broken.id]], [[]]]);
   });
 });
 

@@ -164,6 +164,7 @@ export class MemoryBackend implements Backend {
     let isClosed = false;
     let clientEpoch = epoch(0);
     return {
+      listDisconnectedOsds: () => [],
       operate: (address, steps, options) =>
         new Promise((resolve, reject) => {
           if (isClosed) return reject(closed);

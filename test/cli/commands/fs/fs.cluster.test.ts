@@ -1,4 +1,6 @@
 /** `kelp fs` and the admin API's routes, against a cluster from `kelp up`. The tests run in order. */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createUser, signingClient } from "../../../admin/api-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
@@ -84,6 +86,21 @@ test("check reports lost data, and rm still removes the file system", async () =
   expect(await kelp("fs rm home")).toMatchObject({ exitCode: 3 });
   expect(await json("fs rm home --yes-i-really-mean-it")).toEqual({ name: "home", removed: true });
   expect(await listObjects()).not.toContain(id);
+});
+
+test("a file system that has lost its journal is listed as failed", async () => {
+  const { id } = await json("fs create lost");
+  const listObjects = async () => (await kelp("object ls filesystems")).out;
+  await expect.poll(listObjects, { timeout: 30_000 }).toContain(`${id}.shard`);
+  await kelp("fs set lost --group other");
+  const readLog = () => readFile(join(cluster.info.dir, "log", "nfs.1.log"), "utf8");
+  await expect.poll(readLog, { timeout: 30_000 }).toContain("stopped serving file system lost");
+  await kelp(`object rm filesystems ${id}.journal`);
+  await kelp("fs set lost --group default");
+  await expect
+    .poll(() => json("fs info lost"), { timeout: 30_000 })
+    .toMatchObject({ state: "failed" });
+  await expect.poll(readLog).toContain("the journal object is missing");
 });
 
 test("the admin API manages a file system that has no server", async () => {
