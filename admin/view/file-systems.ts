@@ -27,7 +27,10 @@ export async function describeFileSystem(
   const ownerGroup = daemons.get(owner?.server ?? "")?.group;
   let state: FileSystemEntry["state"] = servers[0]?.isActive ? "starting" : "offline";
   if (ownerGroup?.isActive && ownerGroup.name === settings.group) state = "active";
-  if ([...daemons.values()].some(({ group }) => group?.failedIds.includes(id))) state = "failed";
+  // A deposed server also reports a failure, which does not matter once there is another owner.
+  const groups =
+    state === "active" ? [ownerGroup] : [...daemons.values()].map(({ group }) => group);
+  if (groups.some((group) => group?.failedIds.includes(id))) state = "failed";
   if (isRemoving) state = "removing";
   // One damaged file system must not make a listing fail.
   const counters = await fileSystems.measure(record).catch(() => undefined);

@@ -40,18 +40,24 @@ export class OsdRoutes {
   }
 
   onMap(map: OsdMap): void {
+    const previous = this.#map;
     this.#map = map;
-    for (const [osd, peer] of this.#peers) this.#route(osd, peer);
+    for (const [osd, peer] of this.#peers) {
+      // A new address is not dialled until its first use, so it must not count as disconnected.
+      if (previous?.osds.get(osd)?.address === map.osds.get(osd)?.address) this.#route(osd, peer);
+      else this.#removeRoute(osd, peer);
+    }
   }
 
   #route(osd: OsdId, peer: PeerName): void {
     const info = this.#map?.osds.get(osd);
-    if (info?.up === true) {
-      this.#transport.route(peer, info.address);
-    } else {
-      this.#transport.route(peer, undefined);
-      this.#peers.delete(osd);
-    }
+    if (info?.up === true) this.#transport.route(peer, info.address);
+    else this.#removeRoute(osd, peer);
+  }
+
+  #removeRoute(osd: OsdId, peer: PeerName): void {
+    this.#transport.route(peer, undefined);
+    this.#peers.delete(osd);
   }
 }
 

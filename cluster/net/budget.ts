@@ -2,9 +2,9 @@
  * Bounds the memory of requests, from before a payload is received until the reply has been sent.
  *
  * Requests are admitted in order of arrival, within three limits: for the connection, for its group
- * (such as the connections of one client), and for the process. A group also waits while it holds
- * as much as is free, like a port of a switch with dynamic buffer thresholds. N busy groups thus
- * converge to 1/(N+1) of the memory each, and leave the same amount for a group that has been idle.
+ * (such as the connections of one client), and for the process. A group also waits while its usage
+ * is at least the free part of the budget. N busy groups thus converge to 1/(N+1) of the budget
+ * each, and leave the same amount for a group that has been idle.
  *
  * While a request waits for memory that other connections hold, the connections whose clients have
  * stalled are closed.

@@ -172,7 +172,7 @@ export class FileData {
     });
     if ("value" in result) return result;
     // Overwrites leave the extent as it is, so they run concurrently.
-    await this.#writeData(write, result.object, [guardWrite(write, result)]);
+    await this.#writeData(write, result.object, [createWriteGuard(write, result)]);
     return await this.#options.modify(write.caller, (context) => commitWrite(context, write, 0));
   }
 
@@ -192,7 +192,7 @@ export class FileData {
       if (maxBytes > 0 && this.#store.counters.usedBytes + this.#pendingBytes > maxBytes)
         throw new FileError("DQUOT");
       const firstSteps: ObjectStep[] = previous
-        ? [guardWrite(write, previous), { type: "truncate", size: previous.length }]
+        ? [createWriteGuard(write, previous), { type: "truncate", size: previous.length }]
         : [];
       await this.#writeData(write, object, firstSteps);
       return await modify(write.caller, (context) => {
@@ -213,7 +213,9 @@ export class FileData {
     const { ino, offset, length, data } = write;
     const step = { type: "write", offset, length } as const;
     const result = await this.#operate(object, [...firstSteps, step], data);
-    if (checkResult(result, "NOT_FOUND") === undefined) await this.#throwMissing(ino, object);
+    const isTooShort = result.type === "failed" && result.failure.code === "MISMATCH";
+    if (isTooShort || checkResult(result, "NOT_FOUND") === undefined)
+      await this.#throwMissing(ino, object);
   }
 
   /** Throws STALE if the file has been removed meanwhile, and otherwise reports lost data. */
@@ -243,7 +245,7 @@ function findExtent(transaction: Transaction, { ino, usedBytes }: Inode, index: 
 }
 
 /** A write must neither recreate a removed file's object, nor replace lost data with zeros. */
-function guardWrite({ offset }: ObjectWrite, { length }: Extent): ObjectStep {
+function createWriteGuard({ offset }: ObjectWrite, { length }: Extent): ObjectStep {
   return { type: "assertMinSize", size: Math.min(offset, length) };
 }
 

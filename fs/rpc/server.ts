@@ -41,7 +41,7 @@ export class RpcServer {
   readonly #options: RpcServerOptions & ConnectionOptions;
   readonly #server: Server;
   readonly #connections = new Set<RpcConnection>();
-  /** By host or UNAUTHORIZED. A group outlives its connections while their calls are running. */
+  /** The groups that have connections or running calls, keyed by host or UNAUTHORIZED. */
   readonly #groups = new Map<string, ConnectionGroup>();
   readonly #connectionClosed = new Waiters();
   #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;

@@ -25,7 +25,7 @@ import type { ExportContext } from "./served-export.ts";
 const POLL_MS = 1_000;
 /** A leader that cannot listen for this long yields to a server with another address. */
 const RESIGN_MS = 2_000;
-/** A leader also yields after this many polls with a cluster problem. An OSD fails over sooner. */
+/** A leader also yields after this many unhealthy polls. A dead OSD is marked down sooner. */
 const MAX_UNHEALTHY_POLLS = 20;
 /** Limits handovers because of one OSD, which the other servers may be unable to reach as well. */
 const OSD_RESIGN_INTERVAL_MS = 600_000;
@@ -63,7 +63,7 @@ export class GroupMember {
   #listenFailure: { readonly error: Error; readonly sinceMs: number } | undefined;
   #reconciling: Promise<void> | undefined;
   #unhealthyPollCount = 0;
-  #resignedAtMs = Number.NEGATIVE_INFINITY;
+  #osdResignedAtMs = Number.NEGATIVE_INFINITY;
   #failedIds: readonly string[] = [];
   #isActive = false;
 
@@ -138,7 +138,10 @@ export class GroupMember {
       if (leader.endpoint !== endpoint) await this.#endTerm();
       else if ((await this.#beginTerm()) === undefined) this.#deleteCandidate(leader.path);
     }
-    if (!isLeading) this.#listenFailure = undefined;
+    if (!isLeading) {
+      this.#listenFailure = undefined;
+      this.#unhealthyPollCount = 0;
+    }
     this.#reportFailed();
     this.#setActive(this.#term !== undefined && this.#election.role !== "waiting");
     const hasJoined = candidates.some((each) => each.name === name);
@@ -161,7 +164,7 @@ export class GroupMember {
 
   #findClusterProblem(nowMs: number): string | undefined {
     if (!this.exports?.isCurrent) return "cannot read the catalog";
-    if (nowMs - this.#resignedAtMs < OSD_RESIGN_INTERVAL_MS) return undefined;
+    if (nowMs - this.#osdResignedAtMs < OSD_RESIGN_INTERVAL_MS) return undefined;
     const [osd] = this.exports.list().flatMap((each) => each.listDisconnectedOsds());
     return osd && `cannot connect to ${osd}, which is up`;
   }
@@ -174,7 +177,7 @@ export class GroupMember {
     if (ownPath === undefined || this.#listCandidates().every((each) => each.endpoint === endpoint))
       return;
     environment.log.warn(`handing over to a standby: ${problem}`);
-    this.#resignedAtMs = environment.clock.nowMs();
+    if (this.exports?.isCurrent) this.#osdResignedAtMs = environment.clock.nowMs();
     this.#deleteCandidate(ownPath);
   }
 

@@ -5,9 +5,10 @@ import { FileError } from "./errors.ts";
 
 export type StoreClient = Pick<ClusterClient, "operate">;
 
-export const { checkResult, rowsOf } = createChecks({
+const checks = createChecks({
   createError: (code, message) => new FileError(code === "FULL" ? "NOSPC" : "IO", message),
 });
+export const { checkResult } = checks;
 
 /** Reads omap entries. A missing object has none. */
 export async function readRange(
@@ -15,5 +16,5 @@ export async function readRange(
   address: ObjectAddress,
   range: { readonly from: Uint8Array; readonly until?: Uint8Array; readonly limit: number },
 ) {
-  return rowsOf(await client.operate(address, [{ type: "getRange", ...range }]));
+  return checks.rowsOf(await client.operate(address, [{ type: "getRange", ...range }]));
 }

@@ -37,6 +37,19 @@ test("keeps a route to each OSD in use for as long as it is up", () => {
   expect(routed.at(-1)).toBe("osd.1 127.0.0.1:6802");
 });
 
+test("an OSD with a new address does not count as disconnected until it is used", () => {
+  const route = vi.fn();
+  const routes = new OsdRoutes({ route });
+  const osds = new Map([...MAP.osds].map(([osd, info]) => [osd, { ...info, address: "new:1" }]));
+  routes.onMap(MAP);
+  routes.resolvePeer(osdId(1));
+  routes.onMap({ ...MAP, osds });
+  expect(routes.listDisconnected()).toEqual([]);
+  routes.resolvePeer(osdId(1));
+  expect(routes.listDisconnected()).toEqual(["osd.1"]);
+  expect(route).toHaveBeenLastCalledWith("osd.1", "new:1");
+});
+
 const PG = { pool: POOL, seed: 3 };
 const primaryIn = (map: OsdMap): unknown => findPrimary(map, PG, pgMappingOf(map, PG));
 

@@ -291,7 +291,7 @@ describe("permissions", () => {
   });
 });
 
-test("no change hides the loss of data from an object, but rewriting it repairs the file", async () => {
+test("writes and truncation do not zero-fill lost data", async () => {
   const ino = await make("file", at("a"));
   await write(ino, 0, "abcdef");
   const pool = LAYOUT.dataPool;

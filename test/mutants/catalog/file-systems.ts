@@ -96,7 +96,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/deleted-object-recreated",
     invariant: "F4: An overwrite never creates its object.",
     file: "fs/core/file-data.ts",
-    find: "[guardWrite(write, result)]",
+    find: "[createWriteGuard(write, result)]",
     replace: "[]",
     killedBy: directed("behind a removed file"),
   },
@@ -106,7 +106,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     file: "fs/core/file-data.ts",
     find: "size: Math.min(offset, length)",
     replace: "size: 0",
-    killedBy: unit("hides the loss of data"),
+    killedBy: unit("zero-fill lost data"),
   },
   {
     name: "file-systems/setuid-cleared-late",
