@@ -96,8 +96,8 @@ export class MemoryBudget {
     return exceeds(this.#usedBytes, cost, MAX_PROCESS_BYTES) ? "process" : undefined;
   }
 
-  /** Admits waiting requests. Returns the groups whose memory the remaining requests wait for. */
-  #admit(): ReadonlySet<Group> | "all" {
+  /** Admits waiting requests. Returns a test for the groups whose memory others are waiting for. */
+  #admit(): (group: Group) => boolean {
     const fullGroups = new Set<Group>();
     let isFull = false;
     let isScarce = false;
@@ -115,16 +115,17 @@ export class MemoryBudget {
     }
     if (isFull || fullGroups.size > 0)
       this.#timer ??= this.#clock.after(STALL_CHECK_MS, () => this.#closeStalled());
-    return isFull || isScarce ? "all" : fullGroups;
+    const shareBytes = isScarce ? MAX_PROCESS_BYTES - this.#usedBytes : Number.POSITIVE_INFINITY;
+    return (group) => isFull || fullGroups.has(group) || group.usedBytes >= shareBytes;
   }
 
   #closeStalled(): void {
     this.#timer = undefined;
-    const contended = this.#admit();
+    const isContended = this.#admit();
     const cutoffMs = this.#clock.nowMs() - MAX_STALL_MS;
     for (const account of this.#accounts) {
       if (account.stalledSinceMs() > cutoffMs) continue;
-      if (contended === "all" || contended.has(account.group))
+      if (isContended(account.group))
         account.close("the client is too slow, and other connections need its memory");
     }
   }

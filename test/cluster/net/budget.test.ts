@@ -76,15 +76,16 @@ test.each([2, 8, 24])(
   },
 );
 
-test("a stalled connection is closed if it reduces the share of a waiting group", () => {
+test("a stalled connection is closed for a waiting group only if it exceeds its share", () => {
   const { clock, request } = setUp();
   const group = { usedBytes: 0 };
   const accounts = [
     request(30 * MIB, undefined, true),
     request(20 * MIB, group),
     request(MIB, group),
+    request(MIB, undefined, true),
   ];
-  expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([30, 20, 0]);
+  expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([30, 20, 0, 1]);
   clock.advance(MAX_STALL_MS);
-  expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([0, 20, 1]);
+  expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([0, 20, 1, 1]);
 });
