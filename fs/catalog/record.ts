@@ -17,7 +17,7 @@ import {
   u32,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import { checkName, FileSystemError, FS_SERVICE } from "./environment.ts";
 
 export const MAX_CLIENT_RANGES = 64;
@@ -68,9 +68,8 @@ const owner = record({
 export type Owner = TypeOf<typeof owner>;
 
 /** A record is also the file system's `Layout`. */
-export const fileSystemRecord = versioned(
-  1,
-  record({
+export const fileSystemRecord = extendedRecord(
+  {
     name: str,
     id: str,
     revision: u53,
@@ -88,7 +87,11 @@ export const fileSystemRecord = versioned(
     fenceEpoch: epochCodec,
     /** The objects are being deleted. The record is deleted last. */
     isRemoving: bool,
-  }),
+  },
+  {
+    /** Set before the first call is served. It distinguishes a lost journal from a new one. */
+    isInitialized: optional(bool),
+  },
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 

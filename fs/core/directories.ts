@@ -76,7 +76,10 @@ export function listEntries(
     { name: "..", ino: parentOf(directory), cookie: 2 },
   ].slice(cookie);
   const from = Math.max(0, cookie + 1 - FIRST_COOKIE);
-  for (const { key, row } of transaction.scan(entryTable(ino), { from, limit: limit + 1 }))
+  const rows = transaction.scan(entryTable(ino), { from, limit: limit + 1 });
+  if (from === 0 && rows.length === 0 && directory.size > 0)
+    throw new FileError("IO", `the entries of directory ${ino} are missing`);
+  for (const { key, row } of rows)
     entries.push({ name: row.name, ino: row.ino, cookie: key + FIRST_COOKIE });
   return { directory, entries: entries.slice(0, limit), isEnd: entries.length <= limit };
 }

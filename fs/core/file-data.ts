@@ -240,8 +240,13 @@ export class FileData {
 }
 
 function findExtent(transaction: Transaction, { ino, usedBytes }: Inode, index: number) {
-  if (usedBytes === 0) transaction.assumeEmpty(extentTable(ino));
-  return transaction.get(extentTable(ino), index);
+  const table = extentTable(ino);
+  if (usedBytes === 0) transaction.assumeEmpty(table);
+  const extent = transaction.get(table, index);
+  // A cached inode can outlive the loss of its shard, which would look like one large hole.
+  if (extent === undefined && usedBytes > 0 && transaction.scan(table, { limit: 1 }).length === 0)
+    throw new FileError("IO", `the extents of inode ${ino} are missing`);
+  return extent;
 }
 
 /** A write must neither recreate a removed file's object, nor replace lost data with zeros. */

@@ -45,7 +45,7 @@ export interface RunningNfsServer {
   readonly metrics: Metrics;
   readonly httpAddress: string | undefined;
   isActive(): boolean;
-  /** Whether the server is active and can read the catalog. */
+  /** Whether the server is active and can reach the cluster. */
   isReady(): boolean;
 }
 
@@ -68,9 +68,10 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const state: ServerState = { group, isActive: false, serving: undefined };
   const metrics = new Metrics();
   const { observe, onTenureFailure } = addNfsMetrics(metrics, state);
+  let member: GroupMember | undefined;
   const httpAddress = await serveMetrics(options, {
     metrics,
-    whyNotReady: () => whyNotReady(state),
+    whyNotReady: () => whyNotReady(group, member),
   });
   const name = io.newId();
   const address = await choosePort(options.listen);
@@ -78,7 +79,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   let registration: ReturnType<typeof announceService> | undefined;
   let failedIds: readonly string[] = [];
   const describeGroup = () => ({ name: group, isActive: state.isActive, failedIds });
-  const member = new GroupMember({
+  member = new GroupMember({
     zookeeper,
     environment: connection.environment,
     name,
@@ -118,14 +119,14 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     group: describeGroup(),
   });
   if (!state.isActive) log.info(`standing by for group ${group}`);
-  const isReady = () => whyNotReady(state) === undefined;
+  const isReady = () => member.isReady;
   return { name, address, url, metrics, httpAddress, isActive: () => state.isActive, isReady };
 }
 
 /** Only the active server is ready, so that a load balancer can follow it. */
-function whyNotReady({ group, isActive, serving }: ServerState): string | undefined {
-  if (!isActive) return `standby for group ${group}`;
-  return serving?.exports.isCurrent ? undefined : "cannot read the catalog of file systems";
+function whyNotReady(group: string, member: GroupMember | undefined): string | undefined {
+  if (!member?.isActive) return `standby for group ${group}`;
+  return member.isReady ? undefined : "cannot reach the monitors or read the catalog";
 }
 
 async function openPort(

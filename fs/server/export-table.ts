@@ -15,8 +15,8 @@ import { type ExportContext, ServedExport } from "./served-export.ts";
 
 const RENEW_MS = 1_000;
 /** The file systems of a server share this many cached replies equally. */
-const MAX_REPLIES = 300_000;
-const MIN_REPLY_SHARES = 3;
+const MAX_REPLIES = 150_000;
+const MAX_REPLIES_PER_FILE_SYSTEM = 100_000;
 /** The server resumes a removal after this time, in case the process that started it has crashed. */
 export const RESUME_REMOVAL_MS = 60_000;
 
@@ -36,7 +36,8 @@ export class CatalogExports implements ExportTable {
   #hasLookups = false;
 
   constructor(context: Omit<ExportContext, "maxReplies">) {
-    const maxReplies = () => MAX_REPLIES / Math.max(MIN_REPLY_SHARES, this.list().length);
+    const maxReplies = () =>
+      Math.min(MAX_REPLIES_PER_FILE_SYSTEM, MAX_REPLIES / this.list().length);
     this.#context = { ...context, maxReplies };
     this.#fileSystems = new FileSystems(context.environment);
   }

@@ -109,6 +109,16 @@ export class GroupMember {
     return this.#isActive;
   }
 
+  /**
+   * Whether clients should be directed here. A leader stays ready while an OSD fails over. Without
+   * the coordinator, only the catalog can show that there is no successor.
+   */
+  get isReady(): boolean {
+    return (
+      this.#isActive && (this.#election.role === "leading" || this.exports?.isCurrent === true)
+    );
+  }
+
   /** Resolves once the server is active or a standby. Rejects if it is alone and cannot listen. */
   async started(): Promise<void> {
     await this.#decided.released;

@@ -129,10 +129,10 @@ export class Tenure {
     await this.#client.waitForEpoch(this.#record.fenceEpoch);
     this.#ended.signal.throwIfAborted();
     this.#phase = "owning";
-    const { id, metadataPool, dataPool, root } = this.#record;
+    const { id, metadataPool, dataPool, isInitialized, root } = this.#record;
     const fileSystem = await FileSystem.open({
       client: this.#client,
-      layout: { id, metadataPool, dataPool },
+      layout: { id, metadataPool, dataPool, isInitialized },
       clock,
       log,
       cache,
@@ -143,6 +143,7 @@ export class Tenure {
       waitForLease: this.#waitForLease,
       onFailure: this.abandon,
     });
+    if (!isInitialized) await this.#markInitialized(fileSystem);
     this.#fileSystem = fileSystem;
     if (!this.#stopping.isReleased) this.#events.onOpen();
     await this.#stopping.released;
@@ -152,6 +153,15 @@ export class Tenure {
     await this.#catalog.update(this.#record, (record) =>
       this.#isOwner(record) ? { ...record, owner: undefined } : record,
     );
+  }
+
+  async #markInitialized(fileSystem: FileSystem): Promise<void> {
+    try {
+      await this.#catalog.update(this.#record, (record) => ({ ...record, isInitialized: true }));
+    } catch (error) {
+      fileSystem.abort(error);
+      throw error;
+    }
   }
 
   /** Makes this tenure the recorded owner. Returns the owner that it has evicted, if any. */

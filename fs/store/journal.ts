@@ -92,6 +92,9 @@ export async function readHead(client: StoreClient, layout: Layout): Promise<Jou
   const first = checkResult(result, "NOT_FOUND")?.results[0];
   const attributes = first?.type === "attributes" ? first.attributes : undefined;
   const head = attributes?.get("head");
+  // Starting with new counters would reuse object numbers, and overwrite the surviving data.
+  if (head === undefined && layout.isInitialized)
+    throw new ClusterError("STORE_CORRUPT", "the journal object is missing");
   const checkpoint = attributes?.get("checkpoint");
   return {
     checkpoint: checkpoint ? decode(u53, checkpoint) : 0,

@@ -22,7 +22,7 @@ import type { StoreClient } from "./objects.ts";
 import { findKeyPosition, type Page, type PageCache, PageIndex, setRow } from "./page-cache.ts";
 import { type Reply, ReplyCache } from "./reply-cache.ts";
 import type { ByteString, Counters, Layout, Table } from "./schema.ts";
-import { type DirtyRows, hasStoredRoot, readPage, writeShards } from "./shards.ts";
+import { type DirtyRows, readPage, writeShards } from "./shards.ts";
 import { CacheMiss, Transaction } from "./transaction.ts";
 
 /** A checkpoint starts when this much has been journaled, or CHECKPOINT_DELAY_MS after a change. */
@@ -67,9 +67,6 @@ export class MetadataStore {
   static async open(options: StoreOptions): Promise<MetadataStore> {
     const { client, layout, clock } = options;
     const head = await readHead(client, layout);
-    // Starting with new counters would reuse object numbers, and overwrite the surviving data.
-    if (head.sequence === 0 && (await hasStoredRoot(client, layout)))
-      throw new ClusterError("STORE_CORRUPT", "the journal object is missing");
     const store = new MetadataStore(options, head);
     for await (const { sequence, replies } of readSavedReplies(client, layout)) {
       store.#replies.add(replies);

@@ -38,6 +38,8 @@ export interface Layout {
   readonly id: string;
   readonly metadataPool: PoolId;
   readonly dataPool: PoolId;
+  /** Set once the journal exists. */
+  readonly isInitialized?: boolean | undefined;
 }
 
 /** Arbitrary bytes, one per character (Node's "latin1"). File names need not be valid UTF-8. */

@@ -14,9 +14,7 @@ import {
   codecOf,
   decodeKey,
   encodeKey,
-  inodeTable,
   type Layout,
-  ROOT_INO,
   shardAddress,
   shardOf,
   type Table,
@@ -29,12 +27,6 @@ const MAX_CONCURRENT_WRITES = 8;
 
 /** The latest change of each row, by table and key. */
 export type DirtyRows = Map<Table, Map<number, RowChange>>;
-
-/** Whether a checkpoint has ever stored the root directory. */
-export async function hasStoredRoot(client: StoreClient, layout: Layout): Promise<boolean> {
-  const range = { table: inodeTable(ROOT_INO), from: ROOT_INO, until: ROOT_INO + 1 };
-  return (await readPage(client, layout, range)).rows.length > 0;
-}
 
 /** Reads the rows of a range. The result covers only its beginning if there are many. */
 export async function readPage(

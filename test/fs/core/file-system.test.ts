@@ -10,7 +10,7 @@ import {
   MAX_FILE_SIZE,
 } from "../../../fs/core/types.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
-import { type Inode, OBJECT_SIZE, ROOT_INO } from "../../../fs/store/schema.ts";
+import { type Inode, OBJECT_SIZE, ROOT_INO, shardAddress } from "../../../fs/store/schema.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { LAYOUT, MemoryStorage, ROOT } from "./fixture.ts";
 
@@ -289,6 +289,17 @@ describe("permissions", () => {
     expect((await fs.setAttributes(ALICE, ino, { gid: 10 })).file?.after.mode).toBe(0o6755);
     expect((await fs.setAttributes(ALICE, ino, { gid: 20 })).file?.after.mode).toBe(0o755);
   });
+});
+
+test("a lost shard does not look like a sparse file or an empty directory", async () => {
+  const ino = await make("file", at("a"));
+  await write(ino, 0, "data");
+  await restart("close");
+  await fs.getAttributes(ino);
+  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [{ type: "remove" }]);
+  await expectError(read(ino), "IO");
+  await expectError(write(ino, 4, "more"), "IO");
+  await expectError(fs.list(ROOT, ROOT_INO, { cookie: 0, limit: 10, withInodes: false }), "IO");
 });
 
 test("writes and truncation do not zero-fill lost data", async () => {

@@ -93,6 +93,17 @@ describe("failover", () => {
     expect(await fixture.open(first)).toBe(fileSystem);
   });
 
+  test("a server stays ready until it loses both the catalog and the coordinator", async () => {
+    const { fixture, first } = await startServing();
+    const isReadyLater = () => fixture.advanceClock(10_000).then(() => first.member.isReady);
+    void first.objects.pauseAfter(0);
+    expect(await isReadyLater()).toBe(true);
+    await first.disconnect();
+    expect(await isReadyLater()).toBe(false);
+    first.objects.resume();
+    expect(await isReadyLater()).toBe(true);
+  });
+
   test("a leader that cannot listen yields to another address", async () => {
     const { fixture, first, ino } = await startServing();
     fixture.ports.set("b", "another program");

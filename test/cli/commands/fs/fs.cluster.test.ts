@@ -90,8 +90,8 @@ test("check reports lost data, and rm still removes the file system", async () =
 
 test("a file system that has lost its journal is listed as failed", async () => {
   const { id } = await json("fs create lost");
-  const listObjects = async () => (await kelp("object ls filesystems")).out;
-  await expect.poll(listObjects, { timeout: 30_000 }).toContain(`${id}.shard`);
+  const client = await mount("/lost");
+  await client.create(client.root, "file");
   await kelp("fs set lost --group other");
   const readLog = () => readFile(join(cluster.info.dir, "log", "nfs.1.log"), "utf8");
   await expect.poll(readLog, { timeout: 30_000 }).toContain("stopped serving file system lost");
@@ -100,7 +100,8 @@ test("a file system that has lost its journal is listed as failed", async () => 
   await expect
     .poll(() => json("fs info lost"), { timeout: 30_000 })
     .toMatchObject({ state: "failed" });
-  await expect.poll(readLog).toContain("the journal object is missing");
+  expect((await kelp("fs check lost --json")).out).toContain("the journal object is missing");
+  expect(await json("fs rm lost --yes-i-really-mean-it")).toMatchObject({ removed: true });
 });
 
 test("the admin API manages a file system that has no server", async () => {
