@@ -4,7 +4,7 @@
  */
 import { END_KEY, kindOf, measureRow, type Table } from "./schema.ts";
 
-const MAX_CACHE_BYTES = 72 << 20;
+const MAX_CACHE_BYTES = 96 << 20;
 /** Eviction stops at this fraction of the limit, so that it runs rarely. */
 const LOW_WATER_RATIO = 0.95;
 const PAGE_OVERHEAD_BYTES = 400;
