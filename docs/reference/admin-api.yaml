@@ -355,9 +355,11 @@ components:
           enum:
             - active
             - starting
+            - failed
             - offline
             - removing
-          description: A file system is offline while its group has no active server.
+          description: A file system is offline while its group has no active server, and
+            failed while that server has lost it or cannot open it.
         usage:
           type: object
           required:
