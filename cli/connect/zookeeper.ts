@@ -68,6 +68,7 @@ function sharesServer(left: string, right: string): boolean {
 
 /** How long to wait for a session, which is long enough for a leader election. */
 const DEFAULT_CONNECT_TIMEOUT = "5s";
+export const CONNECT_TIMEOUT_VARIABLE = "KELP_CONNECT_TIMEOUT";
 const PROBE_TIMEOUT_MS = 1000;
 const FAILURE_POLL_MS = 100;
 const CLOSED_ADVICE =
@@ -134,7 +135,7 @@ export interface WaitOptions {
  */
 export async function waitForSession(client: ZooKeeperClient, options: WaitOptions): Promise<void> {
   const connected = client.connected().then(() => true);
-  const { KELP_CONNECT_TIMEOUT: timeout } = process.env;
+  const timeout = process.env[CONNECT_TIMEOUT_VARIABLE];
   const deadlineMs =
     performance.now() + (options.waitMs ?? parseDuration(timeout || DEFAULT_CONNECT_TIMEOUT));
   let hasProbed = false;

@@ -27,6 +27,7 @@ import {
 import type { DaemonFlags } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 import { COORDINATOR_TLS_VARIABLE, openKeyring, TLS_VARIABLE } from "../../connect/keyring.ts";
+import { CONNECT_TIMEOUT_VARIABLE } from "../../connect/zookeeper.ts";
 import { DIRECTORY_VARIABLE } from "../../data-directory/data-directory.ts";
 
 interface Flags
@@ -146,15 +147,16 @@ function loadSettings(flags: Flags) {
     return text === undefined ? [] : [[keyToName(key), text] as const];
   });
   // These variables share the KELP_ prefix but are not OSD settings.
-  const locationVariables = [
+  const cliVariables = [
     COORDINATOR_VARIABLE,
     KEY_FILE_VARIABLE,
     DIRECTORY_VARIABLE,
     TLS_VARIABLE,
     COORDINATOR_TLS_VARIABLE,
+    CONNECT_TIMEOUT_VARIABLE,
   ];
   const environment = Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !locationVariables.includes(name)),
+    Object.entries(process.env).filter(([name]) => !cliVariables.includes(name)),
   );
   try {
     return loadConfig(osdConfig, { flags: Object.fromEntries(settingFlags), environment });
