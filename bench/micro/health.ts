@@ -199,6 +199,7 @@ function measure(scale: Scale, progress: Progress): Measurement[] {
       membership: HEALTHY_MEMBERSHIP,
       monitors: [],
       pgNumRecommendations,
+      servers: [],
       jobAlerts: [],
       epochsKept: 1,
       minRequiredEpoch: minEpoch,

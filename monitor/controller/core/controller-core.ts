@@ -128,8 +128,8 @@ function handleLeaderEvent(
     case "jobAlertsChanged":
       leader.jobAlerts = event.alerts;
       break;
-    case "gatewaysChanged":
-      leader.membership.gateways = event.gateways;
+    case "serversChanged":
+      leader.membership.servers = event.servers;
       break;
     case "buildsSurveyed":
       onBuildsSurveyed(state, leader, event.daemons, nowMs);

@@ -51,7 +51,7 @@ export type LeaderEvent =
       readonly registration: Registration | undefined;
     }
   | { readonly type: "jobAlertsChanged"; readonly alerts: readonly JobAlert[] }
-  | { readonly type: "gatewaysChanged"; readonly gateways: Membership["gateways"] }
+  | { readonly type: "serversChanged"; readonly servers: Membership["servers"] }
   /** `daemons` excludes the OSDs, and is undefined if the survey failed. */
   | { readonly type: "buildsSurveyed"; readonly daemons: readonly DaemonBuild[] | undefined }
   | { readonly type: "probed"; readonly osd: OsdId; readonly result: ProbeResult }

@@ -98,6 +98,7 @@ function buildHealthInput(
     membership: membershipHealth(leader.membership, baseMapOf(leader.pipeline), nowMs),
     monitors,
     pgNumRecommendations: recommendPgNum(map, pgs, settings),
+    servers: leader.membership.servers,
     jobAlerts: leader.jobAlerts,
     mixedVersions: findOverdueVersions(leader.upgrade, settings.mixedVersionsDelay, nowMs),
     epochsKept: map.epoch - leader.oldestEpoch,

@@ -56,7 +56,7 @@ interface TermResources {
   readonly publisher: MapPublisher;
   readonly events: ClusterLogWriter;
   readonly registrations: RegistrationWatch;
-  readonly gateways: RegistrationWatch;
+  readonly servers: readonly RegistrationWatch[];
   readonly jobReports: MemberList;
 }
 
@@ -83,7 +83,7 @@ export class ControllerTerm {
   end(): void {
     this.#abort.abort();
     void this.#resources?.registrations.stop();
-    void this.#resources?.gateways.stop();
+    for (const watch of this.#resources?.servers ?? []) void watch.stop();
     void this.#resources?.jobReports.stop();
   }
 
@@ -148,7 +148,7 @@ export class ControllerTerm {
       publisher,
       events: new ClusterLogWriter({ ...this.#fence, acl: client.aclFor(PATHS.event), log }),
       registrations: this.#watchRegistrations(),
-      gateways: this.#watchGateways(),
+      servers: this.#watchServers(),
       jobReports: this.#watchJobReports(),
     };
   }
@@ -192,19 +192,21 @@ export class ControllerTerm {
     });
   }
 
-  #watchGateways(): RegistrationWatch {
+  #watchServers(): RegistrationWatch[] {
     const { client, log } = this.#options;
-    const watch: RegistrationWatch = new RegistrationWatch({
-      client,
-      kind: "gateway",
-      log,
-      onChange: (changes) => {
-        if (changes.length === 0) return;
-        this.#submit({ type: "gatewaysChanged", gateways: [...watch.daemons.values()] });
-      },
-      onFailure: (error) => this.#handleError(error),
-    });
-    return watch;
+    const onChange = (changes: readonly RegistrationChange[]): void => {
+      if (changes.length === 0) return;
+      const servers = watches
+        .flatMap(({ daemons }) => [...daemons.values()])
+        .filter(({ group }) => group === undefined || group.isActive)
+        .map((server) => ({ ...server, host: toLogText(server.host, MAX_HOST_LENGTH) }));
+      this.#submit({ type: "serversChanged", servers });
+    };
+    const onFailure = (error: unknown): void => this.#handleError(error);
+    const watches = (["gateway", "nbd", "nfs"] as const).map(
+      (kind) => new RegistrationWatch({ client, kind, log, onChange, onFailure }),
+    );
+    return watches;
   }
 
   #watchJobReports(): MemberList {
@@ -301,6 +303,7 @@ export class ControllerTerm {
 const HISTORY_EPOCHS = 1_000;
 /** Longer lines of a job report are truncated, so that a health report fits in one message. */
 const MAX_JOB_DETAIL_LENGTH = 512;
+const MAX_HOST_LENGTH = 253;
 
 function* toSessions(change: RegistrationChange): Generator<[OsdId, Registration | undefined]> {
   const osd = /^\d{1,9}$/.test(change.name) ? osdId(Number(change.name)) : undefined;

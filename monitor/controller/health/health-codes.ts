@@ -216,6 +216,12 @@ export const HEALTH_CODES = {
       "Some objects are fully replicated but not yet on their target OSDs. Backfill moves them; no action is needed.",
     command: "kelp status",
   },
+  FS_FAILED: {
+    severity: ERR,
+    explanation:
+      "An active NFS server cannot serve some of its file systems, so their clients wait or get I/O errors. The server's log has the cause.",
+    command: "kelp fs ls",
+  },
   EPOCH_HISTORY_LONG: {
     severity: WARN,
     explanation:

@@ -5,6 +5,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { JobAlert } from "../../../cluster/message/job-report.ts";
 import type { MonitorStatus } from "../../../cluster/message/query.ts";
 import type { MembershipHealth } from "../membership/membership.ts";
+import type { Membership } from "../membership/membership-state.ts";
 import type { OsdStatsTable } from "../stats/osd-stats.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import type { PgStatsTable, PgSummary } from "../stats/pg-stats.ts";
@@ -24,6 +25,7 @@ export interface HealthInput {
   /** The quorum status of each monitor. Empty if the coordinator is not Kelp's own monitors. */
   readonly monitors: readonly MonitorStatus[];
   readonly pgNumRecommendations: ReadonlyMap<PoolId, PgNumRecommendation>;
+  readonly servers: Membership["servers"];
   /** Raised by the background jobs of gateways. */
   readonly jobAlerts: readonly JobAlert[];
   /** The daemons of each version, if the versions have differed for `mixed-versions-delay`. */

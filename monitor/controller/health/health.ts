@@ -2,6 +2,7 @@
  * Computes the health checks (see health-codes.ts), most severe first. This is a pure function of
  * its input, which includes how long each condition has lasted.
  */
+
 import { plural } from "../../../cluster/base/plural.ts";
 import { JOB_HEALTH_CODES, type JobHealthCode } from "../../../cluster/message/job-report.ts";
 import { HEALTH_STATUSES, type HealthCheck } from "../../../cluster/message/query.ts";
@@ -21,6 +22,7 @@ export function healthChecks(input: HealthInput): HealthCheck[] {
     ...osdChecks(input),
     ...poolChecks(input),
     ...pgChecks(input),
+    ...fileSystemChecks(input),
     ...historyChecks(input),
     ...jobChecks(input),
     ...versionChecks(input),
@@ -45,6 +47,22 @@ function* monitorChecks({ monitors }: HealthInput): Generator<HealthCheck> {
     summary: `${down.length}/${monitors.length} mons down, ${quorumText}`,
     count: down.length,
     details: down.map(({ name }) => `mon.${name} is down (out of quorum)`),
+  });
+}
+
+function* fileSystemChecks({ servers }: HealthInput): Generator<HealthCheck> {
+  const failures = servers.flatMap(({ host, group }) =>
+    group?.failedIds.length ? { host, ids: group.failedIds } : [],
+  );
+  const count = new Set(failures.flatMap(({ ids }) => ids)).size;
+  if (count === 0) return;
+  yield healthCheck("FS_FAILED", {
+    summary: `${plural(count, "file system")} failed`,
+    count,
+    details: failures.map(
+      ({ host, ids }) =>
+        `the NFS server on ${host} cannot serve ${plural(ids.length, "file system")}`,
+    ),
   });
 }
 

@@ -49,7 +49,7 @@ export function findUnreachable(
     hostOf: (osd) => hosts.get(osd) ?? "",
     affectedHosts: new Set([...state.unreachable.keys()].map((osd) => hostOf(map, osd))),
     isResponsive: (osd) => isResponsive(state, osd, stallAdjustedMs),
-    isOnGatewayHost: (osd) => isOnGatewayHost(state, map, osd),
+    isOnServerHost: (osd) => isOnServerHost(state, map, osd),
   });
   for (const osd of cover) {
     const osdLinks = links.filter(({ from, to }) => from === osd || to === osd);
@@ -79,10 +79,10 @@ export function listOsds(osds: readonly OsdId[]): string {
 }
 
 /** Matches by host name or by IP address: an OSD's host name can be set freely. */
-function isOnGatewayHost({ gateways }: Membership, map: OsdMap, osd: OsdId): boolean {
+function isOnServerHost({ servers }: Membership, map: OsdMap, osd: OsdId): boolean {
   const info = assertDefined(map.osds.get(osd), `osd.${osd}`);
   const ipOf = (address: string): string => address.slice(0, address.lastIndexOf(":"));
-  return gateways.some(
+  return servers.some(
     ({ host, address }) => host === info.host || ipOf(address) === ipOf(info.address),
   );
 }
@@ -152,10 +152,10 @@ export interface CoverOptions {
   /** Breaks ties: an OSD that cannot reach the controller either is marked down first. */
   readonly isResponsive: (osd: OsdId) => boolean;
   /**
-   * Breaks remaining ties: an OSD on a gateway's host stays up. The broken link affects the gateway
-   * too, so the gateway could not reach the other OSD if that one stayed up instead.
+   * Breaks remaining ties: an OSD on the host of a gateway, NBD server or active NFS server stays up.
+   * The broken link affects that server too, so it could not reach the other OSD.
    */
-  readonly isOnGatewayHost: (osd: OsdId) => boolean;
+  readonly isOnServerHost: (osd: OsdId) => boolean;
 }
 
 /**
@@ -166,7 +166,7 @@ export interface CoverOptions {
  * hosts, so such a cover costs each PG at most one replica.
  */
 export function coverLinks(links: readonly Link[], options: CoverOptions): OsdId[] {
-  const { hostOf, affectedHosts, isResponsive, isOnGatewayHost } = options;
+  const { hostOf, affectedHosts, isResponsive, isOnServerHost } = options;
   const [first] = links;
   if (first === undefined) return [];
   // A host that is involved in every link must be at one end of the first link. The sort is stable,
@@ -179,7 +179,7 @@ export function coverLinks(links: readonly Link[], options: CoverOptions): OsdId
         Number(affectedHosts.has(right.host)) - Number(affectedHosts.has(left.host)) ||
         left.osds.length - right.osds.length ||
         Number(left.osds.some(isResponsive)) - Number(right.osds.some(isResponsive)) ||
-        Number(left.osds.some(isOnGatewayHost)) - Number(right.osds.some(isOnGatewayHost)),
+        Number(left.osds.some(isOnServerHost)) - Number(right.osds.some(isOnServerHost)),
     );
   return best?.osds ?? greedyCover(links, () => true);
 }

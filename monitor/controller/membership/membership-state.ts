@@ -7,6 +7,7 @@
  * so a stall postpones every deadline (invariant R6).
  */
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
+import type { RegisteredDaemon } from "../../../cluster/coordination/registration.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { dropReportsOf, type FailureReports } from "./failure-reports.ts";
@@ -85,8 +86,8 @@ export interface Membership {
   readonly lastStalledAtMs: Map<OsdId, number>;
   readonly unreachable: Map<OsdId, UnreachableOsd>;
   readonly backoffs: Map<OsdId, ReadmissionBackoff>;
-  /** Where the registered gateways run. */
-  gateways: readonly Pick<OsdInfo, "host" | "address">[];
+  /** The registered gateways, NBD servers and active NFS servers. */
+  servers: readonly Pick<RegisteredDaemon, "host" | "address" | "group">[];
   /** When the controller last received a message from any OSD. */
   lastContactAtMs: number | undefined;
 }
@@ -112,7 +113,7 @@ export function createMembership(options: MembershipOptions): Membership {
     lastStalledAtMs: new Map(),
     unreachable: new Map(),
     backoffs: new Map(),
-    gateways: [],
+    servers: [],
     lastContactAtMs: undefined,
   };
 }

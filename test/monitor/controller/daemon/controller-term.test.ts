@@ -3,7 +3,6 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import { registerDaemon } from "../../../../cluster/coordination/registration.ts";
-import { advertiseBuild } from "../../../../cluster/map/build.ts";
 import { JobRunner } from "../../../../gateway/jobs/job-runner.ts";
 import type { ControllerEvent } from "../../../../monitor/controller/core/controller-state.ts";
 import { ControllerTerm } from "../../../../monitor/controller/daemon/controller-term.ts";
@@ -297,18 +296,19 @@ test("reports a failing gateway job until a retry succeeds", async () => {
   await fixture.until(jobRunner.stop());
 });
 
-test("reports the gateways' hosts to the controller", async () => {
+test("reports gateways, NBD servers and active NFS servers to the controller", async () => {
   const running = await startLoadedTerm();
-  const daemon = { address: "a:1", nonce: 1, host: "h", version: "0", uuid: "g" };
-  registerDaemon({
-    client: fixture.connect(),
-    kind: "gateway",
-    name: "g",
-    daemon,
-    onFailure: () => {},
-  });
-  await fixture.untilTrue(() => eventsOf(running, "gatewaysChanged").length > 0);
-  expect(eventsOf(running, "gatewaysChanged")).toMatchObject([
-    { gateways: [{ ...daemon, version: advertiseBuild("0") }] },
-  ]);
+  const client = fixture.connect();
+  for (const [kind, name, group] of [
+    ["gateway", "s3", undefined],
+    ["nbd", "block", undefined],
+    ["nfs", "active", { name: "g", isActive: true, failedIds: [] }],
+    ["nfs", "standby", { name: "g", isActive: false, failedIds: [] }],
+  ] as const) {
+    const daemon = { address: "a:1", nonce: 1, host: name, version: "0", uuid: name, group };
+    registerDaemon({ client, kind, name, daemon, onFailure: () => {} });
+  }
+  await fixture.advanceClock(1_000);
+  const servers = eventsOf(running, "serversChanged").at(-1)?.servers;
+  expect(servers?.map(({ host }) => host)).toEqual(["s3", "block", "active"]);
 });

@@ -68,6 +68,7 @@ export function healthInput(given: GivenHealth = {}): HealthInput {
     membership: { isCoordinatorSuspect: false, flapping: [], unreachable: [], blockedMarkOuts: [] },
     monitors: [],
     pgNumRecommendations: new Map(),
+    servers: [],
     jobAlerts: [],
     epochsKept: 1,
     minRequiredEpoch: epoch(1),

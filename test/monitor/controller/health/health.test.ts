@@ -118,6 +118,11 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
     ]),
   },
   TOO_FEW_HOSTS: { jobAlerts: [{ code: "TOO_FEW_HOSTS", count: 1, details: ["a"] }] },
+  FS_FAILED: {
+    servers: [
+      { host: "h", address: "a:1", group: { name: "g", isActive: true, failedIds: ["1"] } },
+    ],
+  },
   EPOCH_HISTORY_LONG: { epochsKept: 10_001 },
 };
 

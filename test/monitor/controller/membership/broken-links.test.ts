@@ -72,7 +72,7 @@ test.each([
   "with a gateway on the host of osd.%i, a broken link marks osd.%i down",
   (gatewayOsd, otherOsd) => {
     const harness = new MembershipHarness();
-    harness.state.gateways = [{ host: harness.info(gatewayOsd).host, address: "0.0.0.0:80" }];
+    harness.state.servers = [{ host: harness.info(gatewayOsd).host, address: "0.0.0.0:80" }];
     harness.breakLinks("silent", [0, 2], [2, 0]);
     expect(harness.down).toEqual([otherOsd]);
   },
@@ -88,7 +88,7 @@ function cover(text: string, options: Partial<CoverOptions> = {}): number[] {
     hostOf: (osd) => `h${Math.floor(osd / 10)}`,
     affectedHosts: new Set(),
     isResponsive: () => true,
-    isOnGatewayHost: () => false,
+    isOnServerHost: () => false,
     ...options,
   }).sort((left, right) => left - right);
 }
