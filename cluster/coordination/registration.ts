@@ -41,7 +41,7 @@ export type DaemonKind = keyof typeof DAEMON_PATHS;
 const nfsGroup = record({
   name: str,
   isActive: bool,
-  /** The file systems that the server has lost or cannot open. */
+  /** The file systems that the server has not reopened after an error. */
   failedIds: list(str, { max: MAX_FILE_SYSTEMS }),
 });
 

@@ -7,7 +7,7 @@
  * each, and leave the same amount for a group that has been idle.
  *
  * While a request waits for memory that other connections hold, the connections whose clients have
- * stalled are closed.
+ * stalled are closed. Groups within their share are exempt, unless the whole budget is in use.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 

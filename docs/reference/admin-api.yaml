@@ -359,7 +359,7 @@ components:
             - offline
             - removing
           description: A file system is offline while its group has no active server, and
-            failed while that server has lost it or cannot open it.
+            failed from an error until a server has reopened it.
         usage:
           type: object
           required:

@@ -60,6 +60,7 @@ export function findSlot(transaction: Transaction, caller: Caller, location: Loc
     if (inode !== undefined) return { directory, name, inode, key };
     throw new FileError("IO", `directory ${directory.ino} refers to the missing inode ${row.ino}`);
   }
+  checkEntriesExist(transaction, directory);
   return { directory, name, inode: undefined, key: freeKey < until ? freeKey : undefined };
 }
 
@@ -77,8 +78,7 @@ export function listEntries(
   ].slice(cookie);
   const from = Math.max(0, cookie + 1 - FIRST_COOKIE);
   const rows = transaction.scan(entryTable(ino), { from, limit: limit + 1 });
-  if (from === 0 && rows.length === 0 && directory.size > 0)
-    throw new FileError("IO", `the entries of directory ${ino} are missing`);
+  if (rows.length === 0) checkEntriesExist(transaction, directory);
   for (const { key, row } of rows)
     entries.push({ name: row.name, ino: row.ino, cookie: key + FIRST_COOKIE });
   return { directory, entries: entries.slice(0, limit), isEnd: entries.length <= limit };
@@ -86,6 +86,12 @@ export function listEntries(
 
 export function parentOf({ ino, parent = ino }: Inode): number {
   return parent;
+}
+
+/** A cached inode can outlive the loss of its shard, which would look like an empty directory. */
+function checkEntriesExist(transaction: Transaction, { ino, size }: Inode): void {
+  if (size > 0 && transaction.scan(entryTable(ino), { limit: 1 }).length === 0)
+    throw new FileError("IO", `the entries of directory ${ino} are missing`);
 }
 
 function openDirectory(transaction: Transaction, ino: number): Inode {

@@ -142,7 +142,10 @@ export function continueTrim(transaction: Transaction, ino: number): boolean {
 
 function trim(transaction: Transaction, inode: Inode): Inode {
   const { releasedBytes, isTrimming } = releaseExtents(transaction, inode.ino, inode.size);
-  return { ...inode, usedBytes: inode.usedBytes - releasedBytes, isTrimming };
+  // Bytes that are still charged to an empty file belong to lost extents.
+  const lostBytes = inode.size === 0 && !isTrimming ? inode.usedBytes - releasedBytes : 0;
+  transaction.counters.usedBytes -= lostBytes;
+  return { ...inode, usedBytes: inode.usedBytes - releasedBytes - lostBytes, isTrimming };
 }
 
 /** Shortens the extent that contains `size`, and turns later ones into garbage (invariant F4). */

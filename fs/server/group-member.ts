@@ -11,7 +11,7 @@
 import { isClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
-import { NFS_GROUPS_PATH } from "../../cluster/coordination/paths.ts";
+import { NFS_GROUPS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import { encode, record, str, tryDecode } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -25,9 +25,9 @@ import type { ExportContext } from "./served-export.ts";
 const POLL_MS = 1_000;
 /** A leader that cannot listen for this long yields to a server with another address. */
 const RESIGN_MS = 2_000;
-/** A leader also yields after this many unhealthy polls. A dead OSD is marked down sooner. */
+/** A leader also yields after this many unhealthy polls. Marking an OSD down normally takes fewer. */
 const MAX_UNHEALTHY_POLLS = 20;
-/** Limits handovers because of one OSD, which the other servers may be unable to reach as well. */
+/** Minimum interval between handovers caused by an unreachable OSD, which may affect all servers. */
 const OSD_RESIGN_INTERVAL_MS = 600_000;
 
 /** The data of an election znode. */
@@ -56,6 +56,7 @@ export class GroupMember {
   readonly #path: string;
   readonly #election: LeaderElection;
   readonly #candidates: MemberList;
+  readonly #controllers: MemberList;
   readonly #poller: Poller;
   readonly #roleChanged = new Waiters();
   readonly #decided = new Latch();
@@ -81,12 +82,9 @@ export class GroupMember {
       },
       onFailure: fail,
     });
-    this.#candidates = new MemberList({
-      client,
-      path,
-      onChange: this.#poller.wake,
-      onFailure: fail,
-    });
+    const watchOptions = { client, onChange: this.#poller.wake, onFailure: fail };
+    this.#candidates = new MemberList({ ...watchOptions, path });
+    this.#controllers = new MemberList({ ...watchOptions, path: PATHS.controller });
     this.#election = new LeaderElection({
       client,
       path,
@@ -111,7 +109,7 @@ export class GroupMember {
 
   /**
    * Whether clients should be directed here. A leader stays ready while an OSD fails over. Without
-   * the coordinator, only the catalog can show that there is no successor.
+   * the coordinator, the server is ready only while it can read the catalog, which names any successor.
    */
   get isReady(): boolean {
     return (
@@ -132,7 +130,7 @@ export class GroupMember {
     await this.#reconciling;
     await this.#term?.exports.release();
     await this.#endTerm();
-    await Promise.all([this.#election.stop(), this.#candidates.stop()]);
+    await Promise.all([this.#election.stop(), this.#candidates.stop(), this.#controllers.stop()]);
   }
 
   async #reconcile(): Promise<void> {
@@ -173,6 +171,8 @@ export class GroupMember {
   }
 
   #findClusterProblem(nowMs: number): string | undefined {
+    // Without a controller, a successor could not fence this server, and would serve nothing.
+    if (this.#controllers.members.size === 0) return undefined;
     if (!this.exports?.isCurrent) return "cannot read the catalog";
     if (nowMs - this.#osdResignedAtMs < OSD_RESIGN_INTERVAL_MS) return undefined;
     const [osd] = this.exports.list().flatMap((each) => each.listDisconnectedOsds());

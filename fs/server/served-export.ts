@@ -1,5 +1,5 @@
 /** One file system as an active server sees it. Starts a new tenure whenever one is needed. */
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { type FileSystemRecord, isExportedBy } from "../catalog/record.ts";
 import type { FileSystem } from "../core/file-system.ts";
@@ -32,7 +32,8 @@ export class ServedExport implements Export {
   #retryAtMs = Number.NEGATIVE_INFINITY;
   #retryDelayMs = MIN_RETRY_MS;
   #hasServed = false;
-  #hasFailed = false;
+  /** The error that ended the last tenure, until a later one opens the file system. */
+  #failure: unknown;
   #isReleasing = false;
   #closeReason: Error | undefined;
 
@@ -64,9 +65,8 @@ export class ServedExport implements Export {
     return this.#tenure?.fileSystem;
   }
 
-  /** Whether the last tenure ended with an error, and no later one has opened the file system. */
   get hasFailed(): boolean {
-    return this.#hasFailed;
+    return this.#failure !== undefined;
   }
 
   listDisconnectedOsds(): string[] {
@@ -99,7 +99,7 @@ export class ServedExport implements Export {
     // The NFS server caches the parsed client list for as long as the array stays the same.
     if (record.revision !== this.#record.revision) this.#record = record;
     this.#hasServed &&= this.isExported;
-    this.#hasFailed &&= this.isExported;
+    if (!this.isExported) this.#failure = undefined;
     this.#tenure?.observe(this.#record, sentAtMs);
     if (this.#isReleasing || this.#findRefusal() !== undefined) {
       this.#tenure?.release();
@@ -130,13 +130,13 @@ export class ServedExport implements Export {
       onOpen: () => {
         log.info(`serving file system ${this.name}`);
         this.#hasServed = true;
-        this.#hasFailed = false;
+        this.#failure = undefined;
         openedAtMs = clock.nowMs();
         this.#changed.wakeAll();
       },
       onEnd: (error) => {
         this.#tenure = undefined;
-        this.#hasFailed = error !== undefined;
+        this.#failure = error;
         // Opening is not enough to end the backoff, because every checkpoint may fail afterwards.
         if (error === undefined || clock.nowMs() - openedAtMs >= MAX_RETRY_MS) {
           this.#retryAtMs = clock.nowMs();
@@ -156,6 +156,9 @@ export class ServedExport implements Export {
     for (let leftMs = MAX_WAIT_MS; leftMs > 0; leftMs = deadlineMs - clock.nowMs()) {
       const refusal = this.#findRefusal();
       if (refusal !== undefined) throw refusal;
+      // Corruption is permanent, and waiting calls would hold memory that other file systems need.
+      if (isClusterError(this.#failure, "STORE_CORRUPT"))
+        throw new FileError("IO", `the journal of file system ${this.name} is corrupt`);
       await this.#changed.waitWithTimeout(clock, leftMs);
       if (this.openFileSystem !== undefined) return this.openFileSystem;
     }

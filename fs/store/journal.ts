@@ -94,7 +94,10 @@ export async function readHead(client: StoreClient, layout: Layout): Promise<Jou
   const head = attributes?.get("head");
   // Starting with new counters would reuse object numbers, and overwrite the surviving data.
   if (head === undefined && layout.isInitialized)
-    throw new ClusterError("STORE_CORRUPT", "the journal object is missing");
+    throw new ClusterError(
+      "STORE_CORRUPT",
+      `object ${journalAddress(layout).object} is missing; restore the files from a backup`,
+    );
   const checkpoint = attributes?.get("checkpoint");
   return {
     checkpoint: checkpoint ? decode(u53, checkpoint) : 0,

@@ -300,6 +300,10 @@ test("a lost shard does not look like a sparse file or an empty directory", asyn
   await expectError(read(ino), "IO");
   await expectError(write(ino, 4, "more"), "IO");
   await expectError(fs.list(ROOT, ROOT_INO, { cookie: 0, limit: 10, withInodes: false }), "IO");
+  await expectError(make("file", at("a")), "IO");
+  await fs.setAttributes(ROOT, ino, { size: 0 });
+  await write(ino, 0, "new");
+  expect([await read(ino), fs.usage.usedBytes]).toEqual(["new", 3]);
 });
 
 test("writes and truncation do not zero-fill lost data", async () => {

@@ -3,6 +3,8 @@ import { expect, onTestFinished, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { epoch, type PeerName, type PoolId } from "../../../cluster/base/ids.ts";
+import { PATHS } from "../../../cluster/coordination/paths.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { GroupMember } from "../../../fs/server/group-member.ts";
@@ -12,6 +14,8 @@ import { MemoryCluster } from "../../block/volume/memory-cluster.ts";
 import { ClientFixture } from "../../cluster/zookeeper/client/client-fixture.ts";
 import { DATA_POOL, FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
 import { ROOT } from "../core/fixture.ts";
+
+export const CONTROLLER_NODE = `${PATHS.controller}/candidate`;
 
 interface ServerOptions extends Partial<FileSystemEnvironment> {
   readonly group?: string;
@@ -118,6 +122,7 @@ export async function startServing() {
   const { fileSystems, cluster } = fixture;
   const record = await fileSystems.create("home", { dataPool: "data" });
   const first = await fixture.addServer("a");
+  await fixture.until(ensurePath(first.zookeeper, CONTROLLER_NODE));
   const ino = await fixture.writeFile(first);
   return { fixture, fileSystems, cluster, record, first, ino };
 }

@@ -2,10 +2,10 @@ import { describe, expect, test, vi } from "vitest";
 import { epoch, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { LEASE_MS } from "../../../fs/catalog/record.ts";
 import { journalAddress, ROOT_INO } from "../../../fs/store/schema.ts";
-import { INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
+import { FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
 import { expectRejection } from "../../support/expect-rejection.ts";
 import { ROOT } from "../core/fixture.ts";
-import { type Server, ServerFixture, startServing } from "./fixture.ts";
+import { CONTROLLER_NODE, type Server, ServerFixture, startServing } from "./fixture.ts";
 
 /** Cuts a server off from the coordinator, and expires its session. */
 async function depose(fixture: ServerFixture, server: Server): Promise<void> {
@@ -131,6 +131,15 @@ describe("failover", () => {
     expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(12_000);
   });
 
+  test("a leader does not yield while there is no controller to fence it", async () => {
+    const { fixture, first } = await startServing();
+    await fixture.addServer("b");
+    await fixture.until(first.zookeeper.delete(CONTROLLER_NODE));
+    fixture.disconnectedOsds.set("a", [peerName("osd.1")]);
+    await fixture.advanceClock(60_000);
+    expect(first.member.isActive).toBe(true);
+  });
+
   test("servers that are all cut off from one OSD yield only once in ten minutes", async () => {
     const { fixture, cluster } = await startServing();
     await fixture.addServer("b");
@@ -139,6 +148,18 @@ describe("failover", () => {
     expect(cluster.blocklist.size).toBe(2);
     await fixture.advanceClock(120_000);
     expect(cluster.blocklist.size).toBe(4);
+  });
+
+  test("a successor does not replace a lost journal with an empty one", async () => {
+    const { fixture, cluster, first, record } = await startServing();
+    await fixture.until(first.member.stop());
+    const journal = journalAddress(record);
+    await new FakeClient(cluster.objects).operate(journal, [{ type: "remove" }]);
+    const second = await fixture.addServer("b");
+    await fixture.advanceClock(10_000);
+    expect(second.onFailedChange.mock.calls).toEqual([[[record.id]]]);
+    expect(cluster.objects.namesIn(journal.pool)).not.toContain(journal.object);
+    await expect(fixture.open(second)).rejects.toMatchObject({ code: "IO" });
   });
 
   test("a file system whose checkpoints fail is reopened with backoff", async () => {
