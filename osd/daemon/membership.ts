@@ -106,6 +106,8 @@ export class OsdMembership {
   /** The heartbeat peers when this OSD was last up. They are checked first before a boot. */
   #formerPeers: readonly OsdId[] = [];
   #isBooting = false;
+  /** Set before the OSD asks to be marked down, so that the resulting map does not trigger a boot. */
+  #isStopping = false;
   #isClosed = false;
   #bootTimer: Timer | undefined;
   #notUpReason: string | undefined;
@@ -179,6 +181,7 @@ export class OsdMembership {
    */
   async close(): Promise<void> {
     if (this.#isClosed) return;
+    this.#isStopping = true;
     const { osd, nonce } = this.#options;
     if (this.isUp) {
       const stopping = { type: "stopping", osd, nonce } as const;
@@ -228,7 +231,7 @@ export class OsdMembership {
   }
 
   #maybeBoot(): void {
-    if (this.#isClosed || this.isUp || this.#isBooting || this.map === undefined) return;
+    if (this.#isStopping || this.isUp || this.#isBooting || this.map === undefined) return;
     this.#isBooting = true;
     this.#boot().catch((error: unknown) => this.#fail(error));
   }
@@ -240,7 +243,7 @@ export class OsdMembership {
     const { osd, log, clock } = this.#options;
     const peers = peersToCheck(map, osd, this.#formerPeers);
     const failedChecks = await checkPeers({ ...this.#options, transport: this.#transport }, peers);
-    if (this.#isClosed) return;
+    if (this.#isStopping) return;
     const reason = await this.#requestBoot(map, failedChecks);
     this.#isBooting = false;
     if (this.#isClosed || this.isUp) return;

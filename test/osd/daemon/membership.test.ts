@@ -1,5 +1,6 @@
-import { beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { sleep } from "../../../cluster/base/clock.ts";
 import { type Epoch, epoch, osdId, peerName } from "../../../cluster/base/ids.ts";
 import type { ControllerClient } from "../../../cluster/coordination/controller-client.ts";
 import { epochRecord } from "../../../cluster/map/epoch-record.ts";
@@ -184,6 +185,17 @@ describe("an OSD that is up", () => {
     await fixture.advanceClock(10_000);
     expect([infoOf(0)?.up, running.failures]).toEqual([false, []]);
     await fixture.until(running.member.close());
+  });
+
+  test("does not boot again if the new map arrives before the response to its shutdown", async () => {
+    const { member } = await up(0);
+    await fixture.advanceClock(1_000);
+    const request = member.controller.request.bind(member.controller);
+    vi.spyOn(member.controller, "request").mockImplementationOnce((...args) =>
+      request(...args).finally(() => sleep(fixture.clock, 1_000)),
+    );
+    await fixture.until(member.close());
+    expect(infoOf(0)?.up).toBe(false);
   });
 
   test("can be closed while there is no controller", async () => {
