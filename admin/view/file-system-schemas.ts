@@ -35,7 +35,7 @@ const entry = Type.Object({
   ...settings.properties,
   state: Type.Enum(["active", "starting", "failed", "offline", "removing"], {
     description:
-      "A file system is offline while its group has no active server, and failed from an error until a server has reopened it.",
+      "A file system is offline while its group has no active server. It is failed after an error, until a server reopens it.",
   }),
   usage: Type.Optional(
     Type.Object(

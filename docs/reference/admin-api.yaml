@@ -358,8 +358,8 @@ components:
             - failed
             - offline
             - removing
-          description: A file system is offline while its group has no active server, and
-            failed from an error until a server has reopened it.
+          description: A file system is offline while its group has no active server. It
+            is failed after an error, until a server reopens it.
         usage:
           type: object
           required:

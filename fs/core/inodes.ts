@@ -103,7 +103,7 @@ export function unlinkInode(context: CallContext, inode: Inode): void {
   }
   transaction.delete(inodeTable(ino), ino);
   transaction.counters.inodeCount -= 1;
-  if (usedBytes > 0) releaseExtents(transaction, ino, 0);
+  if (usedBytes > 0) trim(transaction, { ...inode, size: 0 });
 }
 
 /** A change of the size requires the file's exclusive lock, and that the file is not trimming. */

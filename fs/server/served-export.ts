@@ -158,7 +158,10 @@ export class ServedExport implements Export {
       if (refusal !== undefined) throw refusal;
       // Corruption is permanent, and waiting calls would hold memory that other file systems need.
       if (isClusterError(this.#failure, "STORE_CORRUPT"))
-        throw new FileError("IO", `the journal of file system ${this.name} is corrupt`);
+        throw new FileError(
+          "IO",
+          `the journal of file system ${this.name} is missing or incomplete`,
+        );
       await this.#changed.waitWithTimeout(clock, leftMs);
       if (this.openFileSystem !== undefined) return this.openFileSystem;
     }

@@ -94,10 +94,7 @@ export async function readHead(client: StoreClient, layout: Layout): Promise<Jou
   const head = attributes?.get("head");
   // Starting with new counters would reuse object numbers, and overwrite the surviving data.
   if (head === undefined && layout.isInitialized)
-    throw new ClusterError(
-      "STORE_CORRUPT",
-      `object ${journalAddress(layout).object} is missing; restore the files from a backup`,
-    );
+    throw new ClusterError("STORE_CORRUPT", "the journal is missing; restore a backup");
   const checkpoint = attributes?.get("checkpoint");
   return {
     checkpoint: checkpoint ? decode(u53, checkpoint) : 0,

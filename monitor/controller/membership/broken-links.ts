@@ -153,7 +153,7 @@ export interface CoverOptions {
   readonly isResponsive: (osd: OsdId) => boolean;
   /**
    * Breaks remaining ties: an OSD on the host of a gateway, NBD server or active NFS server stays up.
-   * The broken link affects that server too, so it could not reach the other OSD.
+   * The broken link affects that server too, so it could not use the OSD at the other end.
    */
   readonly isOnServerHost: (osd: OsdId) => boolean;
 }

@@ -306,6 +306,15 @@ test("a lost shard does not look like a sparse file or an empty directory", asyn
   expect([await read(ino), fs.usage.usedBytes]).toEqual(["new", 3]);
 });
 
+test("removing a file whose extents are lost releases its quota", async () => {
+  await write(await make("file", at("a")), 0, "data");
+  await restart("close");
+  await fs.lookup(ROOT, at("a"));
+  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [{ type: "remove" }]);
+  await fs.remove(ROOT, at("a"));
+  expect(fs.usage.usedBytes).toBe(0);
+});
+
 test("writes and truncation do not zero-fill lost data", async () => {
   const ino = await make("file", at("a"));
   await write(ino, 0, "abcdef");

@@ -100,7 +100,7 @@ test("a file system that has lost its journal is listed as failed", async () => 
   await expect
     .poll(() => json("fs info lost"), { timeout: 30_000 })
     .toMatchObject({ state: "failed" });
-  expect((await kelp("fs check lost --json")).out).toContain(`${id}.journal is missing`);
+  expect((await kelp("fs check lost --json")).out).toContain("the journal is missing");
   const readHealth = async () => (await kelp("health --json")).out;
   await expect.poll(readHealth, { timeout: 30_000 }).toContain("FS_FAILED");
   expect(await json("fs rm lost --yes-i-really-mean-it")).toMatchObject({ removed: true });
