@@ -303,6 +303,7 @@ export class ControllerTerm {
 const HISTORY_EPOCHS = 1_000;
 /** Longer lines of a job report are truncated, so that a health report fits in one message. */
 const MAX_JOB_DETAIL_LENGTH = 512;
+/** Longer host names of servers are truncated, because health reports include them. */
 const MAX_HOST_LENGTH = 253;
 
 function* toSessions(change: RegistrationChange): Generator<[OsdId, Registration | undefined]> {

@@ -2,7 +2,6 @@
  * Computes the health checks (see health-codes.ts), most severe first. This is a pure function of
  * its input, which includes how long each condition has lasted.
  */
-
 import { plural } from "../../../cluster/base/plural.ts";
 import { JOB_HEALTH_CODES, type JobHealthCode } from "../../../cluster/message/job-report.ts";
 import { HEALTH_STATUSES, type HealthCheck } from "../../../cluster/message/query.ts";
