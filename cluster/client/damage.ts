@@ -1,0 +1,66 @@
+/** The interface between `kelp check` and the checkers of buckets, volumes and file systems. */
+import type { PoolId } from "../base/ids.ts";
+
+/** A unit that is checked, repaired and reported to `kelp health` as a whole. */
+export interface Subject {
+  readonly kind: "bucket" | "volume" | "file-system" | "catalog" | "key-store";
+  readonly name: string;
+}
+
+/** The part of a subject that a finding concerns, as its users address it. */
+export type Location =
+  | { readonly type: "all" }
+  | { readonly type: "key"; readonly key: string; readonly versionId?: string }
+  /** S3 keys whose names are unknown. `until` is exclusive, and absent at the end of the bucket. */
+  | { readonly type: "key-range"; readonly from: string; readonly until?: string }
+  | {
+      readonly type: "byte-range";
+      readonly offset: number;
+      readonly length: number;
+      readonly snapshot?: string;
+    }
+  | { readonly type: "path"; readonly path: string };
+
+export interface Finding {
+  readonly subject: Subject;
+  readonly location: Location;
+  /**
+   * - `damaged`: an active PG reports the data as missing, or as corrupt on every replica.
+   * - `unavailable`: a PG did not respond, so nothing is known. A repair never acts on this.
+   * - `dependent`: the data is stored in the PG that `CheckContext.isSelected` selects.
+   */
+  readonly state: "damaged" | "unavailable" | "dependent";
+  /** For example "index shard 3 is missing". */
+  readonly message: string;
+  /** What a repair would do, for example "reset the journal". Absent if it would do nothing. */
+  readonly repair?: string;
+}
+
+export interface CheckContext {
+  /**
+   * Set by `kelp check --pg`. The checker then also reports what depends on the selected objects,
+   * without waiting for their PG.
+   */
+  readonly isSelected?: ((pool: PoolId, object: string) => boolean) | undefined;
+  /** Receives each finding at once, so that a checker does not have to retain it. */
+  readonly report: (finding: Finding) => void;
+  /** Called with the number of items examined since the previous call. */
+  readonly onProgress: (count: number) => void;
+  /** Makes the call reject with the signal's reason. */
+  readonly signal: AbortSignal;
+}
+
+export interface Checker {
+  /** Yields the catalog or key store first, then the subjects that can be listed. */
+  listSubjects(context: CheckContext): AsyncIterable<Subject>;
+  /** Changes nothing, and is safe while clients write. */
+  check(subject: Subject, context: CheckContext): Promise<void>;
+  /**
+   * Fences the subject's owner, confirms the damage again and salvages what survived. Rejects if
+   * anything that it needs is unavailable. It can be repeated after an interruption.
+   */
+  repair(subject: Subject, context: CheckContext): Promise<void>;
+}
+
+/** Called by a daemon that finds a required object missing. Raises a health check. */
+export type ReportDamage = (subject: Subject, message: string) => void;
