@@ -83,6 +83,7 @@ export interface ObjectStoreOptions {
   readonly cacheBytes?: number;
   /** Omitted for stores in which a delete frees its space immediately. */
   readonly compaction?: CompactionTarget;
+  readonly fileRepairCount?: number;
 }
 
 /**
@@ -111,6 +112,7 @@ interface RecoveredComponents {
 }
 
 export class KvObjectStore implements ObjectStore {
+  readonly fileRepairCount: number;
   readonly #name: string;
   readonly #meta: ChecksummedStore;
   readonly #extents: ExtentStore;
@@ -133,6 +135,7 @@ export class KvObjectStore implements ObjectStore {
     { meta, journal, allocator, compactor }: RecoveredComponents,
   ) {
     const { blobs, name = DEFAULT_NAME, cacheBytes = DEFAULT_CACHE_BYTES } = options;
+    this.fileRepairCount = options.fileRepairCount ?? 0;
     this.#name = name;
     this.#meta = meta;
     this.#extents = new ExtentStore(blobs);

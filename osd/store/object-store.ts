@@ -124,6 +124,12 @@ export interface ReclaimOptions {
 }
 
 export interface ObjectStore {
+  /**
+   * Number of file repairs in the store's lifetime that may have dropped records. It is increased
+   * durably before each repair. Files are repaired only while the store is being opened.
+   */
+  readonly fileRepairCount: number;
+
   /** Rejects with STORE_CORRUPT if the head is corrupt. Use `openForReplace` to overwrite it. */
   open(key: ObjectKey): Promise<OpenObject>;
   /**
