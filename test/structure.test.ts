@@ -83,6 +83,25 @@ const OTHER_ENTRY_POINTS = [
 
 const ASSEMBLYSCRIPT = /^(?:crush\/simd\/assembly|cluster\/wire\/crc)\//;
 
+/** The files that may create or rename files themselves. State files use `writeDurableFile`. */
+const FILE_WRITERS = [
+  /^cluster\/kv\//,
+  // The object store's journal and segments.
+  /^osd\/(?:store\/journal-file|blob\/segment-files)\.ts$/,
+  // Logs.
+  /^(?:cli\/local-cluster\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
+  // The output of commands.
+  /^cli\/(?:main|args\/map-file|args\/output-file|s3-client\/local-files)\.ts$/,
+  /^cli\/commands\/(?:bench\/|object\/object-io|s3\/copy-plan|volume\/files|znode\/migrate)/,
+];
+
+function writesFiles(source: string): boolean {
+  const imports = source.match(/^import [^;]*"node:fs(?:\/promises)?";/gm)?.join() ?? "";
+  const writers =
+    /\b(?:(?:write|append|copy)File|createWriteStream|cp|link|mkdir|rename)|import [^{t]/;
+  return writers.test(imports) || (imports !== "" && /O_CREAT|, "[wa]x?\+?"/.test(source));
+}
+
 describe("the repository", () => {
   const tree = readTree();
   const graph = buildImportGraph(new Map([...tree].filter(([path]) => !ASSEMBLYSCRIPT.test(path))));
@@ -104,6 +123,12 @@ describe("the repository", () => {
   test("has no unused test or benchmark file", () => {
     const roots = [...select(/\.test\.ts$/).keys(), ...PRODUCT_ENTRY_POINTS, ...OTHER_ENTRY_POINTS];
     expect(findUnreachableFiles(graph, roots)).toEqual([]);
+  });
+
+  test("writes state files only through writeDurableFile", () => {
+    const writers = [...product.keys()].filter((path) => writesFiles(tree.get(path) ?? ""));
+    expect(writers).toContain("cluster/kv/durable-file.ts");
+    expect(writers.filter((path) => !FILE_WRITERS.some((each) => each.test(path)))).toEqual([]);
   });
 
   test("has no broken Markdown links", () => {

@@ -1,12 +1,8 @@
-/** Writes a command's output file so that it is either complete and durable, or absent. */
-import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
-import { open, rename, rm, stat, writeFile } from "node:fs/promises";
-import { dirname } from "node:path";
-import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { stat, writeFile } from "node:fs/promises";
+import { temporaryPathOf, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { CommandError, EXIT_CODE, isSystemError, usageError } from "./errors.ts";
 
-const OWNER_ONLY = 0o600;
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 /** `verify` may inspect the temporary file. If it throws, an existing file stays as it was. */
@@ -20,25 +16,26 @@ export async function writeOutputFile<T = undefined>(
   if (existing?.isFile() === false || path.startsWith("/dev/std")) {
     throw usageError(`cannot write ${path}: it is not a regular file`);
   }
-  const temporary = `${path}.${randomBytes(6).toString("hex")}`;
+  const temporaryPath = temporaryPathOf(path);
   // A process that handles a signal itself shuts down gracefully, and can finish the file.
   const fatalSignals = SIGNALS.filter((signal) => process.listenerCount(signal) === 0);
   const removeAndExit = (signal: NodeJS.Signals): void => {
-    rmSync(temporary, { force: true });
+    rmSync(temporaryPath, { force: true });
     process.kill(process.pid, signal);
   };
   for (const signal of fatalSignals) process.once(signal, removeAndExit);
   try {
-    const file = await open(temporary, "wx", OWNER_ONLY);
-    await writeFile(file, chunks)
-      .then(() => file.sync())
-      .finally(() => file.close());
-    const result = await verify?.(temporary);
-    await rename(temporary, path);
-    await syncDirectory(dirname(path));
+    let result: T | undefined;
+    const shouldCommit = async (): Promise<boolean> => {
+      result = await verify?.(temporaryPath);
+      return true;
+    };
+    await writeDurableFile(path, (file) => writeFile(file, chunks), {
+      temporaryPath,
+      shouldCommit,
+    });
     return result as T;
   } catch (cause) {
-    await rm(temporary, { force: true }).catch(() => {});
     throw isSystemError(cause) ? writeError(path, cause) : cause;
   } finally {
     for (const signal of fatalSignals) process.off(signal, removeAndExit);

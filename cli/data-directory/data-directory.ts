@@ -1,9 +1,11 @@
 /** Creates, reads and cleans the data directory of `kelp up`. */
 
 import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync } from "node:fs";
-import { mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { CommandError, EXIT_CODE, isSystemError } from "../args/errors.ts";
 import { formatZooCfg } from "./daemons.ts";
 import { type HostLayout, readHostLayout, resolveHostDirectory } from "./host-layout.ts";
@@ -16,6 +18,7 @@ import {
   monitorIds,
   osdDirectory,
   parseLayout,
+  RESTORE_ADVICE,
 } from "./layout.ts";
 
 export const DIRECTORY_VARIABLE = "KELP_DIR";
@@ -30,8 +33,6 @@ const DETACHED_LOGS: readonly string[] = [DETACHED_LOG, `${DETACHED_LOG}.1`];
 const FIRST_MONITOR = "mon.1";
 
 const POLL_INTERVAL_MS = 1_000;
-
-const OWNER_ONLY = { directory: 0o700, file: 0o600 } as const;
 
 /** Returns an absolute path, so that daemons do not depend on the working directory. */
 export function resolveDirectory(dir: string | undefined): string {
@@ -96,8 +97,7 @@ export function readLayout(directory: string): Layout | undefined {
   const layout = parseLayout(text);
   if (layout !== undefined) return layout;
   const message = hasMonitorConfig(directory)
-    ? `${path} is corrupt or from another version of Kelp; kelp up --fresh deletes ` +
-      "the cluster and creates a new one"
+    ? `${path} is corrupt or from another version of Kelp. ${RESTORE_ADVICE}`
     : `${path} was not created by Kelp; use another directory`;
   throw new ClusterError("CONFIG_INVALID", message);
 }
@@ -170,14 +170,11 @@ export async function writeLayout(directory: string, layout: Layout): Promise<vo
   await withDirectoryErrors(directory, async () => {
     for (const id of monitorIds(layout)) {
       const path = join(directory, `mon.${id}`);
-      await mkdir(path, { recursive: true, mode: OWNER_ONLY.directory });
-      await writeFile(join(path, "myid"), `${id}\n`);
-      await writeFile(join(path, "zoo.cfg"), formatZooCfg(id, layout, directory));
+      await createDirectory(path);
+      await writeDurableFile(join(path, "myid"), `${id}\n`);
+      await writeDurableFile(join(path, "zoo.cfg"), formatZooCfg(id, layout, directory));
     }
-    // Write and rename, so that readers never see a partial file.
-    const temporary = `${layoutPath(directory)}.new`;
-    await writeFile(temporary, formatLayout(layout), { mode: OWNER_ONLY.file });
-    await rename(temporary, layoutPath(directory));
+    await writeDurableFile(layoutPath(directory), formatLayout(layout));
   });
 }
 
@@ -191,10 +188,24 @@ export async function removeOsdDirectory(directory: string, osd: number): Promis
   await withDirectoryErrors(path, () => rm(path, { recursive: true, force: true }));
 }
 
+/** Throws if a state file is missing beside a store, which a new file would make unusable. */
+export async function requireStateFile(path: string): Promise<void> {
+  const directory = dirname(path);
+  if (existsSync(path) || !existsSync(directory)) return;
+  const names = await withDirectoryErrors(directory, () => readdir(directory));
+  const hasStore = (name: string): boolean =>
+    (/^mon\.\d+$/.test(name) && existsSync(join(directory, name, "kelp"))) ||
+    (/^osd\.\d+$/.test(name) && existsSync(join(directory, name, "store")));
+  const daemon = names.find(hasStore);
+  if (daemon === undefined) return;
+  const problem = `${path} is missing, but the directory holds the data of ${daemon}`;
+  throw new ClusterError("CONFIG_INVALID", `${problem}. ${RESTORE_ADVICE}`);
+}
+
 /** Throws CONFIG_INVALID if the directory contains unrelated files. */
-export async function createDirectory(directory: string): Promise<void> {
+export async function createDataDirectory(directory: string): Promise<void> {
   const names = await withDirectoryErrors(directory, async () => {
-    await mkdir(directory, { recursive: true, mode: OWNER_ONLY.directory });
+    await createDirectory(directory);
     return await readdir(directory);
   });
   const others = names.filter((name) => !DETACHED_LOGS.includes(name) && !isLeftover(name));
@@ -221,5 +232,5 @@ function isClusterFile(name: string): boolean {
 
 /** Matches files left by an interrupted first start, or by the daemons of a deleted cluster. */
 function isLeftover(name: string): boolean {
-  return /^(?:cluster\.json\.new|key(?:\.[0-9a-f]+)?|log|mon\.\d+)$/.test(name);
+  return /^(?:cluster\.json\.(?:new|[0-9a-f]+)|key(?:\.[0-9a-f]+)?|log|mon\.\d+)$/.test(name);
 }

@@ -9,7 +9,6 @@
  *   log/osd.0.log   a daemon's log
  */
 import { readFileSync } from "node:fs";
-import { mkdir } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -18,11 +17,12 @@ import {
   type HostRole,
   hostCredentials,
 } from "../../cluster/coordination/host-store.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { CommandError, EXIT_CODE, usageError } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { type Daemon, keystoneArgs, LAYER } from "./daemons.ts";
-import { credentialPath, keyPath, type OsdEntry } from "./layout.ts";
+import { credentialPath, keyPath, type OsdEntry, RESTORE_ADVICE } from "./layout.ts";
 
 const DEFAULT_HOST_DIRECTORY = "/var/lib/kelp";
 export const HOST_DIRECTORY_HELP = `this host's directory (default: $KELP_DIR or ${DEFAULT_HOST_DIRECTORY})`;
@@ -84,11 +84,11 @@ export function readHostLayout(directory: string): HostLayout | undefined {
   const hasLists = Array.isArray(layout?.osds) && Array.isArray(layout.roles);
   if (hasLists && layout?.format === HOST_FORMAT) return layout;
   const problem = `${path} is corrupt or from a newer version of Kelp`;
-  throw new ClusterError("CONFIG_INVALID", `${problem}; restore the file or upgrade Kelp`);
+  throw new ClusterError("CONFIG_INVALID", `${problem}. ${RESTORE_ADVICE}`);
 }
 
 function readError(path: string, cause: NodeJS.ErrnoException): CommandError {
-  const advice = cause.code === "EACCES" ? "; run this command with sudo" : "";
+  const advice = cause.code === "EACCES" ? "; run this command with sudo" : `. ${RESTORE_ADVICE}`;
   const message = `cannot read ${path}: ${cause.message}${advice}`;
   return new CommandError(EXIT_CODE.failure, message, { cause });
 }
@@ -127,7 +127,7 @@ export async function writeMonitorConfig(directory: string, layout: HostLayout):
     "kelp.httpPort=0",
     ...serverLines,
   ];
-  await mkdir(path, { recursive: true, mode: 0o700 });
+  await createDirectory(path);
   await writeOutputFile(join(path, "myid"), [utf8(`${id}\n`)]);
   await writeOutputFile(join(path, "zoo.cfg"), [utf8(`${lines.join("\n")}\n`)]);
 }

@@ -194,6 +194,9 @@ export function connectStringOf(layout: Layout): string {
     .join(",");
 }
 
+export const RESTORE_ADVICE =
+  'Keep the directory, and see "Restore a state file" in docs/how-to/disaster-recovery.md.';
+
 export const layoutPath = (directory: string): string => join(directory, "cluster.json");
 export const osdDirectory = (directory: string, id: number): string => join(directory, `osd.${id}`);
 export const keyPath = (directory: string): string => join(directory, "key");

@@ -7,9 +7,10 @@
  * below must therefore stay compatible.
  */
 import type { ChildProcess } from "node:child_process";
-import { readFile, rm, writeFile } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
@@ -53,7 +54,7 @@ export async function runService(directory: string): Promise<void> {
   if (!(await lockDirectory(directory))) {
     throw new CommandError(EXIT_CODE.rejected, `the daemons of ${directory} are already running`);
   }
-  await writeFile(pidPath(directory), `${process.pid}\n`);
+  await writeDurableFile(pidPath(directory), `${process.pid}\n`);
   const notify = (text: string): void => void process.stderr.write(`kelp: ${text}\n`);
   const args = ["agent", "--dir", directory, "--supervised"];
   const agent = { name: AGENT, layer: LAYER.agent, args };

@@ -7,10 +7,10 @@
  */
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
-import { mkdir, readFile, realpath, rm, rmdir } from "node:fs/promises";
+import { readFile, realpath, rm, rmdir } from "node:fs/promises";
 import { connect } from "node:net";
 import { hostname } from "node:os";
-import { dirname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { type Command, InvalidArgumentError } from "commander";
 import { toHex, utf8 } from "../../cluster/base/bytes.ts";
@@ -41,6 +41,7 @@ import {
   caPath,
   credentialPath,
   keyPath,
+  RESTORE_ADVICE,
   S3_PORT,
   tlsDirectory,
 } from "../data-directory/layout.ts";
@@ -162,7 +163,9 @@ async function readMarker(directory: string, kind: Kind): Promise<Uint8Array | u
   const names = [...KINDS.map((each) => `${each}.pending`), "cluster.json", "key", "tls", "mon.1"];
   const found = names.find((name) => existsSync(join(directory, name)));
   if (found === undefined) return undefined;
-  throw usageError(`${directory} already contains ${found}; empty it, or choose another --dir`);
+  const problem = `${directory} already contains ${found}, but no host.json`;
+  const hint = `For a new host, choose another --dir. Otherwise host.json was lost. ${RESTORE_ADVICE}`;
+  throw errorWithHint(EXIT_CODE.usage, problem, hint);
 }
 
 /**
@@ -175,10 +178,7 @@ export async function withMarker<Result>(
 ): Promise<Result> {
   const isNew = !existsSync(directory);
   const lock = new AbortController();
-  await withDirectoryErrors(directory, async () => {
-    await createDirectory(dirname(directory));
-    await mkdir(directory, { recursive: true, mode: 0o700 });
-  });
+  await withDirectoryErrors(directory, () => createDirectory(directory));
   if (!(await lockDirectory(directory, lock.signal))) {
     throw usageError(`another kelp command is using ${directory}`);
   }
@@ -229,7 +229,7 @@ export async function saveGrant(
   }
   const layout = { ...baseLayout(plan, grant), osds };
   await withDirectoryErrors(directory, async () => {
-    await mkdir(tlsDirectory(directory), { recursive: true, mode: 0o700 });
+    await createDirectory(tlsDirectory(directory));
     for (const [path, text] of files) if (text) await writeOutputFile(path, [utf8(text)]);
     await writeHostLayout(directory, layout);
     await rm(markerPath(directory, kind));

@@ -1,8 +1,8 @@
 /** `--systemd`: runs a host's daemons as one sandboxed service, under their own user. */
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
-import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { IDENTITY_FILE } from "../../osd/daemon/data-directory.ts";
 import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../args/errors.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
@@ -41,7 +41,9 @@ export async function installUnit(directory: string, layout: HostLayout): Promis
     run(["useradd", "--system", "--user-group", "--no-create-home", ...account]);
   }
   if (!isActive) run(["chown", "-R", "--", `${USER}:`, directory, ...listOsdDisks(layout)]);
-  await withDirectoryErrors(UNIT_PATH, () => writeFile(UNIT_PATH, unit));
+  await withDirectoryErrors(UNIT_PATH, () =>
+    writeDurableFile(UNIT_PATH, unit, { mode: WORLD_READABLE }),
+  );
   run(["systemctl", "daemon-reload"]);
   run(["systemctl", "enable", "--now", UNIT]);
 }

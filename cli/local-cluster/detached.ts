@@ -1,7 +1,8 @@
 /** `--detach`: runs a command in a new session and waits until it reports that it is ready. */
 import { spawn } from "node:child_process";
-import { closeSync, fstatSync, mkdirSync, readFileSync } from "node:fs";
+import { closeSync, fstatSync, readFileSync } from "node:fs";
 import { dirname } from "node:path";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
 import type { ConnectionInfo } from "./banner.ts";
@@ -27,8 +28,8 @@ export async function startDetached<Ready extends object = ConnectionInfo>({
   notify,
 }: DetachedOptions): Promise<Ready> {
   const directory = dirname(path);
-  const log = await withDirectoryErrors(directory, () => {
-    mkdirSync(directory, { recursive: true, mode: 0o700 });
+  const log = await withDirectoryErrors(directory, async () => {
+    await createDirectory(directory);
     // Append, because another detached process may already be writing to this log.
     return openLog(path);
   });

@@ -1,6 +1,6 @@
 /** The credential files of the OSDs, gateways, and NBD and NFS servers that `kelp up --tls` runs. */
 import { existsSync } from "node:fs";
-import { mkdir, readdir, rm } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
 import { renewalTimeOf } from "../../cluster/auth/certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
@@ -14,6 +14,7 @@ import {
   SHARED_ROLES,
 } from "../../cluster/coordination/credential-store.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { ROLE_FEATURES } from "../../cluster/map/features.ts";
 import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
@@ -55,7 +56,7 @@ export class LocalCredentials {
       if (name !== undefined && !kept.includes(name)) await this.revoke(name);
     }
     if (!layout.tls) return;
-    await withDirectoryErrors(path, () => mkdir(path, { recursive: true, mode: 0o700 }));
+    await withDirectoryErrors(path, () => createDirectory(path));
     const { certificate } = await this.#session.keyring.authority();
     await writeOutputFile(caPath(this.#directory), [utf8(certificate.toString())]);
     for (const name of needed) await this.ensure(name, layout);

@@ -12,10 +12,11 @@ import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { minimumMemory } from "../data-directory/daemons.ts";
 import {
   countMonitorStores,
-  createDirectory,
+  createDataDirectory,
   emptyDirectory,
   hasCluster,
   readLayout,
+  requireStateFile,
   withDirectoryErrors,
   writeLayout,
 } from "../data-directory/data-directory.ts";
@@ -24,6 +25,7 @@ import {
   keyPath,
   type Layout,
   type LayoutOptions,
+  layoutPath,
   newLayout,
   osdDirectory,
   updateLayout,
@@ -45,6 +47,8 @@ export async function prepareDirectory(
   notify: (text: string) => void,
   lock: (directory: string) => Promise<boolean> = async () => true,
 ): Promise<Layout> {
+  await requireStateFile(layoutPath(directory));
+  if (options.fresh !== true) await requireStateFile(keyPath(directory));
   const running = await findRunningAgent(directory).catch((error: unknown) => {
     // --fresh must work even if the old layout is unreadable.
     if (options.fresh === true) return undefined;
@@ -74,7 +78,7 @@ export async function prepareDirectory(
   if (existing !== undefined) requireMonitorStores(directory, existing);
   // Validation is complete; the steps below modify the directory.
   const exists = hasCluster(directory);
-  if (!exists) await createDirectory(directory);
+  if (!exists) await createDataDirectory(directory);
   if (!(await lock(directory))) throw directoryBusyError(directory);
   if (exists && options.fresh === true)
     await withDirectoryErrors(directory, () => emptyDirectory(directory));

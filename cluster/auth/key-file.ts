@@ -5,19 +5,16 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { chown, link, open, readFile, realpath, rename, rm, stat } from "node:fs/promises";
-import { dirname } from "node:path";
+import { type FileHandle, readFile, realpath, stat } from "node:fs/promises";
 import { toHex } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
-import { syncDirectory } from "../kv/durable-directory.ts";
+import { writeDurableFile } from "../kv/durable-file.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 import { type Credential, parseCredential } from "./credential.ts";
 
-const OWNER_ONLY = 0o600;
 /** Group and other permission bits. */
 const GROUP_AND_OTHER = 0o077;
 const GROUP_READ = 0o040;
-const SUFFIX_SIZE = 6;
 const MAX_FILE_SIZE = 64 << 10;
 
 /**
@@ -28,16 +25,9 @@ export async function createKeyFile(
   path: string,
   key: Uint8Array = new Uint8Array(randomBytes(CLUSTER_KEY_SIZE)),
 ): Promise<Uint8Array> {
-  // Write a temporary file first, so that a crash cannot leave a partial key.
-  const tempPath = `${path}.${toHex(randomBytes(SUFFIX_SIZE))}`;
   try {
-    await writeDurably(tempPath, `${toHex(key)}\n`);
-    // Unlike rename, link fails if the target exists.
-    await link(tempPath, path);
-    await rm(tempPath);
-    await syncDirectory(dirname(path));
+    await writeDurableFile(path, `${toHex(key)}\n`, { exclusive: true });
   } catch (cause) {
-    await rm(tempPath, { force: true }).catch(() => {});
     throw createError(path, cause);
   }
   return key;
@@ -85,29 +75,17 @@ export function parseKeyFile(path: string, text: string): Uint8Array | Credentia
 
 /** Replaces the contents atomically, unless they are no longer `expected`. */
 export async function replaceKeyFile(path: string, text: string, expected: string): Promise<void> {
-  let tempPath: string | undefined;
   try {
     const target = await realpath(path);
     const { uid, gid } = await stat(target);
-    tempPath = `${target}.${toHex(randomBytes(SUFFIX_SIZE))}`;
-    await writeDurably(tempPath, text);
-    if (uid !== process.getuid?.()) await chown(tempPath, uid, gid);
-    if ((await readFile(target, "utf8")) === expected) await rename(tempPath, target);
-    await syncDirectory(dirname(target));
+    const write = async (file: FileHandle): Promise<void> => {
+      await file.writeFile(text);
+      if (uid !== process.getuid?.()) await file.chown(uid, gid);
+    };
+    const shouldCommit = async () => (await readFile(target, "utf8")) === expected;
+    await writeDurableFile(target, write, { shouldCommit });
   } catch (cause) {
     throw configError(`cannot update ${path}: ${messageOf(cause)}`, cause);
-  } finally {
-    if (tempPath !== undefined) await rm(tempPath, { force: true }).catch(() => {});
-  }
-}
-
-async function writeDurably(path: string, text: string): Promise<void> {
-  const file = await open(path, "wx", OWNER_ONLY);
-  try {
-    await file.writeFile(text);
-    await file.sync();
-  } finally {
-    await file.close();
   }
 }
 

@@ -3,7 +3,8 @@
  * HTTP ports. It also sets their shutdown order.
  */
 import { randomBytes } from "node:crypto";
-import { readFile, rename, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { getHeapStatistics } from "node:v8";
 import { Keyring } from "../../cluster/auth/keyring.ts";
@@ -16,6 +17,7 @@ import { createPrng } from "../../cluster/base/prng.ts";
 import { digestOf } from "../../cluster/coordination/identity.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
+import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { Messenger } from "../../cluster/net/messenger.ts";
@@ -95,7 +97,7 @@ export async function readZooCfg(path: string): Promise<ZooCfg> {
 export async function readMonitorConfig(path: string, id?: number): Promise<MonitorConfig> {
   const cfg = await readZooCfg(path);
   const idPath = join(cfg.dataDir, "myid");
-  const text = await readFile(idPath, "utf8").catch(() => undefined);
+  const text = existsSync(idPath) ? (await readText(idPath)).text : undefined;
   const member = identifyMember(cfg, { path: idPath, text: text ?? id?.toString() });
   if (id === undefined) return { cfg, member };
   if (member.id !== id) {
@@ -114,8 +116,7 @@ export async function readMonitorConfig(path: string, id?: number): Promise<Moni
 
 async function writeMyId(path: string, id: number): Promise<void> {
   await createDirectory(dirname(path));
-  await writeFile(`${path}.new`, `${id}\n`, { flush: true });
-  await rename(`${path}.new`, path);
+  await writeDurableFile(path, `${id}\n`, { mode: WORLD_READABLE });
 }
 
 export interface RunningMonitor {

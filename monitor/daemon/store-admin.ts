@@ -1,10 +1,9 @@
 /** Startup checks of the monitor's store, and resetting it for `kelp monitor rejoin`. */
 
-import { rename, stat } from "node:fs/promises";
-import { dirname } from "node:path";
+import { stat } from "node:fs/promises";
 import { decodeUtf8Lossy, trimTrailing } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { identityWrite, membershipWrite } from "../paxos/keys.ts";
@@ -97,8 +96,7 @@ export async function setStoreAside(directory: string): Promise<string | undefin
   if (!(await exists(directory))) return undefined;
   await checkNotInUse(directory);
   const newPath = await findUnusedName(`${trimTrailing(directory, "/")}.set-aside`);
-  await rename(directory, newPath);
-  await syncDirectory(dirname(directory));
+  await renameDurably(directory, newPath);
   return newPath;
 }
 

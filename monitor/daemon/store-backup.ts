@@ -1,10 +1,9 @@
 /** Backup and restore of a stopped monitor's store directory. */
 import { existsSync } from "node:fs";
-import { rename, rm } from "node:fs/promises";
-import { dirname } from "node:path";
+import { rm } from "node:fs/promises";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { type RestoredTree, writeRestoredTree } from "../backup/restore.ts";
 import type { ZooCfg } from "../config/zoo-cfg.ts";
 import { TreeStateMachine } from "../core/tree-state-machine.ts";
@@ -50,8 +49,7 @@ export async function restoreStore(cfg: ZooCfg, tree: RestoredTree): Promise<str
     const store = await openStore({ ...cfg, storeDir });
     await writeRestoredTree(store, tree).finally(() => store.close());
     const movedTo = await setStoreAside(cfg.storeDir);
-    await rename(storeDir, cfg.storeDir);
-    await syncDirectory(dirname(storeDir));
+    await renameDurably(storeDir, cfg.storeDir);
     return movedTo;
   } finally {
     await rm(storeDir, { recursive: true, force: true });

@@ -8,12 +8,13 @@
  * An ID without a store therefore means that the store was lost, and the OSD refuses to start with
  * an empty one (invariant C6).
  */
-import { randomBytes, randomUUID } from "node:crypto";
-import { link, open, readdir, readFile, rename, rm } from "node:fs/promises";
+import { randomUUID } from "node:crypto";
+import { readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
-import { createDirectory, syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
+import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
 
 export const IDENTITY_FILE = "osd.json";
@@ -92,9 +93,7 @@ export async function recordOsd(
   osd: OsdId,
 ): Promise<DataIdentity> {
   const joined = { ...identity, osd };
-  const tempFile = await writeTempFile(directory, joined);
-  await rename(tempFile, join(directory, IDENTITY_FILE));
-  await syncDirectory(directory);
+  await writeIdentity(directory, joined, { exclusive: false });
   return joined;
 }
 
@@ -127,14 +126,7 @@ async function createIdentity(
   const identity = { cluster, uuid, osd: undefined, blobStore };
   try {
     await createDirectory(directory);
-    const tempFile = await writeTempFile(directory, identity);
-    try {
-      // Unlike rename, link fails if the target exists.
-      await link(tempFile, join(directory, IDENTITY_FILE));
-    } finally {
-      await rm(tempFile);
-    }
-    await syncDirectory(directory);
+    await writeIdentity(directory, identity, { exclusive: true });
     return identity;
   } catch (error) {
     if (error instanceof Error && "code" in error && error.code === "EEXIST") {
@@ -145,18 +137,14 @@ async function createIdentity(
   }
 }
 
-/** Writes and syncs a temporary file, so that a crash cannot leave a partial identity file. */
-async function writeTempFile(directory: string, identity: DataIdentity): Promise<string> {
-  const path = join(directory, `${IDENTITY_FILE}.${randomBytes(6).toString("hex")}`);
-  const file = await open(path, "wx");
-  try {
-    const format = FORMATS[identity.blobStore];
-    await file.writeFile(`${JSON.stringify({ format, ...identity }, undefined, 2)}\n`);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  return path;
+async function writeIdentity(
+  directory: string,
+  identity: DataIdentity,
+  { exclusive }: { readonly exclusive: boolean },
+): Promise<void> {
+  const format = FORMATS[identity.blobStore];
+  const text = `${JSON.stringify({ format, ...identity }, undefined, 2)}\n`;
+  await writeDurableFile(join(directory, IDENTITY_FILE), text, { exclusive, mode: WORLD_READABLE });
 }
 
 async function readIdentityFile(
@@ -194,7 +182,10 @@ function parseIdentity(text: string, path: string): DataIdentity {
     const recovery = recoveryZxid === undefined ? {} : { recoveryZxid: Number(recoveryZxid) };
     return { cluster, uuid, osd: id, blobStore, ...recovery };
   }
-  throw new ClusterError("STORE_CORRUPT", `${path} is not a valid OSD identity file`);
+  throw new ClusterError(
+    "STORE_CORRUPT",
+    `${path} is not a valid OSD identity file; restore it, and keep the store`,
+  );
 }
 
 function parseObject(text: string): Readonly<Record<string, unknown>> {

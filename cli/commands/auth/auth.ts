@@ -1,8 +1,7 @@
 /** `kelp auth`: issues, lists, rotates and revokes the credentials of daemons and users. */
 import { existsSync } from "node:fs";
-import { rename, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { isIP } from "node:net";
-import { dirname } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -24,7 +23,7 @@ import {
   type SharedRole,
 } from "../../../cluster/coordination/credential-store.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
-import { syncDirectory } from "../../../cluster/kv/durable-directory.ts";
+import { renameDurably } from "../../../cluster/kv/durable-file.ts";
 import { ROLE_FEATURES } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
@@ -301,8 +300,7 @@ async function save(
     await rm(pending);
     throw rejection(`another command changed credential "${prepared.name}"`, "Try again.");
   }
-  await rename(pending, out);
-  await syncDirectory(dirname(out));
+  await renameDurably(pending, out);
 }
 
 /** Adds a cluster log event. The change is already committed, so a failure is only a warning. */

@@ -9,6 +9,7 @@ import {
   readHostLayout,
   resolveHostDirectory,
 } from "../../data-directory/host-layout.ts";
+import { RESTORE_ADVICE } from "../../data-directory/layout.ts";
 import { findServicePid, ParentSupervisor, runService, startService } from "../../host/service.ts";
 import { installUnit, requireSystemd } from "../../host/systemd.ts";
 
@@ -38,7 +39,7 @@ async function run(flags: Flags, version: string): Promise<void> {
   const directory = resolveHostDirectory(flags.dir);
   const layout = readHostLayout(directory);
   if (layout === undefined) {
-    const hint = "Set it up with kelp bootstrap or kelp join.";
+    const hint = `Set up a new host with kelp bootstrap or kelp join. Otherwise host.json was lost. ${RESTORE_ADVICE}`;
     throw errorWithHint(EXIT_CODE.usage, `${directory} does not belong to a cluster`, hint);
   }
   if (flags.supervised) return await runAgent(directory, layout, version);

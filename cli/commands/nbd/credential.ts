@@ -1,6 +1,6 @@
 /** `kelp nbd credential`: writes a client certificate in the layout that QEMU and libnbd expect. */
 import { existsSync } from "node:fs";
-import { mkdir, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Command } from "commander";
 import { isNbdClient } from "../../../block/nbd/negotiation.ts";
@@ -14,6 +14,7 @@ import {
   MAX_LIFETIME_MS,
   readCredential,
 } from "../../../cluster/coordination/credential-store.ts";
+import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
 import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
@@ -61,7 +62,7 @@ async function issue(name: string, flags: Flags): Promise<void> {
     const previous = await readPrevious(session, name, flags);
     const settings = { role: ROLE, pools: [], hosts: [], lifetimeMs } as const;
     const prepared = await store.prepare(name, settings, previous);
-    await mkdir(out, { recursive: true, mode: 0o700 });
+    await createDirectory(out);
     for (const [index, text] of splitCredential(prepared.text).entries())
       await writeOutputFile(paths[index] as string, [utf8(text)]);
     const { keyId, expiresAtMs } = prepared.record;

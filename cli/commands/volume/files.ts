@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import type { ExportSource } from "../../../block/transfer/export.ts";
 import type { Input } from "../../../block/transfer/transfer.ts";
 import { MAX_VOLUME_SIZE, SECTOR_SIZE } from "../../../block/volume/record.ts";
-import { syncDirectory } from "../../../cluster/kv/durable-directory.ts";
+import { renameDurably } from "../../../cluster/kv/durable-file.ts";
 import { ByteReader } from "../../../monitor/backup/byte-source.ts";
 import { CommandError, EXIT_CODE, isSystemError, usageError } from "../../args/errors.ts";
 
@@ -177,8 +177,7 @@ export async function writeImageFile(
     }
     await moveTo(`${prefix}${image.size}`);
     await checkOutputPath(path, force);
-    await rename(temporary, path);
-    await syncDirectory(dirname(path));
+    await renameDurably(temporary, path);
   } catch (error) {
     if (image.contentId === undefined) await rm(temporary, { force: true });
     // After a failed sync, data since the last checkpoint may be lost even if a retry succeeds.

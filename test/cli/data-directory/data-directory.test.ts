@@ -2,15 +2,16 @@ import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import {
-  createDirectory,
+  createDataDirectory,
   emptyDirectory,
   onDirectoryRemoved,
   readLayout,
   resolveDirectory,
   writeLayout,
 } from "../../../cli/data-directory/data-directory.ts";
-import { newLayout } from "../../../cli/data-directory/layout.ts";
+import { newLayout, RESTORE_ADVICE } from "../../../cli/data-directory/layout.ts";
 import { readMonitorConfig } from "../../../monitor/daemon/monitor-process.ts";
+import { inodeOf, recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
@@ -38,6 +39,14 @@ test("a layout round-trips and produces monitor configurations", async () => {
   expect(member).toEqual({ id: 2, client: { host: "127.0.0.1", port: 2182 } });
 });
 
+test("syncs every file of a layout, and then its directory", async () => {
+  const record = await recordSyncs();
+  await writeLayout(directory, newLayout("x", { monitors: 1 })).finally(record.stop);
+  const paths = [".", "mon.1/myid", "mon.1", "mon.1/zoo.cfg", "mon.1", "cluster.json", "."];
+  const expected = await Promise.all(paths.map((path) => inodeOf(join(directory, path))));
+  expect(record.syncs.map(({ inode }) => inode).slice(-paths.length)).toEqual(expected);
+});
+
 test("detects that the directory was replaced", async () => {
   const inner = join(directory, "own");
   await writeLayout(inner, newLayout("x", {}));
@@ -58,12 +67,12 @@ test("detects that the directory was emptied", async () => {
 test("a corrupt cluster.json is an error", async () => {
   await writeLayout(directory, newLayout("x", {}));
   await writeFile(join(directory, "cluster.json"), "{");
-  expect(() => readLayout(directory)).toThrow(/from another version.*--fresh/);
+  expect(() => readLayout(directory)).toThrow(RESTORE_ADVICE);
 });
 
 test("never deletes or adopts unrelated files", async () => {
   await writeFile(join(directory, "thesis.txt"), "content");
-  await expect(createDirectory(directory)).rejects.toThrow(/thesis\.txt/);
+  await expect(createDataDirectory(directory)).rejects.toThrow(/thesis\.txt/);
   await writeLayout(directory, newLayout("x", {}));
   await mkdir(join(directory, "osd.0"));
   await emptyDirectory(directory);
@@ -72,9 +81,9 @@ test("never deletes or adopts unrelated files", async () => {
 
 test("creates the directory and accepts leftovers of an interrupted start", async () => {
   const inner = join(directory, "a", "b");
-  await createDirectory(inner);
+  await createDataDirectory(inner);
   for (const name of ["key", "up.log", "up.log.1"]) await writeFile(join(inner, name), "");
-  await createDirectory(inner);
+  await createDataDirectory(inner);
 });
 
 test("reports file system errors as ordinary failures", async () => {
@@ -86,6 +95,6 @@ test("reports file system errors as ordinary failures", async () => {
   };
   await mkdir(join(directory, "cluster.json"));
   expect(() => readLayout(directory)).toThrow(/cannot use .*: EISDIR/);
-  await expect(createDirectory(file)).rejects.toMatchObject(problem);
+  await expect(createDataDirectory(file)).rejects.toMatchObject(problem);
   await expect(writeLayout(file, newLayout("x", {}))).rejects.toMatchObject(problem);
 });

@@ -1,9 +1,10 @@
 import { once } from "node:events";
-import { readFile, stat, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { readLayout } from "../../../cli/data-directory/data-directory.ts";
+import { RESTORE_ADVICE } from "../../../cli/data-directory/layout.ts";
 import { findRunningAgent } from "../../../cli/local-cluster/agent-client.ts";
 import { prepareDirectory } from "../../../cli/local-cluster/prepare-directory.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -49,10 +50,22 @@ test("--fresh creates a new ID and key, even if cluster.json is corrupt", async 
   const first = await prepareDirectory(directory, { port: 0 }, notify);
   const key = (await Keyring.open(join(directory, "key"))).clusterKey;
   await writeFile(join(directory, "cluster.json"), "{");
-  await expect(prepareDirectory(directory, {}, notify)).rejects.toThrow(/--fresh/);
+  await expect(prepareDirectory(directory, {}, notify)).rejects.toThrow(RESTORE_ADVICE);
   const second = await prepareDirectory(directory, { port: 0, fresh: true }, notify);
   expect(second.id).not.toBe(first.id);
   expect((await Keyring.open(join(directory, "key"))).clusterKey).not.toEqual(key);
+});
+
+test.each([
+  ["cluster.json", "mon.2/kelp"],
+  ["cluster.json", "osd.0/store"],
+  ["key", "mon.2/kelp"],
+])("does not create a new %s beside %s", async (file, store) => {
+  await prepareDirectory(directory, { port: 0 }, notify);
+  await mkdir(join(directory, store), { recursive: true });
+  await rm(join(directory, file));
+  await expect(prepareDirectory(directory, { port: 0 }, notify)).rejects.toThrow(RESTORE_ADVICE);
+  expect(await readdir(directory)).not.toContain(file);
 });
 
 test("--fresh deletes nothing in a directory without a cluster", async () => {
