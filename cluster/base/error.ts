@@ -26,6 +26,7 @@ export const CLUSTER_ERRORS = {
   STORE_LOCKED:
     "the data directory is in use by another process; stop it or choose another directory",
   TIMEOUT: "the request timed out; it may or may not have taken effect",
+  UNAVAILABLE: "the data cannot be read at present; see kelp health",
   UNREACHABLE:
     "cannot connect to the peer; check that it is running and that its address is correct",
 } as const;

@@ -1,5 +1,9 @@
 /** The interface between `kelp check` and the checkers of buckets, volumes and file systems. */
+
+import { type ClusterError, isClusterError } from "../base/error.ts";
 import type { PoolId } from "../base/ids.ts";
+import type { OmapEntry } from "../message/osd-op.ts";
+import type { ClusterClient, ObjectAddress } from "./cluster-client.ts";
 
 /** A unit that is checked, repaired and reported to `kelp health` as a whole. */
 export interface Subject {
@@ -36,7 +40,22 @@ export interface Finding {
   readonly repair?: string;
 }
 
+/** The contents of a catalog or of the key store. */
+export interface ObjectBackup {
+  readonly createdMs: number;
+  readonly rows: readonly OmapEntry[];
+  readonly attributes: ReadonlyMap<string, Uint8Array>;
+}
+
 export interface CheckContext {
+  /**
+   * Rejects with UNAVAILABLE if a PG does not respond, or if a down OSD may have the object. Any
+   * operation on an object that is corrupt on every replica fails with UNFOUND.
+   */
+  readonly client: Pick<ClusterClient, "operate" | "list" | "waitForEpoch">;
+  /** Whether the name belongs to a PG that was declared lost and has not been repaired since. */
+  readonly isLost: (pool: PoolId, object: string) => boolean;
+  readonly readBackup: (address: ObjectAddress) => Promise<ObjectBackup | undefined>;
   /**
    * Set by `kelp check --pg`. The checker then also reports what depends on the selected objects,
    * without waiting for their PG.
@@ -64,3 +83,13 @@ export interface Checker {
 
 /** Called by a daemon that finds a required object missing. Raises a health check. */
 export type ReportDamage = (subject: Subject, message: string) => void;
+
+export function isUnavailable(error: unknown): error is ClusterError & { code: "UNAVAILABLE" } {
+  return isClusterError(error, "UNAVAILABLE");
+}
+
+export function formatSubject({ kind, name }: Subject): string {
+  if (kind === "key-store") return "key store";
+  if (kind === "catalog") return `catalog of ${name.replace("-", " ")}`;
+  return `${kind.replace("-", " ")} ${name}`;
+}

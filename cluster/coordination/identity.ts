@@ -19,6 +19,7 @@ import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import {
   CREDENTIALS_PATH,
   DASHBOARDS_PATH,
+  damagePath,
   GATEWAY_METRICS_PATH,
   GATEWAY_POOLS_PATH,
   GC_PATH,
@@ -32,6 +33,7 @@ import {
   OSD_METRICS_PATH,
   PATHS,
   RECOVERIES_PATH,
+  SERVICE_ROLES,
   VOLUME_WAKEUP_PATH,
 } from "./paths.ts";
 
@@ -44,7 +46,7 @@ const ACCOUNTS: readonly Account[] = ["owner", "reader", "osd", "gateway", "nbd"
 const { READ, WRITE } = PERMS;
 const MODIFY = PERMS.ALL & ~PERMS.ADMIN;
 
-/** Permissions on each child of /kelp and its descendants. The owner has all permissions. */
+/** Permissions on znodes, which a child of /kelp passes on to its descendants. The owner has all. */
 const GRANTS = new Map<string, Partial<Record<Account, number>>>([
   [PATHS.cluster, { reader: READ }],
   [PATHS.map, { reader: READ }],
@@ -68,6 +70,7 @@ const GRANTS = new Map<string, Partial<Record<Account, number>>>([
   [NFS_METRICS_PATH, { nfs: MODIFY }],
   [NFS_GROUPS_PATH, { nfs: MODIFY }],
   [VOLUME_WAKEUP_PATH, { nbd: READ | WRITE }],
+  ...SERVICE_ROLES.map((role) => [damagePath(role), { [role]: READ | WRITE }] as const),
 ]);
 
 /** Returns `user:password`, as a client sends it. */
@@ -93,7 +96,7 @@ export function createAclPolicy(keyring: Keyring): (path: string) => readonly Ac
   const cache = new Map<string, readonly Acl[]>();
   return (path) => {
     if (path === PATHS.root) return toAcl({ reader: READ });
-    const subtree = path.split("/", 3).join("/");
+    const subtree = GRANTS.has(path) ? path : path.split("/", 3).join("/");
     const grants = GRANTS.get(subtree);
     if (grants === undefined) return toAcl({});
     const acl = cache.get(subtree) ?? toAcl(grants);

@@ -27,6 +27,7 @@
  *   /kelp/host/<name>         hosts added by `kelp bootstrap` and `kelp join`
  *   /kelp/token/<id>          hashes of join tokens
  *   /kelp/volume-wakeup       the name of the last volume whose servers should reread the catalog
+ *   /kelp/damage/<role>       damaged buckets, volumes and file systems
  *   /kelp/mutes               muted health checks
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
@@ -99,6 +100,16 @@ export const SERVER_PATHS: Partial<Record<Role, readonly string[]>> = {
   nbd: [NBD_PATH, NBD_METRICS_PATH, VOLUME_WAKEUP_PATH],
   nfs: [NFS_PATH, NFS_METRICS_PATH, NFS_GROUPS_PATH],
 };
+
+export const SERVICE_ROLES = ["gateway", "nbd", "nfs"] as const;
+export type ServiceRole = (typeof SERVICE_ROLES)[number];
+
+/** The active controller creates this znode and its children. */
+export const DAMAGE_PATH = `${KELP}/damage`;
+
+export function damagePath(role: ServiceRole): string {
+  return `${DAMAGE_PATH}/${role}`;
+}
 
 /** The znodes that `initCluster` creates, parents first. */
 export const DIRECTORIES: readonly string[] = [

@@ -1,0 +1,161 @@
+/**
+ * The client of the checkers, which distinguishes damage from unavailability.
+ *
+ * Each PG is queried before its first use. A PG that is not active, or that stops responding, is
+ * unavailable for the lifetime of the client, so that a check waits for it only once.
+ */
+import { type Clock, sleep } from "../base/clock.ts";
+import { ClusterError, isClusterError } from "../base/error.ts";
+import type { PoolId } from "../base/ids.ts";
+import { formatPgId, type PgId } from "../map/pg-id.ts";
+import { objectHashOf, pgOfHash } from "../map/pool.ts";
+import type { PoolInfo } from "../map/pool-info.ts";
+import type { ClusterClient } from "./cluster-client.ts";
+import type { CheckContext } from "./damage.ts";
+import { listPage } from "./list-page.ts";
+
+/** How long a PG may take to become active. It covers the failover of a primary. */
+const ACTIVE_TIMEOUT_MS = 10_000;
+/** Applies once a PG has been found unavailable, because an outage usually affects many. */
+const OUTAGE_TIMEOUT_MS = 2_000;
+const REQUEST_TIMEOUT_MS = 30_000;
+const POLL_INTERVAL_MS = 200;
+
+/** The fields of `kelp pg query` that a check uses. */
+export interface PgStatus {
+  readonly state: string;
+  readonly intervalSince: number;
+  readonly isScrubRequested: boolean;
+  readonly inconsistent: readonly {
+    readonly object: string;
+    readonly copies: readonly { readonly state: string }[];
+  }[];
+}
+
+export interface CheckClientOptions {
+  readonly client: Pick<
+    ClusterClient,
+    "map" | "operate" | "listPg" | "describePg" | "waitForEpoch"
+  >;
+  readonly clock: Clock;
+  /** Makes all calls reject with the signal's reason. */
+  readonly signal: AbortSignal;
+}
+
+type Methods = CheckContext["client"];
+
+export class CheckClient implements Methods {
+  readonly #options: CheckClientOptions;
+  readonly #inconsistent = new Map<string, Promise<PgStatus["inconsistent"]>>();
+  readonly #unavailable = new Map<string, ClusterError>();
+  readonly #pending = new Set<(reason: unknown) => void>();
+
+  constructor(options: CheckClientOptions) {
+    this.#options = options;
+  }
+
+  readonly operate: Methods["operate"] = async (address, steps, options) => {
+    const { pool, object } = address;
+    const pg = this.locate(pool, object);
+    const copies = (await this.requireActive(pg)).find((each) => each.object === object)?.copies;
+    if (copies?.every(({ state }) => state !== "there")) {
+      const detail = `object ${object} is corrupt on every replica`;
+      return { type: "failed", failure: { code: "UNFOUND", step: 0, detail } };
+    }
+    const result = await this.#send(pg, () =>
+      this.#options.client.operate(address, steps, { timeoutMs: REQUEST_TIMEOUT_MS, ...options }),
+    );
+    const code = result.type === "failed" && result.failure.code;
+    if (code === "UNFOUND" || (code === "NOT_FOUND" && copies !== undefined)) {
+      const problem = code === "UNFOUND" ? "unfound" : "inconsistent";
+      const hint = `see kelp pg query ${formatPgId(pg)}`;
+      throw new ClusterError("UNAVAILABLE", `object ${object} is ${problem}; ${hint}`);
+    }
+    return result;
+  };
+
+  readonly list: Methods["list"] = (pool, options) =>
+    listPage({
+      ...options,
+      pool,
+      pgNum: () => this.#requirePool(pool).pgNum,
+      listPg: async (pg, page) => {
+        await this.requireActive(pg);
+        return this.#send(pg, () => this.#options.client.listPg(pg, page, REQUEST_TIMEOUT_MS));
+      },
+    });
+
+  readonly waitForEpoch: Methods["waitForEpoch"] = (epoch) =>
+    this.#untilAborted(() => this.#options.client.waitForEpoch(epoch));
+
+  locate(pool: PoolId, object: string): PgId {
+    const info = this.#requirePool(pool);
+    return { pool, seed: pgOfHash(info, objectHashOf(info, object)) };
+  }
+
+  /** Returns the PG's inconsistent objects. Rejects with UNAVAILABLE. */
+  requireActive(pg: PgId): Promise<PgStatus["inconsistent"]> {
+    const name = formatPgId(pg);
+    const objects = this.#inconsistent.get(name) ?? this.#waitUntilActive(pg);
+    this.#inconsistent.set(name, objects);
+    return objects;
+  }
+
+  /** Rejects with UNAVAILABLE. */
+  async queryPg(pg: PgId, timeoutMs = REQUEST_TIMEOUT_MS): Promise<PgStatus> {
+    return JSON.parse(await this.#send(pg, () => this.#options.client.describePg(pg, timeoutMs)));
+  }
+
+  async #waitUntilActive(pg: PgId): Promise<PgStatus["inconsistent"]> {
+    const { clock } = this.#options;
+    const timeoutMs = this.#unavailable.size === 0 ? ACTIVE_TIMEOUT_MS : OUTAGE_TIMEOUT_MS;
+    for (const deadlineMs = clock.nowMs() + timeoutMs; clock.nowMs() < deadlineMs; ) {
+      const { state, inconsistent } = await this.queryPg(pg, timeoutMs);
+      if (state.split("+").includes("active")) return inconsistent;
+      await sleep(clock, POLL_INTERVAL_MS);
+    }
+    throw this.#markUnavailable(pg);
+  }
+
+  async #send<T>(pg: PgId, request: () => Promise<T>): Promise<T> {
+    const known = this.#unavailable.get(formatPgId(pg));
+    if (known !== undefined) throw known;
+    try {
+      return await this.#untilAborted(request);
+    } catch (error) {
+      throw isClusterError(error, "TIMEOUT") ? this.#markUnavailable(pg) : error;
+    }
+  }
+
+  #markUnavailable(pg: PgId): ClusterError {
+    const error = new ClusterError("UNAVAILABLE", `PG ${formatPgId(pg)} is unavailable`);
+    this.#unavailable.set(formatPgId(pg), error);
+    return error;
+  }
+
+  /** All requests share one listener, because Node warns about more than ten on a signal. */
+  #untilAborted<T>(request: () => Promise<T>): Promise<T> {
+    const { signal } = this.#options;
+    return new Promise<T>((resolve, reject) => {
+      signal.throwIfAborted();
+      signal.addEventListener("abort", this.#rejectPending);
+      this.#pending.add(reject);
+      void request()
+        .then(resolve, reject)
+        .then(() => {
+          this.#pending.delete(reject);
+          if (this.#pending.size === 0) signal.removeEventListener("abort", this.#rejectPending);
+        });
+    });
+  }
+
+  readonly #rejectPending = (): void => {
+    for (const reject of this.#pending) reject(this.#options.signal.reason);
+  };
+
+  #requirePool(pool: PoolId): PoolInfo {
+    const info = this.#options.client.map?.pools.get(pool);
+    if (info === undefined) throw new ClusterError("POOL_MISSING", `pool ${pool} does not exist`);
+    return info;
+  }
+}

@@ -1,0 +1,36 @@
+/** Records the damage that a daemon encounters in its service's damage list. */
+import type { Log } from "../base/log.ts";
+import { MAX_DAMAGE_ENTRIES, updateDamageList } from "../coordination/damage-list.ts";
+import type { ServiceRole } from "../coordination/paths.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { formatSubject, type ReportDamage } from "./damage.ts";
+
+/** A subject is reported again after this time, in case the write failed or a check removed it. */
+const REPEAT_INTERVAL_MS = 10_000;
+
+export interface DamageReporterOptions {
+  readonly client: ZooKeeperClient;
+  readonly role: ServiceRole;
+  readonly log: Log;
+}
+
+export function createDamageReporter({ client, role, log }: DamageReporterOptions): ReportDamage {
+  /** When each subject may be reported again. Infinite while its report is queued. */
+  const repeatAtMs = new Map<string, number>();
+  let queue = Promise.resolve();
+  return (damaged, message) => {
+    const subject = formatSubject(damaged);
+    const nowMs = client.clock.nowMs();
+    for (const [name, atMs] of repeatAtMs) if (atMs <= nowMs) repeatAtMs.delete(name);
+    if (repeatAtMs.has(subject) || repeatAtMs.size >= MAX_DAMAGE_ENTRIES) return;
+    repeatAtMs.set(subject, Number.POSITIVE_INFINITY);
+    queue = queue.then(async () => {
+      try {
+        await updateDamageList(client, role, (entries) => [...entries, { subject, message }]);
+      } catch (error) {
+        log.warn("cannot record damage for kelp health", { subject, error });
+      }
+      repeatAtMs.set(subject, client.clock.nowMs() + REPEAT_INTERVAL_MS);
+    });
+  };
+}

@@ -1,0 +1,23 @@
+import type { CheckContext, Finding } from "../../cluster/client/damage.ts";
+
+/** A context without lost PGs or backups, which collects the findings. */
+export function createCheckContext(
+  client: Pick<CheckContext["client"], "operate" | "list">,
+  overrides: Partial<CheckContext> = {},
+): CheckContext & { readonly findings: Finding[] } {
+  const findings: Finding[] = [];
+  return {
+    findings,
+    client: {
+      operate: (...parameters) => client.operate(...parameters),
+      list: (...parameters) => client.list(...parameters),
+      waitForEpoch: async () => {},
+    },
+    isLost: () => false,
+    readBackup: async () => undefined,
+    report: (finding) => void findings.push(finding),
+    onProgress: () => {},
+    signal: new AbortController().signal,
+    ...overrides,
+  };
+}
