@@ -83,7 +83,7 @@ export class VolumeLock {
     this.client = guardClient(this.#session, this.#abandon, ({ code }) => {
       this.#mayHaveLeftIntents ||= code === "UNFOUND";
     });
-    this.catalog = new Catalog({ client: this.client, findPool: environment.findPool });
+    this.catalog = new Catalog({ ...environment, client: this.client });
   }
 
   /** Whether no other process can have written the volume yet, so that cached state is current. */

@@ -73,6 +73,7 @@ export class ObjectMap {
     for (let from = EMPTY_BYTES; ; ) {
       const step = { type: "getRange", from, until: undefined, limit: MAX_OMAP_ENTRIES } as const;
       const result = await this.#operate(number, [step]);
+      if (!checkResult(result, "NOT_FOUND")) return { number, exists: false, versions, intents };
       const { rows, isComplete } = rowsOf(result);
       for (const row of rows) {
         const { index, layer, hasData } = decodeEntry(row);
@@ -101,7 +102,8 @@ export class ObjectMap {
   }
 
   async readVersions(index: number): Promise<Version[]> {
-    return rowsOf(await this.#operate(pageOf(index), [versionsStep(index)])).rows.map(decodeEntry);
+    const result = await this.#operate(pageOf(index), [versionsStep(index)]);
+    return checkResult(result, "NOT_FOUND") ? rowsOf(result).rows.map(decodeEntry) : [];
   }
 
   /** Records the intent to create an object, and returns the existing versions at its index. */
@@ -112,7 +114,8 @@ export class ObjectMap {
 
   async hasIntent(object: ObjectId): Promise<boolean> {
     const step = { type: "getRows", keys: [encodeKey(INTENT_TAG, object)] } as const;
-    return rowsOf(await this.#operate(pageOf(object.index), [step])).rows.length > 0;
+    const result = await this.#operate(pageOf(object.index), [step]);
+    return checkResult(result, "NOT_FOUND") !== undefined && rowsOf(result).rows.length > 0;
   }
 
   /** Returns the data objects of the removed versions. They now have intents; see `deleteData`. */

@@ -5,6 +5,7 @@ import type { Epoch, PeerName, PoolId } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import type { Failure } from "../message/osd-op.ts";
 import type { ClusterClient } from "./cluster-client.ts";
+import type { ReportDamage } from "./damage.ts";
 
 export type ObjectClient = Pick<ClusterClient, "operate" | "waitForEpoch">;
 
@@ -24,6 +25,7 @@ export interface FencingEnvironment {
   readonly client: ObjectClient;
   /** Returns the pool of the catalog, or undefined if the cluster has none yet. */
   findPool(): PoolId | undefined;
+  readonly reportDamage?: ReportDamage | undefined;
   openLockClient(): LockClient;
   /** Blocklists a client. Returns an epoch whose map has the entry. */
   blocklist(name: PeerName): Promise<Epoch>;

@@ -1,17 +1,26 @@
 /**
  * A catalog is one object with an omap entry per volume or file system. Changes are
  * compare-and-swap transactions, each of which can cover several records.
+ *
+ * The catalog is created before its pool gets the service's application tag. The tag therefore
+ * records that the catalog must exist (invariant B8).
  */
+import { assertDefined } from "../base/assert.ts";
 import { successorOf, utf8 } from "../base/bytes.ts";
 import type { PoolId } from "../base/ids.ts";
 import type { ObjectStep } from "../message/osd-op.ts";
 import { type Codec, decode, encode } from "../wire/codec.ts";
 import { ALLOW_WHEN_FULL } from "./class/space.ts";
+import type { Subject } from "./damage.ts";
 import type { FencingEnvironment, ObjectClient } from "./fencing.ts";
+import type { OperationResult } from "./pg-queue.ts";
+import { isMissing, REQUIRE_OBJECT, restoreObject } from "./required-object.ts";
 import { createChecks, type Rows, type Service } from "./service.ts";
 
 export const CATALOG_OBJECT = "catalog";
 const LIST_PAGE_SIZE = 500;
+/** Exceeds the number of changes that a record can have had since its backup. */
+const RESTORED_REVISION_GAP = 2 ** 32;
 
 export interface CatalogRecord {
   readonly name: string;
@@ -21,7 +30,7 @@ export interface CatalogRecord {
   readonly revision: number;
 }
 
-export type CatalogAccess = Pick<FencingEnvironment, "client" | "findPool">;
+export type CatalogAccess = Pick<FencingEnvironment, "client" | "findPool" | "reportDamage">;
 
 /** A record is identified by its name, or also by its ID to rule out a successor of that name. */
 type Target = Pick<CatalogRecord, "name"> & Partial<Pick<CatalogRecord, "id">>;
@@ -36,19 +45,24 @@ export interface CatalogTransaction<Entry> {
   delete(name: string): void;
 }
 
+/** Creates an empty catalog in a pool that is not tagged yet. Keeps an existing one. */
+export function createCatalog(client: Pick<ObjectClient, "operate">, pool: PoolId) {
+  return client.operate({ pool, object: CATALOG_OBJECT }, [{ type: "create", isExclusive: false }]);
+}
+
 export class RecordCatalog<Entry extends CatalogRecord> {
+  readonly subject: Subject;
   readonly #service: Service;
   readonly #checks: ReturnType<typeof createChecks>;
   readonly #codec: Codec<Entry>;
-  readonly #client: ObjectClient;
-  readonly #findPool: CatalogAccess["findPool"];
+  readonly #access: CatalogAccess;
 
-  constructor(service: Service, codec: Codec<Entry>, { client, findPool }: CatalogAccess) {
+  constructor(service: Service, codec: Codec<Entry>, access: CatalogAccess) {
+    this.subject = { kind: "catalog", name: `${service.noun.replace(" ", "-")}s` };
     this.#service = service;
     this.#checks = createChecks(service);
     this.#codec = codec;
-    this.#client = client;
-    this.#findPool = findPool;
+    this.#access = access;
   }
 
   async read(name: string): Promise<Entry | undefined> {
@@ -99,9 +113,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
         read,
         require: async (target) => this.#checkTarget(await read(target.name), target),
         count: async () => {
-          const stat = await this.#client.operate(this.#requireAddress(), [{ type: "stat" }]);
-          const version = this.#checks.checkResult(stat, "NOT_FOUND")?.version;
-          guards.push(version ? { type: "assertVersion", version } : { type: "assertAbsent" });
+          const { version } = this.#checks.checkResult(await this.#operate([{ type: "stat" }]));
+          guards.push({ type: "assertVersion", version: assertDefined(version, "the version") });
           let count = 0;
           for await (const _ of this.list()) count += 1;
           return count;
@@ -116,14 +129,32 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       });
       if (changes.length === 0) return result;
       const steps = [...guards, ...changes, ...(isCreating ? [] : [ALLOW_WHEN_FULL])];
-      const outcome = await this.#client.operate(this.#requireAddress(), steps);
-      if (outcome.type === "failed" && outcome.failure.code === "EXISTS") continue;
-      if (this.#checks.checkResult(outcome, "MISMATCH")) return result;
+      if (this.#checks.checkResult(await this.#operate(steps), "MISMATCH")) return result;
     }
   }
 
+  /** Whether the catalog is lost, or its restore is incomplete. */
+  async isMissing(): Promise<boolean> {
+    if (this.#access.findPool() === undefined) return false;
+    const result = await this.#send([...REQUIRE_OBJECT, { type: "stat" }]);
+    if (isMissing(result)) return true;
+    this.#checks.checkResult(result);
+    return false;
+  }
+
+  /** Recreates a missing catalog from records that may be stale. Throws if it is not missing. */
+  async restore(records: readonly Entry[]): Promise<void> {
+    const rows = records.map((record) => ({
+      key: utf8(record.name),
+      value: encode(this.#codec, { ...record, revision: record.revision + RESTORED_REVISION_GAP }),
+    }));
+    const result = await restoreObject((steps) => this.#send(steps), rows);
+    if (this.#checks.checkResult(result, "MISMATCH")) return;
+    throw this.#service.createError("EXISTS", `the ${this.#service.noun} catalog already exists`);
+  }
+
   requirePool(): PoolId {
-    const pool = this.#findPool();
+    const pool = this.#access.findPool();
     if (pool !== undefined) return pool;
     throw this.#service.createError(
       "NOT_FOUND",
@@ -131,8 +162,17 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     );
   }
 
-  #requireAddress() {
-    return { pool: this.requirePool(), object: CATALOG_OBJECT };
+  #send(steps: readonly ObjectStep[]): Promise<OperationResult> {
+    return this.#access.client.operate({ pool: this.requirePool(), object: CATALOG_OBJECT }, steps);
+  }
+
+  async #operate(steps: readonly ObjectStep[]): Promise<OperationResult> {
+    const result = await this.#send([...REQUIRE_OBJECT, ...steps]);
+    if (!isMissing(result)) return result;
+    const { noun, poolName, createError } = this.#service;
+    const problem = `the ${noun} catalog is missing from pool ${poolName}`;
+    this.#access.reportDamage?.(this.subject, problem);
+    throw createError("IO", `${problem}; run kelp check --repair`);
   }
 
   async #readBytes(name: string): Promise<Uint8Array | undefined> {
@@ -140,11 +180,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   }
 
   async #query(step: ObjectStep): Promise<Rows> {
-    const pool = this.#findPool();
-    if (pool === undefined) return { rows: [], isComplete: true };
-    return this.#checks.rowsOf(
-      await this.#client.operate({ pool, object: CATALOG_OBJECT }, [step]),
-    );
+    if (this.#access.findPool() === undefined) return { rows: [], isComplete: true };
+    return this.#checks.rowsOf(await this.#operate([step]));
   }
 
   #checkTarget(record: Entry | undefined, { name, id }: Target): Entry {

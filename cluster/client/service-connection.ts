@@ -16,6 +16,7 @@ import { createDeferredMessenger } from "../runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE, type Machine } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { ClusterClient } from "./cluster-client.ts";
+import type { ReportDamage } from "./damage.ts";
 import type { FencingEnvironment } from "./fencing.ts";
 import type { Service } from "./service.ts";
 import { ensurePools, findPool } from "./service-pools.ts";
@@ -41,6 +42,7 @@ export interface ConnectionOptions {
   readonly label: string;
   /** Called if watching the cluster map fails. */
   readonly fail: (error: unknown) => void;
+  readonly reportDamage?: ReportDamage | undefined;
 }
 
 export function processIo({
@@ -68,7 +70,7 @@ export class ServiceConnection {
   readonly #options: ConnectionOptions;
 
   constructor(service: Service, options: ConnectionOptions) {
-    const { io, log, label } = options;
+    const { io, log, label, reportDamage } = options;
     this.#service = service;
     this.#options = options;
     this.client = this.#openClient(peerName(`client.${io.newId()}`), {});
@@ -76,6 +78,7 @@ export class ServiceConnection {
       clock: io.clock,
       log,
       label,
+      reportDamage,
       client: this.client,
       newId: io.newId,
       findPool: () => findPool(service, this.client.map),

@@ -1,14 +1,17 @@
 /** Creates and tags the pools that volumes and file systems use. */
 import type { PoolId } from "../base/ids.ts";
 import type { ControllerClient } from "../coordination/controller-client.ts";
+import { nextEpoch } from "../map/incremental.ts";
 import type { OsdMap } from "../map/osd-map.ts";
+import type { Command } from "../message/command.ts";
 import type { ClusterClient } from "./cluster-client.ts";
-import type { Service } from "./service.ts";
+import { createCatalog } from "./record-catalog.ts";
+import { createChecks, type Service } from "./service.ts";
 
 const COMMAND_TIMEOUT_MS = 15_000;
 
 export interface PoolAccess {
-  readonly client: Pick<ClusterClient, "ready" | "waitForEpoch">;
+  readonly client: Pick<ClusterClient, "ready" | "operate" | "waitForEpoch">;
   readonly controller: Pick<ControllerClient, "request">;
   /** Recorded in the map history. */
   readonly author: string;
@@ -27,8 +30,8 @@ export function findPool(
 }
 
 /**
- * Creates the catalog's pool if necessary, and returns the ID of the data pool `name`. A separate
- * data pool must exist already, and is tagged if it has no application yet.
+ * Creates the catalog and its pool if necessary, and returns the ID of the data pool `name`. A
+ * separate data pool must exist already, and is tagged if it has no application yet.
  */
 export async function ensurePools(
   service: Service,
@@ -50,23 +53,25 @@ export async function ensurePools(
 
 async function preparePool(service: Service, access: PoolAccess, name: string): Promise<PoolId> {
   const { client, controller, author, newId } = access;
-  for (let type: "poolCreate" | "poolSet" = "poolCreate"; ; type = "poolSet") {
+  for (;;) {
     const map = await client.ready();
     const id = findPool(service, map, name);
     if (id !== undefined) return id;
-    if (checkPool(service, map, name)) type = "poolSet";
+    const untagged = checkPool(service, map, name);
+    if (untagged !== undefined && name === service.poolName)
+      createChecks(service).checkResult(await createCatalog(client, untagged));
     // On creation, `confirm` allows a pool size of 1 if that is the configured default. Without it,
     // the controller refuses to replace a tag that this map does not show yet.
-    const command = {
-      type,
-      name,
-      application: service.application,
-      confirm: type === "poolCreate",
-    };
+    const command: Command =
+      untagged === undefined
+        ? { type: "poolCreate", name, application: "", confirm: true }
+        : { type: "poolSet", name, application: service.application, confirm: false };
     const request = { type: "command", requestId: newId(), author, command } as const;
     const response = await controller.request(request, { timeoutMs: COMMAND_TIMEOUT_MS });
     if (response.type === "commandDone") await client.waitForEpoch(response.epoch);
-    else if (response.type !== "rejected" || response.code !== "EXISTS") {
+    else if (response.type === "rejected" && response.code === "EXISTS")
+      await client.waitForEpoch(nextEpoch(map));
+    else {
       const reason =
         response.type === "rejected" ? response.message : `unexpected ${response.type} response`;
       throw service.createError("INVALID", `cannot set up pool ${name}: ${reason}`);
@@ -74,14 +79,14 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
   }
 }
 
-/** Returns whether the pool exists. Throws if the service cannot use it. */
-function checkPool(service: Service, { poolSettings }: OsdMap, name: string): boolean {
-  const pool = [...poolSettings.values()].find((each) => each.name === name);
+/** Returns the pool's ID, if it exists. Throws if the service cannot use it. */
+function checkPool(service: Service, { poolSettings }: OsdMap, name: string): PoolId | undefined {
+  const [id, pool] = [...poolSettings].find(([, each]) => each.name === name) ?? [];
   if (pool === undefined) {
-    if (name === service.poolName) return false;
+    if (name === service.poolName) return undefined;
     throw service.createError("NOT_FOUND", `pool ${name} does not exist; create it first`);
   }
-  if (pool.application === "" || pool.application === service.application) return true;
+  if (pool.application === "" || pool.application === service.application) return id;
   const advice =
     name === service.poolName ? `${service.noun}s need that name` : "choose another pool";
   throw service.createError(

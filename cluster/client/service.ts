@@ -1,4 +1,5 @@
 /** Definitions and error checks that volumes and file systems share. */
+import { assert } from "../base/assert.ts";
 import { ClusterError } from "../base/error.ts";
 import type { Feature } from "../map/features.ts";
 import type { OmapEntry, OperationFailure } from "../message/osd-op.ts";
@@ -39,10 +40,11 @@ export function createChecks({ createError }: Pick<Service, "createError">) {
     throw createError(code === "FULL" ? "FULL" : "IO", detail);
   }
 
-  /** Returns the omap entries that an operation's last step read. A missing object has none. */
+  /** Returns the omap entries that an operation's last step read. Throws if the object is missing. */
   function rowsOf(result: OperationResult): Rows {
-    const last = checkResult(result, "NOT_FOUND")?.results.at(-1);
-    return last?.type === "rows" ? last : { rows: [], isComplete: true };
+    const last = checkResult(result).results.at(-1);
+    assert(last?.type === "rows", "the last step must read omap entries");
+    return last;
   }
 
   function checkName(kind: string, name: string): string {

@@ -16,5 +16,6 @@ export async function readRange(
   address: ObjectAddress,
   range: { readonly from: Uint8Array; readonly until?: Uint8Array; readonly limit: number },
 ) {
-  return checks.rowsOf(await client.operate(address, [{ type: "getRange", ...range }]));
+  const result = await client.operate(address, [{ type: "getRange", ...range }]);
+  return checkResult(result, "NOT_FOUND") ? checks.rowsOf(result) : { rows: [], isComplete: true };
 }

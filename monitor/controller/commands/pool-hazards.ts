@@ -20,7 +20,7 @@ import {
 /** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
 const MAX_SAMPLED_PGS = 256;
 
-const CATALOG_SERVICES = new Map([
+export const CATALOG_SERVICES = new Map([
   [BLOCK_APPLICATION, { contents: "volumes", protocol: "NBD", poolName: BLOCK_POOL_NAME }],
   [FS_APPLICATION, { contents: "file systems", protocol: "NFS", poolName: FS_POOL_NAME }],
 ]);

@@ -25,6 +25,7 @@ import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { formatChoices, isRejection, rejectUnconfirmed } from "./format.ts";
 import { rejectUnknownRule } from "./lookup.ts";
+import { CATALOG_SERVICES } from "./pool-hazards.ts";
 
 const MAX_POOL_NAME_LENGTH = 128;
 
@@ -118,6 +119,7 @@ export function poolCreate(
   const error =
     checkPoolName(pending, name) ??
     checkApplication(application) ??
+    checkCatalogTag(name, application) ??
     checkSize(size, confirm) ??
     checkPgNum(pending, { pgNum, addedCount: pgNum, size }, config.pgsPerOsdMax);
   if (error !== undefined) return error;
@@ -217,6 +219,15 @@ function chooseRuleset(
   if (ruleset !== undefined) return ruleset;
   const problem = `no CRUSH rule matches a replicated pool of size ${pool.size}`;
   return rejected("NOT_FOUND", `${problem}; create one with "kelp crush rule create-replicated"`);
+}
+
+/** The tag of a catalog's pool records that the catalog exists (invariant B8). */
+function checkCatalogTag(name: string, application: string): Rejection | undefined {
+  if (CATALOG_SERVICES.get(application)?.poolName !== name) return undefined;
+  return rejected(
+    "INVALID",
+    `create pool "${name}" without an application; it is set on first use`,
+  );
 }
 
 type PoolSet = CommandOf<"poolSet">;

@@ -7,19 +7,23 @@ import type { Clock } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { epoch, fenceableName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import type { Subject } from "../../../cluster/client/damage.ts";
+import { createCatalog } from "../../../cluster/client/record-catalog.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
 
 export class MemoryCluster {
   readonly objects: FakeCluster;
   readonly blocklist = new Set<string>();
+  readonly damageReports: Subject[] = [];
   readonly #clock: Clock;
   readonly #listeners = new Map<() => void, string>();
   #idCount = 0;
 
-  constructor(clock: Clock = realClock) {
+  constructor(clock: Clock = realClock, catalogPool = DATA_POOL) {
     this.#clock = clock;
     this.objects = new FakeCluster(clock);
+    void createCatalog(new FakeClient(this.objects), catalogPool);
   }
 
   /** Returns the volume library of one process. `client` can inject faults into all its requests. */
@@ -39,6 +43,7 @@ export class MemoryCluster {
       label,
       client: shared,
       newId,
+      reportDamage: (subject) => this.damageReports.push(subject),
       findPool: () => DATA_POOL,
       blocklist: async (name) => epoch(this.blocklist.add(name).size),
       openLockClient: () => this.#openLockClient(newId(), shared),

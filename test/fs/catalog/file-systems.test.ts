@@ -23,7 +23,7 @@ test.each<[string, string, CreateOptions]>([
 ])("create refuses bad input: %s", async (message, name, options) => {
   const fixture = new ServerFixture();
   await expectRejection(fixture.fileSystems.create(name, options), "INVALID", message);
-  expect(listObjects(fixture)).toEqual([]);
+  expect(listObjects(fixture)).toEqual(["catalog"]);
 });
 
 test("concurrent creates succeed once for each name", async () => {

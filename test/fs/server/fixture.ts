@@ -25,7 +25,7 @@ interface ServerOptions extends Partial<FileSystemEnvironment> {
 export type Server = Awaited<ReturnType<ServerFixture["addServer"]>>;
 
 export class ServerFixture extends ClientFixture {
-  readonly cluster = new MemoryCluster(this.clock);
+  readonly cluster = new MemoryCluster(this.clock, INDEX_POOL);
   readonly deletedPools = new Set<PoolId>();
   /** The server that listens on each endpoint. */
   readonly ports = new Map<string, string>();

@@ -7,11 +7,10 @@ import { CatalogExports } from "../../../fs/server/export-table.ts";
 import { GroupMember } from "../../../fs/server/group-member.ts";
 import type { ServerContext } from "../../../fs/server/tenure.ts";
 import { DATA_POOL } from "../../gateway/store/fake-cluster.ts";
-import { waitForPool } from "../cluster/client.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import { type Backend, FullCluster } from "../volumes/backend.ts";
+import { type Backend, FullCluster, waitForCatalog } from "../volumes/backend.ts";
 import { MemoryBackend } from "../volumes/memory-backend.ts";
 
 const HEARTBEAT_MS = 200;
@@ -43,7 +42,7 @@ export class FullFileCluster extends FullCluster implements FileBackend {
       ...options,
       randomBytes: (size) => randomBytes(env.prng, size),
     });
-    await waitForPool(env, client, FS_SERVICE.poolName);
+    await waitForCatalog(client, FS_SERVICE);
     const listen = async () => ({ close: async () => {} });
     return {
       environment,

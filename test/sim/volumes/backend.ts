@@ -1,15 +1,18 @@
 /** The cluster under simulated volume servers and operators. */
 import { BlockConnection } from "../../../block/connect/connect.ts";
+import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
 import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import type { Service } from "../../../cluster/client/service.ts";
-import type { ConnectionOptions as ServiceOptions } from "../../../cluster/client/service-connection.ts";
-import { BLOCK_APPLICATION, BLOCK_POOL_NAME } from "../../../cluster/map/pool-info.ts";
+import {
+  ServiceConnection,
+  type ConnectionOptions as ServiceOptions,
+} from "../../../cluster/client/service-connection.ts";
+import { findPool } from "../../../cluster/client/service-pools.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
-import { waitForPool } from "../cluster/client.ts";
 import {
   CONTROLLER,
   type OsdNode,
@@ -20,12 +23,13 @@ import {
 import { createPools } from "../cluster/operator.ts";
 import { type OsdFault, OsdNemesis } from "../cluster/osd-nemesis.ts";
 import { connectZooKeeper, createMessenger, poolCreateCommand } from "../controller/daemons.ts";
-import type { SimEnv, SimNode } from "../engine/process.ts";
+import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 
 const OSD_FAULTS: readonly OsdFault[] = ["osdPartition", "outage", "staggeredCrash", "isolation"];
 const PG_COUNT = 8;
+const RETRY_MS = 300;
 
 export interface Connection {
   readonly volumes: Volumes;
@@ -47,6 +51,10 @@ export interface Backend {
   heal(): void;
 }
 
+export async function waitForCatalog(client: ClusterClient, service: Service): Promise<void> {
+  while (findPool(service, client.map) === undefined) await client.nextMap();
+}
+
 /** A monitor, a controller and OSDs, reached through the production `BlockConnection`. */
 export class FullCluster implements Backend {
   readonly osds: ReadonlyMap<OsdNode, SimNode>;
@@ -66,15 +74,27 @@ export class FullCluster implements Backend {
     const { osds, controller } = startSingleMonitorCluster(simulation, streams, options);
     this.osds = osds;
     this.controller = controller;
-    const { poolName = BLOCK_POOL_NAME, application = BLOCK_APPLICATION } = options.service ?? {};
-    const pool = { ...poolCreateCommand(poolName, PG_COUNT), application };
-    const boot = (env: SimEnv<never>) => createPools(env, SINGLE_MONITOR, [pool]);
+    const { service = BLOCK_SERVICE } = options;
+    let idCount = 0;
+    const newId = () => `setup${idCount++}`;
+    const boot = async (env: SimEnv<never>): Promise<void> => {
+      const pool = { ...poolCreateCommand(service.poolName, PG_COUNT), application: "" };
+      await createPools(env, SINGLE_MONITOR, [pool]);
+      const connection = new ServiceConnection(
+        service,
+        this.prepareConnection(env, { log: env.log, newId }),
+      );
+      // The creation of the catalog fails while faults keep the OSDs full or unreachable.
+      while (!(await connection.ensurePools(env.name).catch(() => undefined)))
+        await sleep(env, RETRY_MS);
+      await connection.close();
+    };
     simulation.process<never>({ name: peerName("client.setup"), streams, boot });
   }
 
   async open(env: SimEnv<never>, options: ConnectionOptions): Promise<Connection> {
     const { volumes, client } = new BlockConnection(this.prepareConnection(env, options));
-    await waitForPool(env, client, BLOCK_POOL_NAME);
+    await waitForCatalog(client, BLOCK_SERVICE);
     return { volumes, client, pool: volumes.catalog.requirePool() };
   }
 

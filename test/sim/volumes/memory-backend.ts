@@ -14,6 +14,7 @@ import { randomChance, randomExponential, randomPick } from "../../../cluster/ba
 import type { ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import type { FencingEnvironment } from "../../../cluster/client/fencing.ts";
 import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
+import { createCatalog } from "../../../cluster/client/record-catalog.ts";
 import type { ObjectStep, OperationFailure } from "../../../cluster/message/osd-op.ts";
 import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";
@@ -36,6 +37,8 @@ const READ_STEPS: ReadonlySet<ObjectStep["type"]> = new Set([
   "getRows",
   "getAttributes",
   "stat",
+  "assertExists",
+  "compareAttribute",
 ]);
 
 export interface Request {
@@ -68,6 +71,7 @@ export class MemoryBackend implements Backend {
     this.#simulation = simulation;
     this.#cluster = new FakeCluster({ wallMs: () => simulation.scheduler.nowMs });
     this.#store = new FakeClient(this.#cluster);
+    void createCatalog(this.#store, DATA_POOL);
   }
 
   get evictionCount(): number {
