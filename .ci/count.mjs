@@ -1,37 +1,71 @@
 /**
- * node .ci/count.mjs STATUS REPORT...: prints "N passed, N failed, N skipped" for vitest's JSON
- * reports and exits with 1 if anything failed. STATUS is the exit status of the CI steps.
+ * node .ci/count.mjs DIRECTORY: prints each stage's result and time, every failure, and then
+ * "N passed, N failed, N skipped". Exits with 1 if anything failed.
  *
- * A broken run must never look like a good one, so these also count as a failure: a test file that
- * did not load, a missing or empty report, and a failed step other than a test.
+ * DIRECTORY/stages has a line "STAGE EXIT_STATUS SECONDS" for each stage. A stage that runs Vitest
+ * also has the report STAGE.vitest.json, and any other stage counts as one test. A broken run must
+ * never look like a good one, so these also count as a failure: a test file that did not load, an
+ * empty or unreadable report, and a stage that failed although none of its tests did.
  */
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
+import { join, relative } from "node:path";
 
 /** Any other status, including "pending", is a failure. */
 const OUTCOMES = { passed: "passed", skipped: "skipped", todo: "skipped" };
+/** The exit status of timeout(1). */
+const TIMED_OUT = "124";
 
 function readReport(path) {
   try {
     return JSON.parse(readFileSync(path, "utf8"));
-  } catch (error) {
-    process.stderr.write(`cannot read test report: ${error.message}\n`);
+  } catch {
     return undefined;
   }
 }
 
 /** A file that failed without a failed test did not load, or failed in a hook. */
-function listOutcomes(file) {
-  const outcomes = file.assertionResults.map((test) => OUTCOMES[test.status] ?? "failed");
-  const isBroken = file.status !== "passed" && !outcomes.includes("failed");
-  return isBroken ? [...outcomes, "failed"] : outcomes;
+function listFileResults(file) {
+  const path = relative(".", file.name);
+  const results = file.assertionResults.map(({ status, fullName }) => ({
+    outcome: OUTCOMES[status] ?? "failed",
+    name: `${path} > ${fullName}`,
+  }));
+  return file.status === "passed" ? results : withFailure(results, path);
 }
 
-const [status, ...paths] = process.argv.slice(2);
-const reports = paths.map(readReport);
-const outcomes = reports.flatMap((report) => report?.testResults ?? []).flatMap(listOutcomes);
-const count = (outcome) => outcomes.filter((each) => each === outcome).length;
-const succeeded =
-  status === "0" && count("passed") > 0 && reports.every((report) => report?.success === true);
-const failed = Math.max(count("failed"), succeeded ? 0 : 1);
-process.stdout.write(`${count("passed")} passed, ${failed} failed, ${count("skipped")} skipped\n`);
-process.exitCode = failed === 0 ? 0 : 1;
+function listStageResults(reportPath, status) {
+  let results = status === "0" ? [{ outcome: "passed" }] : [];
+  let problem;
+  if (existsSync(reportPath)) {
+    const report = readReport(reportPath);
+    results = report?.testResults.flatMap(listFileResults) ?? [];
+    if (!report?.success || select(results, "passed").length === 0)
+      problem = "no successful test report";
+  }
+  if (status !== "0") problem = status === TIMED_OUT ? "out of time" : `exit status ${status}`;
+  return problem === undefined ? results : withFailure(results, problem);
+}
+
+function withFailure(results, name) {
+  return select(results, "failed").length > 0 ? results : [...results, { outcome: "failed", name }];
+}
+
+function select(results, outcome) {
+  return results.filter((result) => result.outcome === outcome);
+}
+
+const print = (line) => process.stdout.write(`${line}\n`);
+const directory = process.argv[2];
+const all = [];
+for (const line of readFileSync(join(directory, "stages"), "utf8").trim().split("\n")) {
+  const [stage, status, seconds] = line.split(" ");
+  const results = listStageResults(join(directory, `${stage}.vitest.json`), status);
+  const failures = select(results, "failed");
+  print(`${stage.padEnd(14)}${seconds.padStart(5)} s  ${failures.length > 0 ? "FAILED" : "ok"}`);
+  for (const { name } of failures) print(`    ${name}`);
+  all.push(...results);
+}
+print(
+  ["passed", "failed", "skipped"].map((each) => `${select(all, each).length} ${each}`).join(", "),
+);
+process.exitCode = select(all, "failed").length === 0 ? 0 : 1;

@@ -72,21 +72,21 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
     const { npmPackage } = tool;
     return {
       install: `npm install ${npmPackage} in the directory named by KELP_ZOOKEEPER_CLIENTS`,
-      ciEntry: `${npmPackage} to the npm packages in .ci/run`,
+      ciEntry: `${npmPackage} to the npm packages in .ci/install.sh`,
     };
   }
   if ("condaPackage" in tool) {
     const { condaPackage } = tool;
     return {
       install: `install conda-forge's ${condaPackage} in the prefix named by KELP_KUBERNETES_TOOLS`,
-      ciEntry: `${condaPackage} to the conda-forge packages in .ci/run`,
+      ciEntry: `${condaPackage} to the conda-forge packages in .ci/install.sh`,
     };
   }
   if ("guestKernelPackage" in tool) {
     const { guestKernelPackage } = tool;
     return {
       install: `unpack the kernel of ${guestKernelPackage} in the directory named by KELP_GUEST_KERNEL`,
-      ciEntry: `the kernel of ${guestKernelPackage} to .ci/run`,
+      ciEntry: `the kernel of ${guestKernelPackage} to .ci/install.sh`,
     };
   }
   const { debianPackage } = tool;

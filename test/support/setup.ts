@@ -4,7 +4,7 @@
  */
 import { configureGlobal } from "fast-check";
 
-// The mutant runner sets a seed, so that a property test kills its mutant on every run.
+// CI and the mutant runner set a seed, so that a property test has the same result on every run.
 const { KELP_PROPERTY_SEED: seed } = process.env;
 
 configureGlobal({ interruptAfterTimeLimit: 20_000, ...(seed && { seed: Number(seed) }) });

@@ -18,6 +18,7 @@ import { objectToPg, type PlacementPool } from "../../../cluster/map/pool.ts";
 import { type CrushMap, NONE, RULE_TYPE } from "../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { randomMapText, tryCompile } from "../../crush/random-text.ts";
+import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { interopTool } from "../../support/interop.ts";
 import { Osdmaptool } from "../../support/osdmaptool.ts";
 
@@ -175,8 +176,6 @@ function compare(seed: number): void {
     expect(output).toContain(` object '${name}' -> ${formatPgId(pg)} -> [${osds}]`);
   }
 }
-
-const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 
 interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmaptool", () => {
   test.each([...Array(FIXED_SEEDS).keys(), RANDOM_SEED])(

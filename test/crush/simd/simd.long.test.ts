@@ -1,5 +1,3 @@
-import { spawnSync } from "node:child_process";
-import { fileURLToPath } from "node:url";
 import fc from "fast-check";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -227,11 +225,4 @@ describe("a loaded kernel", () => {
       expect([0, 1]).toContain(position);
     }
   });
-});
-
-test("the generated SIMD kernel is up to date", () => {
-  const script = fileURLToPath(new URL("../../../crush/simd/assembly/build.mjs", import.meta.url));
-  const { status, stderr } = spawnSync(process.execPath, [script, "--check"], { encoding: "utf8" });
-  expect(stderr).toBe("");
-  expect(status).toBe(0);
 });

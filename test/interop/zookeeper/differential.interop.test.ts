@@ -5,6 +5,7 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { Ensemble } from "../../support/cluster/ensemble.ts";
 import {
   APACHE,
@@ -21,7 +22,6 @@ import type { Transcript } from "./transcript.ts";
 
 const STEP_COUNT = 150;
 const SEEDS = [1, 2, 3, 4];
-const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 const START_TIMEOUT_MS = 60_000;
 
 const INJECTION_OPTIONS = { stepCount: STEP_COUNT, maxTrials: 150 };

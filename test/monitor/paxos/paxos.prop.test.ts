@@ -1,11 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { FIVE, THREE } from "./builders.ts";
 import { type ChaosOptions, runChaos } from "./chaos.ts";
 
 const RUNS = 150;
 const STEPS = 1_200;
-/** Printed in the test title, for reproduction. */
-const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 
 function failures(runs: number, options: Omit<ChaosOptions, "seed">, first = 1): string[] {
   const found: string[] = [];

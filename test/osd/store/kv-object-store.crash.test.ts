@@ -17,12 +17,12 @@ import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-sto
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { findDifference, RandomWorkload } from "../../conformance/object-store-model.ts";
+import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { SimStoreHost } from "./sim-object-store.ts";
 
 const { KELP_LONG } = process.env;
 const SEEDS = KELP_LONG ? 1000 : 30;
 const TIMEOUT_MS = KELP_LONG ? 1_200_000 : 60_000;
-const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 const RESTARTS = 4;
 const MAX_STEPS = 60;
 /** With the smaller sizes, some batches bypass the journal. */

@@ -1,12 +1,14 @@
 /** Helpers for tests that run a scenario over many seeds. */
 
 import { expect } from "vitest";
+import { randomSeed } from "../../support/run-options.ts";
 import { runSimulation, type Scenario, type SimulationResult } from "./simulation.ts";
 
-/** Include this in the test title, so that a failure can be replayed. */
-export const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
+const { KELP_LONG, KELP_PROPERTY_SEED } = process.env;
 
-const { KELP_LONG } = process.env;
+/** Include this in the test title, so that a failure can be replayed. */
+export const RANDOM_SEED = KELP_PROPERTY_SEED ? Number(KELP_PROPERTY_SEED) : randomSeed();
+
 /** KELP_LONG=1 makes the scenario tests try more seeds. */
 export const IS_LONG_RUN = KELP_LONG === "1";
 

@@ -17,12 +17,12 @@ import {
 } from "../../../../cluster/base/prng.ts";
 import { SAMPLE } from "../../../crush/map-texts.ts";
 import { randomMapText, tryCompile } from "../../../crush/random-text.ts";
+import { RANDOM_SEED } from "../../../sim/engine/seeds.ts";
 import { interopTool } from "../../../support/interop.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const FIXED_SEEDS = 30;
-const RANDOM_SEED = Math.floor(Math.random() * 2 ** 32);
 const SEEDS = [...Array(FIXED_SEEDS).keys(), RANDOM_SEED];
 
 const folder = useTemporaryDirectory(beforeAll);

@@ -11,6 +11,7 @@ import { formatPgId } from "../../../../cluster/map/pg-id.ts";
 import { pgTable, updatePgTable } from "../../../../cluster/map/pg-table.ts";
 import { validateMap } from "../../../../cluster/map/validate.ts";
 import { movePgs, splitPgs } from "../../../../monitor/controller/edit/pg-split.ts";
+import { RANDOM_SEED } from "../../../sim/engine/seeds.ts";
 import { interopTool } from "../../../support/interop.ts";
 import { Osdmaptool } from "../../../support/osdmaptool.ts";
 import { buildOsdMap } from "../osd-map-fixture.ts";
@@ -62,10 +63,8 @@ function cephMappings(): string[] {
   return lines.filter((line) => /^\d+\.[0-9a-f]+\t/.test(line));
 }
 
-const RANDOM_SEED = Math.floor(Math.random() * 2 ** 31);
-
 interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("with osdmaptool", () => {
-  test.each([...Array(FIXED_SEEDS).keys(), RANDOM_SEED])(
+  test.each([...Array(FIXED_SEEDS).keys(), RANDOM_SEED % 2 ** 31])(
     "all PG mappings match for seed %i",
     (seed) => {
       const map = randomMap(seed);

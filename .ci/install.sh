@@ -1,0 +1,74 @@
+# Installs what the stages need. Everything but Debian packages goes into $SCRATCH, which .ci/run
+# removes when it exits.
+
+# Stages run in the background, where sudo cannot ask for a password.
+as_root() {
+  if [[ $(id -u) == 0 ]]; then "$@"; else sudo --non-interactive "$@"; fi
+}
+
+# Installs packages without starting their services or creating PostgreSQL's default cluster, which
+# would take port 5432 at the next boot. Runs in a subshell, whose exit removes both settings again.
+install_without_services() (
+  created=()
+  trap 'as_root rm -f "${created[@]}"' EXIT
+  create_temporarily() {
+    [[ -e $1 ]] && return
+    created+=("$1")
+    as_root install -D --mode=755 /dev/null "$1"
+    printf '%b\n' "$2" | as_root tee "$1" >/dev/null
+  }
+  create_temporarily /usr/sbin/policy-rc.d '#!/bin/sh\nexit 101'
+  create_temporarily /etc/postgresql-common/createcluster.d/kelp-ci.conf 'create_main_cluster = off'
+  as_root env DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "$@"
+)
+
+update_package_lists() {
+  [[ -e $SCRATCH/apt-updated ]] || as_root apt-get update
+  touch "$SCRATCH/apt-updated"
+}
+
+# install_debian_packages GROUP...: installs the missing packages of groups in .ci/debian-packages.
+install_debian_packages() {
+  local group package packages='' missing=()
+  for group; do
+    packages+=" $(sed --quiet "/^\[$group\]/,/^\[/p" .ci/debian-packages | grep '^[a-z]')"
+  done
+  for package in $packages; do
+    # dpkg-query fails for an unknown package and prints another status for a removed one.
+    dpkg-query --show --showformat='${db:Status-Status}\n' "$package" 2>/dev/null |
+      grep --quiet --line-regexp installed || missing+=("$package")
+  done
+  if [[ ${#missing[@]} -gt 0 ]]; then
+    echo "installing ${missing[*]}"
+    update_package_lists
+    install_without_services "${missing[@]}"
+  fi
+}
+
+# ZooKeeper clients for the interop tests. They are not project dependencies (one compiles C), so
+# they are installed outside the checkout.
+install_zookeeper_clients() {
+  export KELP_ZOOKEEPER_CLIENTS=$SCRATCH/zookeeper-clients
+  mkdir "$KELP_ZOOKEEPER_CLIENTS"
+  npm install --prefix "$KELP_ZOOKEEPER_CLIENTS" --no-audit --no-fund \
+    node-zookeeper-client@1.1.3 zookeeper@7.3.0
+}
+
+# A Kubernetes control plane and Helm for test/deploy. Debian does not package them.
+install_kubernetes_tools() {
+  export KELP_KUBERNETES_TOOLS=$SCRATCH/kubernetes
+  micromamba create --yes --quiet -p "$KELP_KUBERNETES_TOOLS" -c conda-forge \
+    kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16
+}
+
+# The kernel of the guests in test/interop/vm. It is only unpacked, because installing it would run
+# the initramfs and boot loader hooks of this machine.
+unpack_guest_kernel() {
+  local package
+  export KELP_GUEST_KERNEL=$SCRATCH/kernel
+  # The package's name contains its version, and mirrors drop superseded versions.
+  update_package_lists
+  package=$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends: linux-image/ { print $2 }')
+  (cd "$SCRATCH" && apt-get download "$package")
+  dpkg --extract "$SCRATCH"/*.deb "$KELP_GUEST_KERNEL"
+}

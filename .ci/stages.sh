@@ -1,0 +1,131 @@
+# The stages of .ci/run. A stage is a function named stage_NAME, and ends at its first failed
+# command. It installs what it needs, and depends on no stage but the build.
+source .ci/install.sh
+
+GATE=(lint generated unit simulations)
+STAGES=("${GATE[@]}" cluster long zookeeper cloud vm interop browser mutants fuzz chaos)
+
+# These limits end a sampled run that hangs. CONTRIBUTING.md has the times that a run should take.
+MAX_STAGE_SECONDS=$((20 * 60))
+MAX_RUN_SECONDS=$((70 * 60))
+
+# sampled SAMPLE [FULL]: prints the arguments for a sampled run, or those for .ci/run full.
+sampled() {
+  if $IS_FULL; then echo "${2:-}"; else echo "$1"; fi
+}
+
+run_vitest() {
+  local report=.ci/out/$STAGE.vitest.json
+  # An empty report counts as a failure, in case Vitest exits without writing one.
+  touch "$report"
+  KELP_PROPERTY_SEED=$(sampled 20001) npx vitest run --outputFile="$report" "$@"
+}
+
+# Runs the interop tests of the current stage. Every file belongs to exactly one stage.
+run_interop_tests() {
+  local file owner files=()
+  for file in $(find test -name '*.interop.test.ts'); do
+    case $file in
+      test/interop/zookeeper/*) owner=zookeeper ;;
+      test/interop/openstack/* | test/deploy/*) owner=cloud ;;
+      test/interop/vm/libvirt.*) owner=$(sampled none vm) ;;
+      test/interop/vm/*) owner=vm ;;
+      *) owner=interop ;;
+    esac
+    if [[ $owner == "$STAGE" ]]; then files+=("$file"); fi
+  done
+  run_vitest --project interop --maxWorkers=100% "${files[@]}"
+}
+
+stage_build() {
+  # The build regenerates this file if it is stale, which stage_generated must still notice.
+  cp crush/simd/simd-binary.ts "$SCRATCH"
+  if cmp --silent package-lock.json node_modules/.installed-lock.json; then
+    npm run build
+  else
+    npm ci
+    cp package-lock.json node_modules/.installed-lock.json
+  fi
+}
+
+stage_lint() {
+  npx biome check
+}
+
+stage_generated() {
+  local status=0
+  cmp crush/simd/simd-binary.ts "$SCRATCH/simd-binary.ts" || status=1
+  node crush/simd/assembly/build.mjs --check || status=1
+  node cluster/wire/crc/build.mjs --check || status=1
+  # Other stages count these tests, so they write no report here.
+  npx vitest run --reporter=default test/docs.test.ts || status=1
+  npx vitest run --reporter=default test/admin/server.cluster -t admin-api.yaml || status=1
+  return "$status"
+}
+
+stage_unit() {
+  run_vitest --project unit
+}
+
+stage_simulations() {
+  # A simulation uses one core. xargs fails if any of them does.
+  xargs --max-lines=1 --max-procs="$(nproc)" node dist/test/sim/main.js <<EOF
+--scenario cluster --seed 1 --seeds $(sampled 20 200)
+--scenario splits --seed 13 --seeds $(sampled 10 100)
+--scenario gateway-access --seed 1 --seeds $(sampled 10 100)
+--scenario volumes-memory --seed 101 --seeds $(sampled 10 100)
+--scenario fs-memory --seed 101 --seeds $(sampled 10 100)
+EOF
+}
+
+stage_cluster() {
+  install_debian_packages system
+  run_vitest --project cluster .cluster.test.ts
+}
+
+stage_long() {
+  install_debian_packages system
+  run_vitest --project cluster .{long,prop,crash}.test.ts
+}
+
+stage_zookeeper() {
+  install_debian_packages system zookeeper zookeeper-clients
+  install_zookeeper_clients
+  run_interop_tests
+}
+
+stage_cloud() {
+  install_debian_packages system openstack swift containers s3-clients nbd-clients
+  install_kubernetes_tools
+  run_interop_tests
+}
+
+stage_vm() {
+  install_debian_packages system vm nbd-clients
+  unpack_guest_kernel
+  run_interop_tests
+}
+
+stage_interop() {
+  install_debian_packages system zookeeper tools swift s3-clients nbd-clients
+  run_interop_tests
+}
+
+stage_browser() {
+  install_debian_packages browser
+  run_vitest --project browser
+}
+
+stage_mutants() {
+  install_debian_packages system
+  npm run mutants -- $(sampled "--sample 60")
+}
+
+stage_fuzz() {
+  npm run fuzz -- --out .ci/out $(sampled "--minutes 1 --seed 1" "--minutes 10")
+}
+
+stage_chaos() {
+  install_debian_packages system
+  npm run chaos -- --out .ci/out $(sampled "--minutes 1 --seed 1" "--minutes 10")
+}
