@@ -196,7 +196,10 @@ function verifyOrThrow(
   return value;
 }
 
-function corruptionError(problem: string, { name, remedy }: ChecksummedStoreOptions): ClusterError {
+export function corruptionError(
+  problem: string,
+  { name, remedy }: ChecksummedStoreOptions,
+): ClusterError {
   return new ClusterError("STORE_CORRUPT", `${name}: ${problem}; ${remedy}`);
 }
 

@@ -12,9 +12,19 @@
  *   has dropped (invariant R5).
  */
 
+import { bytes, list, record, union } from "../wire/codec.ts";
+
 export type Write =
   | { readonly type: "put"; readonly key: Uint8Array; readonly value: Uint8Array }
   | { readonly type: "delete"; readonly key: Uint8Array };
+
+export const writeList = list(
+  union({
+    put: { id: 1, body: record({ key: bytes, value: bytes }) },
+    delete: { id: 2, body: record({ key: bytes }) },
+  }),
+  { max: 1 << 24 },
+);
 
 /** A range has at most one lower and one upper bound. An omitted bound is unbounded. */
 export interface KeyRange {

@@ -41,8 +41,6 @@ export interface BlobStore {
   delete(numbers: readonly number[], options: { readonly durable: boolean }): Promise<void>;
   /** Lists the blobs in a range in ascending order. Listed blobs may be deleted while iterating. */
   list(range: BlobRange): AsyncIterable<number>;
-  /** Returns the highest number of any blob, or 0 if the store is empty. */
-  lastNumber(): Promise<number>;
   /** Waits for pending writes and deletes. Later calls fail with STORE_CLOSED. */
   close(): Promise<void>;
 }

@@ -42,13 +42,6 @@ export class KvBlobStore implements BlobStore {
     }
   }
 
-  async lastNumber(): Promise<number> {
-    for await (const [key] of this.#store.iterate({ reverse: true, limit: 1 })) {
-      return decodeBlobKey(key);
-    }
-    return 0;
-  }
-
   close(): Promise<void> {
     return this.#store.close();
   }

@@ -109,11 +109,6 @@ export class SegmentBlobStore implements BlobStore {
     yield* mergeAscending(this.#index.list(range), this.#smallBlobs.list(range));
   }
 
-  async lastNumber(): Promise<number> {
-    await this.#indexAll();
-    return Math.max(await this.#index.lastNumber(), await this.#smallBlobs.lastNumber());
-  }
-
   /** Reports all segments by default. Bytes that a crash left unreferenced are not live. */
   usage(segments: Iterable<number> = this.#log.sizes.keys()): SegmentUsage[] {
     const unindexedBytes = new Map<number, number>();

@@ -72,12 +72,6 @@ export class SegmentIndex {
     return this.#scanNumbers({ gte: keyOf(LOCATIONS, first), lt: keyOf(LOCATIONS, end) });
   }
 
-  async lastNumber(): Promise<number> {
-    const range = { gte: LOCATIONS, lt: CHECKPOINT_KEY, reverse: true, limit: 1 };
-    for await (const number of this.#scanNumbers(range)) return number;
-    return 0;
-  }
-
   /** Lists a segment's blobs. After corruption, this may include blobs that have left it. */
   async listSegment(segment: number): Promise<number[]> {
     const numbers: number[] = [];

@@ -70,6 +70,7 @@ const NO_JOURNAL: JournalFile = {
 export function memoryDisk(name: string): OsdDisk {
   let identity: DataIdentity | undefined;
   let meta = new MemoryStore();
+  let witness = new MemoryStore();
   let extents = new MemoryStore();
   return {
     name,
@@ -79,9 +80,11 @@ export function memoryDisk(name: string): OsdDisk {
     },
     async open() {
       meta = new MemoryStore(meta);
+      witness = new MemoryStore(witness);
       extents = new MemoryStore(extents);
       return await openObjectStore({
         meta,
+        witness,
         blobs: new KvBlobStore(extents),
         journal: NO_JOURNAL,
         name: `the store of ${name}`,

@@ -57,6 +57,8 @@ const MAX_ATTEMPTS = 3;
 
 export interface CompactionTarget {
   readonly meta: LevelStore;
+  /** Has the same keys as `meta`, and is compacted with it. */
+  readonly witness: LevelStore;
   readonly extents: CompactableBlobStore;
   readonly segments?: SegmentBlobStore | undefined;
   /** Free space on the file system, including the reserve. */
@@ -212,7 +214,7 @@ export class Compactor {
   }
 
   async #reclaimMeta(options: ReclaimOptions): Promise<void> {
-    const { meta } = this.#target;
+    const { meta, witness } = this.#target;
     const writeCount = meta.rowsWritten - this.#rowsWrittenAtLastScan;
     if (!options.isUrgent && writeCount < META_WRITES_PER_RECORD * this.#metaRecordCount) return;
     // Each write makes at most one record obsolete, and large values are not in this database.
@@ -232,7 +234,12 @@ export class Compactor {
       const isOnlyWindow = start === EMPTY_BYTES && to === END_KEY;
       const outputBytes = isOnlyWindow ? liveBytes : Math.min(totalBytes, MAX_META_OUTPUT_BYTES);
       const diskBytes = () => meta.approximateSize(start, to);
-      const compact = () => meta.compact(start, to, anchors).then(() => meta.flush());
+      const compact = async () => {
+        for (const database of [meta, witness]) {
+          await database.compact(start, to, anchors);
+          await database.flush();
+        }
+      };
       await this.#compact({ liveBytes, outputBytes, diskBytes, compact }, options);
       from = to;
     }

@@ -2,7 +2,7 @@
  * Offline corruption of one object, for `kelp osd corrupt`. Like Ceph's ceph-objectstore-tool, it
  * works on the store of a stopped OSD. The daemon does not use it.
  */
-import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import { openWitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import { decodeHead } from "./head-row.ts";
 import type { ObjectStoreOptions } from "./kv-object-store.ts";
 import { objectKey } from "./meta-keys.ts";
@@ -18,11 +18,11 @@ const STORE_OPTIONS = { name: "the object store", remedy: "run kelp osd fsck" };
  * changed in a LevelDB file could damage other objects too.
  */
 export async function corruptObject(
-  stores: Pick<ObjectStoreOptions, "meta" | "blobs" | "journal">,
+  stores: Pick<ObjectStoreOptions, "meta" | "witness" | "blobs" | "journal">,
   key: ObjectKey,
 ): Promise<boolean> {
   const { blobs } = stores;
-  const meta = await openChecksummedStore(stores.meta, STORE_OPTIONS);
+  const meta = await openWitnessedStore(stores.meta, stores.witness, STORE_OPTIONS);
   // Replay first, or the next start would restore the extent from the journal.
   await recoverJournal(stores.journal, { meta, blobs });
   const row = await meta.get(objectKey(key.pool, positionOf(key)));

@@ -77,8 +77,9 @@ export class DeferredDeletes {
 
   /** Loads the delete lists left by the previous process. */
   async load(): Promise<void> {
-    for await (const [key, value] of this.#meta.iterate(kindRange("l"))) {
-      this.add(key, decodeDeleteList(value));
+    for await (const [key, value] of this.#meta.iterateLenient(kindRange("l"))) {
+      // The data of a damaged list is leaked until fsck finds it.
+      this.add(key, value ? decodeDeleteList(value) : { extents: [], omaps: [] });
     }
   }
 

@@ -18,6 +18,7 @@ import {
   verifyBatchMarkers,
 } from "../../cluster/kv/checksummed-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
+import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import { type DeleteList, decodeDeleteList, listReferences } from "./deferred-deletes.ts";
 import { ExtentStore } from "./extent-store.ts";
@@ -106,6 +107,7 @@ export interface FsckProgress {
 
 export interface FsckOptions {
   readonly meta: KvStore;
+  readonly witness: KvStore;
   readonly blobs: BlobStore;
   readonly journal: JournalFile;
   /** Delete orphaned extents and omap entries. */
@@ -113,7 +115,13 @@ export interface FsckOptions {
   readonly onProgress?: (progress: FsckProgress) => void;
 }
 
-export async function* fsck(options: FsckOptions): AsyncGenerator<Finding> {
+export async function* fsck(stores: FsckOptions): AsyncGenerator<Finding> {
+  const meta = await WitnessedStore.open(stores.meta, stores.witness);
+  if (meta === undefined) {
+    yield createFinding("store", "the witness database is missing or damaged");
+    return;
+  }
+  const options = { ...stores, meta };
   const problem = await replayJournal(options);
   if (problem !== undefined) yield createFinding("store", problem);
   // If the journal could not be replayed, apparent orphans may be referenced by its transactions.

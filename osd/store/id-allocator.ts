@@ -14,12 +14,15 @@
  * This relies on the metadata database: if a batch survives a crash, so do all earlier ones.
  */
 
+import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import { decode, encode, record, type TypeOf, u53, u64 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { BlobRange, BlobStore } from "../blob/blob-store.ts";
 import { ALLOCATOR_KEY, kindRange, numberedKey, numberOfKey } from "./meta-keys.ts";
 
+/** Twice the store's 64 MiB of transactions in flight, in extents of 1 KiB. */
+const MAX_UNAPPLIED_EXTENTS = 1 << 17;
 const DELETES_PER_BATCH = 10_000;
 const DURABLE = { durable: true };
 
@@ -70,19 +73,26 @@ export class IdAllocator {
   }
 
   /** Loads the allocator state and deletes the extents that a crash orphaned. */
-  static async open(meta: KvStore, blobs: BlobStore): Promise<IdAllocator> {
+  static async open(meta: ChecksummedStore, blobs: BlobStore): Promise<IdAllocator> {
     const state = await readAllocatorState(meta);
     const { lowWaterMark } = state;
     const covered: ExtentRange[] = [];
-    for await (const [key, value] of meta.iterate(kindRange("n"))) {
-      covered.push({ first: numberOfKey(key), end: decode(appliedRange, value).end });
+    for await (const [key, row] of meta.iterateLenient(kindRange("n"))) {
+      const first = numberOfKey(key);
+      // A damaged record covers as much as it could have, which at worst leaks orphans.
+      const end = row ? decode(appliedRange, row).end : first + MAX_UNAPPLIED_EXTENTS;
+      covered.push({ first, end });
     }
-    const last = await blobs.lastNumber();
-    const next = Math.max(lowWaterMark, last + 1, ...covered.map(({ end }) => end));
-    const orphans = findGaps(covered, { first: lowWaterMark, end: last + 1 });
+    const appliedEnd = Math.max(lowWaterMark, ...covered.map(({ end }) => end));
+    // The search is bounded, because a damaged key in the blob store can be any number.
+    const recent = { first: lowWaterMark, end: appliedEnd + MAX_UNAPPLIED_EXTENTS };
+    let storedEnd = 0;
+    for await (const number of blobs.list(recent)) storedEnd = Math.max(storedEnd, number + 1);
+    const next = Math.max(appliedEnd, storedEnd);
+    const orphans = findGaps(covered, { first: lowWaterMark, end: storedEnd });
     await removeExtents(blobs, orphans);
     const advanced = { ...state, lowWaterMark: next };
-    if (next > lowWaterMark)
+    if (next > lowWaterMark || covered.length > 0)
       await meta.batch([...covered.map(deleteAppliedRange), putAllocatorState(advanced)], DURABLE);
     return new IdAllocator(advanced, orphans);
   }

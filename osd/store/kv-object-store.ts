@@ -14,8 +14,9 @@ import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { poolId } from "../../cluster/base/ids.ts";
-import { type ChecksummedStore, openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { KeyRange, KeyValue, KvStore } from "../../cluster/kv/store.ts";
+import { openWitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
@@ -71,6 +72,8 @@ const DISCARD_SEQUENCER = "discarded temporary objects";
 
 export interface ObjectStoreOptions {
   readonly meta: KvStore;
+  /** Holds the checksum of each record of `meta`. See witnessed-store.ts. */
+  readonly witness: KvStore;
   readonly blobs: BlobStore;
   readonly journal: JournalFile;
   /** Used in error messages, for example "the store in /var/lib/kelp/osd.3". */
@@ -88,11 +91,11 @@ export interface ObjectStoreOptions {
 
 /**
  * Opens the store and recovers from any crash. On success the store takes ownership of `meta`,
- * `blobs` and `journal`; on failure the caller must close them.
+ * `witness`, `blobs` and `journal`; on failure the caller must close them.
  */
 export async function openObjectStore(options: ObjectStoreOptions): Promise<KvObjectStore> {
   const { blobs, name = DEFAULT_NAME } = options;
-  const meta = await openChecksummedStore(options.meta, { name, remedy: REMEDY });
+  const meta = await openWitnessedStore(options.meta, options.witness, { name, remedy: REMEDY });
   const journal = await recoverJournal(options.journal, { meta, blobs });
   const allocator = await IdAllocator.open(meta, blobs);
   const { compaction } = options;

@@ -1,13 +1,10 @@
 /**
- * The on-disk object store of an OSD: two LevelDB databases, `meta/` and `extent/`, and the file
- * `journal`, all in one directory. With `--blob-store files`, large extents are in `segments/`
- * and their locations in a third database, `segment-index/`.
+ * The on-disk object store of an OSD: the LevelDB databases `meta/`, `witness/` and `extent/`, and
+ * the file `journal`, all in one directory. With `--blob-store files`, large extents are in
+ * `segments/` and their locations in a fourth database, `segment-index/`.
  *
- * LevelDB does not verify what it reads, so every value has its own checksum (invariant R4).
- * Checksums cannot reveal that a record is missing or that an older value has resurfaced. A corrupt
- * table index would do that to many records at once, so the table indexes and the log of `meta/`
- * are verified at every start. Reading a large store in full would take hours, so corruption that
- * hides single records goes unnoticed until fsck runs or a scrub compares the replicas.
+ * LevelDB does not verify what it reads. Each metadata record is therefore verified against its
+ * witness, and each extent against the record that references it (invariant R4).
  */
 
 import { readFile, stat, statfs } from "node:fs/promises";
@@ -74,6 +71,7 @@ export interface LevelObjectStoreOptions {
 
 export interface LevelStores {
   readonly meta: LevelStore;
+  readonly witness: LevelStore;
   /** All extents, wherever they are kept. Closing it closes `extents` and `segments`. */
   readonly blobs: BlobStore;
   readonly extents: LevelBlobStore;
@@ -97,6 +95,8 @@ export async function openLevelStores(
   try {
     const metaOptions = { ...META_STORE_OPTIONS, writeBufferBytes: metaBufferBytes };
     const meta = track(await open("meta", { ...metaOptions, verifyFiles: "indexes" }));
+    const witnessOptions = { ...META_STORE_OPTIONS, writeBufferBytes: metaBufferBytes / 4 };
+    const witness = track(await open("witness", { ...witnessOptions, verifyFiles: "indexes" }));
     const extents = new LevelBlobStore(track(await open("extent", EXTENT_STORE_OPTIONS)));
     const journal = track(await openJournalFile(join(directory, "journal")));
     const segments =
@@ -108,7 +108,7 @@ export async function openLevelStores(
             name: `the segment index in ${directory}`,
           })
         : undefined;
-    return { meta, blobs: segments ?? extents, extents, segments, journal };
+    return { meta, witness, blobs: segments ?? extents, extents, segments, journal };
   } catch (error) {
     await Promise.all(opened.map((store) => store.close()));
     throw error;
@@ -116,7 +116,8 @@ export async function openLevelStores(
 }
 
 export async function closeLevelStores(stores: LevelStores): Promise<void> {
-  await Promise.all([stores.meta.close(), stores.blobs.close(), stores.journal.close()]);
+  const { meta, witness, blobs, journal } = stores;
+  await Promise.all([meta, witness, blobs, journal].map((store) => store.close()));
 }
 
 export async function openLevelObjectStore(
@@ -147,8 +148,14 @@ async function identifyDisk(directory: string): Promise<string> {
 }
 
 /** Returns the disk space of the databases and segment files. */
-export async function measureStores({ meta, extents, segments }: LevelStores): Promise<number> {
-  const sizes = await Promise.all([meta.tableBytes(), extents.diskBytes(), segments?.diskBytes()]);
+export async function measureStores(stores: LevelStores): Promise<number> {
+  const { meta, witness, extents, segments } = stores;
+  const sizes = await Promise.all([
+    meta.tableBytes(),
+    witness.tableBytes(),
+    extents.diskBytes(),
+    segments?.diskBytes(),
+  ]);
   return sizes.reduce<number>((sum, size = 0) => sum + size, 0);
 }
 

@@ -11,8 +11,8 @@
 
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import { type KvStore, type Write, writeSize } from "../../cluster/kv/store.ts";
-import { bytes, decode, list, record, u53, union } from "../../cluster/wire/codec.ts";
+import { type KvStore, type Write, writeList, writeSize } from "../../cluster/kv/store.ts";
+import { bytes, decode, list, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import { type DeferredDeletes, putDeleteList } from "./deferred-deletes.ts";
@@ -50,13 +50,7 @@ export const entryBody = versioned(
     bypassCount: u53,
     allocated: list(record({ first: u53, end: u53 }), { max: MAX_LIST_LENGTH }),
     extents: list(record({ number: u53, bytes }), { max: MAX_LIST_LENGTH }),
-    writes: list(
-      union({
-        put: { id: 1, body: record({ key: bytes, value: bytes }) },
-        delete: { id: 2, body: record({ key: bytes }) },
-      }),
-      { max: MAX_LIST_LENGTH },
-    ),
+    writes: writeList,
   }),
 );
 

@@ -148,9 +148,9 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/metadata-applied-without-sync",
     invariant: "LevelDB is synced before the journal records are released.",
-    file: "osd/store/write-ahead-log.ts",
-    find: "await meta.batch(writes, DURABLE);\n    this.#appliedSequence",
-    replace: "await meta.batch(writes, { durable: false });\n    this.#appliedSequence",
+    file: "cluster/kv/witnessed-store.ts",
+    find: "putRedo(redo)], DURABLE)",
+    replace: "putRedo(redo)], { durable: false })",
     killedBy: {
       test: "test/osd/store/kv-object-store.crash.test.ts",
       title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",

@@ -53,15 +53,14 @@ test("keeps only large blobs in segments, and lists both sizes in order", async 
   expect(await describeBlobs(smallBlobs)).toBe("1 3 5");
   await store.delete([1, 2, 5, 9], DURABLE);
   expect(await describeBlobs(store)).toBe("3 4");
-  expect(await store.lastNumber()).toBe(4);
 });
 
 test("a blob that is written twice counts as live once", async () => {
   const { store } = await openInMemory();
   await store.write(blobsOf(1));
-  await store.lastNumber();
+  await describeBlobs(store);
   await store.write(blobsOf(1));
-  await store.lastNumber();
+  await describeBlobs(store);
   expect(store.usage()).toMatchObject([{ liveBytes: LARGE }]);
 });
 
@@ -76,8 +75,9 @@ test("writes update the index only when enough blobs have accumulated", async ()
   await store.write(blobsOf(MAX_UNINDEXED_BLOBS));
   const components = segmentComponents(disk);
   const read = vi.spyOn(components.files, "read");
-  expect(await (await SegmentBlobStore.open(components)).lastNumber()).toBe(MAX_UNINDEXED_BLOBS);
+  const reopened = await SegmentBlobStore.open(components);
   expect(read).not.toHaveBeenCalled();
+  expect(await reopened.read(MAX_UNINDEXED_BLOBS)).toBeDefined();
 });
 
 test("after a failed append, all writes and deletes fail (invariant R5)", async () => {
@@ -124,7 +124,7 @@ describe("the cleaner", () => {
   test("keeps a segment until its blob with a corrupt location is deleted", async () => {
     const { store, index } = await openInMemory();
     await store.write(blobsOf(1, 2));
-    await store.lastNumber();
+    await describeBlobs(store);
     const key = concatBytes(utf8("b"), blobKey(1));
     await index.batch([{ type: "put", key, value: new Uint8Array(20) }], DURABLE);
     expect(await store.clean(1)).toMatchObject({ code: "STORE_CORRUPT" });

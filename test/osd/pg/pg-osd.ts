@@ -55,17 +55,20 @@ export interface WireMessage {
  */
 export class FakeDisk {
   readonly meta: SlowStore;
+  readonly witness: SlowStore;
   readonly extents: SlowStore;
   readonly journal: SlowStore;
 
   constructor(scheduler: Scheduler) {
     this.meta = new SlowStore(scheduler);
+    this.witness = new SlowStore(scheduler);
     this.extents = new SlowStore(scheduler);
     this.journal = new SlowStore(scheduler);
   }
 
   dropInFlight(): void {
     this.meta.dropInFlight();
+    this.witness.dropInFlight();
     this.extents.dropInFlight();
     this.journal.dropInFlight();
   }
@@ -142,10 +145,16 @@ export class PgOsd {
 
   static async start(options: PgOsdOptions): Promise<PgOsd> {
     const { cluster, disk } = options;
-    const { meta, extents } = disk;
+    const { meta, witness, extents } = disk;
     const space = async () => ({ totalBytes: 1 << 30, usedBytes: 0 });
     const journal = storedJournalFile(disk.journal);
-    const store = await openObjectStore({ meta, blobs: new KvBlobStore(extents), journal, space });
+    const store = await openObjectStore({
+      meta,
+      witness,
+      blobs: new KvBlobStore(extents),
+      journal,
+      space,
+    });
     const { map, mapStore } = await loadMap(store);
     const { nowMs } = cluster.scheduler;
     const localPgs = await loadLocalPgs(store.scanRows(ALL_PG_KEYS), nowMs);

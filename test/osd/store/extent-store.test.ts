@@ -166,15 +166,14 @@ describe("KvBlobStore", () => {
 
   test("writes, lists and deletes blobs by number", async () => {
     const blobs = new KvBlobStore(new MemoryStore());
-    expect(await blobs.lastNumber()).toBe(0);
     await blobs.write([1, 3, 2 ** 40].map((number) => ({ number, bytes: Uint8Array.of(number) })));
     expect(await blobs.read(3)).toEqual(Uint8Array.of(3));
     expect(await blobs.read(2)).toBeUndefined();
-    expect(await blobs.lastNumber()).toBe(2 ** 40);
+    expect(await list(blobs, { first: 4, end: 2 ** 41 })).toEqual([2 ** 40]);
     expect(await list(blobs, { first: 1, end: 2 ** 40 })).toEqual([1, 3]);
     expect(await list(blobs, { first: 3, end: 1 })).toEqual([]);
     await blobs.delete([2, 2 ** 40], { durable: true });
-    expect(await blobs.lastNumber()).toBe(3);
+    expect(await list(blobs, { first: 0, end: 2 ** 41 })).toEqual([1, 3]);
   });
 
   test("blob keys round-trip and sort by number", () => {

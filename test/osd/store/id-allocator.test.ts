@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { MARKER_COUNT } from "../../../cluster/kv/batch-markers.ts";
+import { ChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
 import { encode, record, u53 } from "../../../cluster/wire/codec.ts";
@@ -10,7 +12,9 @@ import {
   IdAllocator,
   readAllocatorState,
 } from "../../../osd/store/id-allocator.ts";
-import { ALLOCATOR_KEY, kindRange } from "../../../osd/store/meta-keys.ts";
+import { ALLOCATOR_KEY, kindRange, numberedKey } from "../../../osd/store/meta-keys.ts";
+
+const DURABLE = { durable: true };
 
 async function keysOf(store: KvStore, range = {}): Promise<Uint8Array[]> {
   const keys: Uint8Array[] = [];
@@ -20,7 +24,8 @@ async function keysOf(store: KvStore, range = {}): Promise<Uint8Array[]> {
 
 /** A metadata database and a blob store that survive restarts of the allocator. */
 class Fixture {
-  readonly meta = new MemoryStore();
+  readonly disk = new MemoryStore();
+  readonly meta = new ChecksummedStore(this.disk, { name: "meta", remedy: "none" }, MARKER_COUNT);
   readonly extents = new MemoryStore();
 
   restart(): Promise<IdAllocator> {
@@ -39,7 +44,10 @@ class Fixture {
   }
 
   async apply(allocator: IdAllocator, range?: { first: number; end: number }): Promise<void> {
-    await this.meta.batch(allocator.advanceLowWaterMark(range === undefined ? [] : [range], 0));
+    await this.meta.batch(
+      allocator.advanceLowWaterMark(range === undefined ? [] : [range], 0),
+      DURABLE,
+    );
   }
 
   async extentNumbers(): Promise<number[]> {
@@ -69,7 +77,7 @@ test("rejects a store in the version 1 format", async () => {
     nextId: 7,
     lowWaterMark: 9,
   });
-  await fixture.meta.batch([{ type: "put", key: ALLOCATOR_KEY, value: row }]);
+  await fixture.meta.batch([{ type: "put", key: ALLOCATOR_KEY, value: row }], DURABLE);
   await expect(fixture.restart()).rejects.toMatchObject({ code: "UNKNOWN_VERSION" });
 });
 
@@ -85,6 +93,22 @@ test("startup deletes exactly the orphaned extents", async () => {
   expect((await readAllocatorState(fixture.meta)).lowWaterMark).toBe(allocator.nextExtent);
   await fixture.restart();
   expect(await fixture.extentNumbers()).toHaveLength(9);
+});
+
+test("startup keeps the extents of a damaged range record", async () => {
+  const fixture = new Fixture();
+  const before = await fixture.restart();
+  await fixture.write(before, 2);
+  await fixture.apply(before, await fixture.write(before, 2));
+  await fixture.disk.batch([{ type: "put", key: numberedKey("n", 3), value: Buffer.of() }]);
+  await fixture.restart();
+  expect(await fixture.extentNumbers()).toEqual([3, 4]);
+});
+
+test("startup ignores an extent key with a flipped high bit", async () => {
+  const fixture = new Fixture();
+  await fixture.extents.batch([{ type: "put", key: blobKey(2 ** 50), value: Buffer.of(1) }]);
+  expect((await fixture.restart()).nextExtent).toBe(1);
 });
 
 test("records of applied extent ranges accumulate only while an earlier transaction is unapplied", async () => {

@@ -2,6 +2,7 @@ import { beforeEach, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
+import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import type { DeleteList } from "../../../osd/store/deferred-deletes.ts";
@@ -21,7 +22,10 @@ let count: number;
 beforeEach(async () => {
   const blobs = new KvBlobStore(new MemoryStore());
   values = new OmapValues(new ExtentStore(blobs), 0);
-  allocator = await IdAllocator.open(new MemoryStore(), blobs);
+  allocator = await IdAllocator.open(
+    await openChecksummedStore(new MemoryStore(), { name: "meta", remedy: "none" }),
+    blobs,
+  );
   pending = new Map();
   count = 0;
 });

@@ -14,26 +14,17 @@
  */
 import { type Prng, randomBytes, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
-import type { Write } from "../../../cluster/kv/store.ts";
+import { type Write, writeList } from "../../../cluster/kv/store.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
-import { bytes, decode, list, record, union } from "../../../cluster/wire/codec.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
 
 const HEADER_SIZE = 12;
 const SECTOR_SIZE = 512;
-const MAX_WRITES_PER_BATCH = 1 << 24;
 /** Checkpoint after this many completed batches or bytes. */
 const MAX_LOG_RECORDS = 512;
 const MAX_LOG_BYTES = 4 << 20;
-
-const batchCodec = list(
-  union({
-    put: { id: 1, body: record({ key: bytes, value: bytes }) },
-    delete: { id: 2, body: record({ key: bytes }) },
-  }),
-  { max: MAX_WRITES_PER_BATCH },
-);
 
 export interface LogRecord {
   /** The encoded record that recovery reads. It may be torn or corrupt. */
@@ -175,7 +166,7 @@ export class DiskImage {
   #encode(writes: readonly Write[]): Uint8Array {
     const out = this.#writer;
     out.skip(HEADER_SIZE);
-    batchCodec.encode(out, writes);
+    writeList.encode(out, writes);
     const size = out.length;
     const checksum = xxh64(out.written(HEADER_SIZE, size));
     out.rewrite(0, () => {
@@ -208,7 +199,7 @@ function parse(record: Uint8Array): readonly Write[] | undefined {
   const checksum = header.u64();
   const content = record.subarray(HEADER_SIZE);
   if (content.byteLength !== size || xxh64(content) !== checksum) return undefined;
-  return decode(batchCodec, content);
+  return decode(writeList, content);
 }
 
 /** Simulates a torn write: truncates the record, or fills one of its sectors with garbage. */
