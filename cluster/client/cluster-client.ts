@@ -8,6 +8,7 @@ import type { Clock, Timer } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import type { Epoch, PeerName, PoolId } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
+import type { PgUnavailableError } from "../base/pg-unavailable.ts";
 import { Waiters } from "../base/waiters.ts";
 import { MapSubscription } from "../coordination/map-subscription.ts";
 import { RECOVERY_AUTHOR } from "../coordination/recoveries.ts";
@@ -21,7 +22,7 @@ import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { type ListCursor, type ListedPage, listPage } from "./list-page.ts";
 import { OBJECTER_TICK_MS, Objecter, type SendRequest } from "./objecter.ts";
 import { measureOperation, validateOperation } from "./operation-size.ts";
-import type { OperationResult, Request } from "./pg-queue.ts";
+import type { OperationResult, PgQueue, Request } from "./pg-queue.ts";
 import { PgRequester } from "./pg-requester.ts";
 import { OsdRoutes } from "./routing.ts";
 
@@ -33,6 +34,7 @@ const TRANSPORT_GRACE_MS = 1_000;
 const SEQUENCES_PER_MS = 1_000;
 /** How often a wait for a map epoch checks for its timeout and for a closed client. */
 const EPOCH_POLL_MS = 500;
+const PG_POLL_TIMEOUT_MS = 5_000;
 
 export interface ClusterClientOptions {
   /** The ZooKeeper session through which the cluster map is watched. */
@@ -66,6 +68,8 @@ export interface OperateOptions {
   /** Defaults to OPERATION_TIMEOUT_MS, which is also the maximum. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
+  /** Rejects with a PgUnavailableError instead of waiting for a PG that is unavailable. */
+  readonly failFast?: boolean;
 }
 
 export interface ListOptions {
@@ -107,7 +111,8 @@ export class ClusterClient {
     });
     this.#routes = new OsdRoutes(this.#transport);
     // Derive sequence numbers from the time, so that even a reused client name gets new IDs.
-    this.#objecter = new Objecter(Math.floor(clock.wallMs()) * SEQUENCES_PER_MS + 1, this.#send);
+    const firstSequence = Math.floor(clock.wallMs()) * SEQUENCES_PER_MS + 1;
+    this.#objecter = new Objecter(firstSequence, this.#send, (queue) => void this.#watchPg(queue));
     this.#pgRequests = new PgRequester({
       transport: this.#transport,
       routes: this.#routes,
@@ -138,6 +143,11 @@ export class ClusterClient {
   /** Returns the OSDs that are up and that this client has used, but has no connection to. */
   listDisconnectedOsds(): PeerName[] {
     return this.#routes.listDisconnected();
+  }
+
+  /** Returns an error if earlier operations have shown that the object's PG is unavailable. */
+  findOutage({ pool, object }: ObjectAddress): PgUnavailableError | undefined {
+    return this.#closeReason ? undefined : this.#objecter.findOutage(pool, object);
   }
 
   /** Resolves once a map is available. Rejects if the client fails or closes first. */
@@ -171,7 +181,7 @@ export class ClusterClient {
   operate(
     { pool, object }: ObjectAddress,
     steps: readonly ObjectStep[],
-    { data, timeoutMs = OPERATION_TIMEOUT_MS, signal }: OperateOptions = {},
+    { data, timeoutMs = OPERATION_TIMEOUT_MS, signal, failFast }: OperateOptions = {},
   ): Promise<OperationResult> {
     const size = measureOperation(steps, data);
     const failure = validateOperation(object, steps, size);
@@ -188,6 +198,7 @@ export class ClusterClient {
         bytes,
         deadlineMs,
         signal,
+        failFast,
         resolve,
         reject,
       };
@@ -279,6 +290,7 @@ export class ClusterClient {
       const outcome = attempt === 0 ? "before it was sent" : "while in flight";
       const error = new ClusterError("CANCELLED", `the operation was cancelled ${outcome}`);
       if (operation !== undefined) this.#objecter.fail(operation, error);
+      this.#schedule();
     };
     const removeListener = (): void => signal.removeEventListener("abort", abort);
     signal.addEventListener("abort", abort, { once: true });
@@ -313,6 +325,21 @@ export class ClusterClient {
       },
     );
   };
+
+  async #watchPg(queue: PgQueue): Promise<void> {
+    const pg = assertDefined(queue.pg, "the PG that sent a backoff");
+    const buildRequest = ({ epoch }: OsdMap) => ({ type: "waitForPg", pg, epoch }) as const;
+    while (queue.isAwaitingPg) {
+      try {
+        const response = await this.#pgRequests.request(pg, buildRequest, PG_POLL_TIMEOUT_MS);
+        this.#objecter.onPgStatus(queue, response);
+      } catch (error) {
+        if (!isClusterError(error)) throw error;
+        if (error.code !== "TIMEOUT") this.#objecter.onPgStatus(queue, undefined);
+      }
+      this.#schedule();
+    }
+  }
 
   #onMap(map: OsdMap, isConsecutive: boolean): void {
     this.#routes.onMap(map);

@@ -3,6 +3,7 @@ import type { Clock } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import type { Epoch, PeerName, PoolId } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
+import { PgUnavailableError } from "../base/pg-unavailable.ts";
 import type { Failure } from "../message/osd-op.ts";
 import type { ClusterClient } from "./cluster-client.ts";
 import type { ReportDamage } from "./damage.ts";
@@ -45,6 +46,7 @@ export function guardClient(
   const onError = (error: unknown): never => {
     // An operation on a deleted pool cannot take effect later.
     if (isClusterError(error, "POOL_MISSING")) throw error;
+    if (error instanceof PgUnavailableError) throw error;
     return abandon(error);
   };
   return {

@@ -12,13 +12,14 @@
  */
 import { assert } from "../base/assert.ts";
 import { ClusterError, type ClusterErrorCode, isClusterError } from "../base/error.ts";
-import type { OsdId } from "../base/ids.ts";
+import type { OsdId, PoolId } from "../base/ids.ts";
+import type { PgUnavailableError } from "../base/pg-unavailable.ts";
 import { TransientMap } from "../base/transient-map.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import type { ClientMessage, Operate, StepResult } from "../message/osd-op.ts";
 import { Operation, type OsdWindow, type PgQueue, PgQueues, type Request } from "./pg-queue.ts";
 
-/** Limits on pending operations. Further ones fail with OVERLOADED. */
+/** Limits on pending operations, halved for an unavailable PG. Further ones fail with OVERLOADED. */
 export const MAX_PENDING_OPERATIONS = 10_000;
 const MAX_PENDING_BYTES = 256 << 20;
 /** How often to call `tick` while operations are pending. */
@@ -39,6 +40,9 @@ const TRANSIENT_CODES: ReadonlySet<ClusterErrorCode> = new Set([
   "UNREACHABLE",
 ]);
 
+/** The steps that volumes and file systems read with. A lost attempt of these has no effect. */
+const READ_STEPS: ReadonlySet<string> = new Set(["read", "getRange", "getRows", "getAttributes"]);
+
 export function isTransient(error: unknown): error is ClusterError {
   return isClusterError(error) && TRANSIENT_CODES.has(error.code);
 }
@@ -48,6 +52,7 @@ export type SendRequest = (osd: OsdId, message: Operate, operation: Operation) =
 
 export class Objecter {
   readonly #send: SendRequest;
+  readonly #watchPg: (queue: PgQueue) => void;
   /** Pending operations by sequence number. */
   readonly #operations = new TransientMap<number, Operation>();
   readonly #queues = new PgQueues((window) => this.#readyWindows.add(window));
@@ -58,10 +63,12 @@ export class Objecter {
   #bytes = 0;
   #lastTickAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(firstSequence: number, send: SendRequest) {
+  /** `watchPg` must poll the PG and call `onPgStatus`, for as long as the queue awaits the PG. */
+  constructor(firstSequence: number, send: SendRequest, watchPg: (queue: PgQueue) => void) {
     this.#nextSequence = firstSequence;
     this.#lowestPending = firstSequence;
     this.#send = send;
+    this.#watchPg = watchPg;
   }
 
   get map(): OsdMap | undefined {
@@ -77,10 +84,20 @@ export class Objecter {
     return this.#readyWindows.size > 0;
   }
 
+  /** Returns an error if the object's PG is known to be unavailable. */
+  findOutage(pool: PoolId, object: string): PgUnavailableError | undefined {
+    return this.#queues.queueFor(pool, object)?.unavailableError;
+  }
+
   /** Queues an operation. Returns undefined if it was rejected with OVERLOADED. */
   operate(request: Request): Operation | undefined {
     const bytes = this.#bytes + request.bytes;
-    if (this.#operations.size >= MAX_PENDING_OPERATIONS || bytes > MAX_PENDING_BYTES) {
+    const load = Math.max(
+      (this.#operations.size + 1) / MAX_PENDING_OPERATIONS,
+      bytes / MAX_PENDING_BYTES,
+    );
+    const { pool, object, failFast } = request;
+    if (load > 1 || (load > 0.5 && !failFast && this.findOutage(pool, object))) {
       const text = `too many pending operations (${this.#operations.size}); this one was not sent, retry later`;
       request.reject(new ClusterError("OVERLOADED", text));
       return undefined;
@@ -115,12 +132,15 @@ export class Objecter {
     message: ClientMessage,
     data: Uint8Array,
   ): void {
+    if (message.type === "backoff") operation.backoffCount += 1;
     if (!this.#isCurrent(operation, attempt)) return;
     const { resolve, reject } = operation.request;
+    // After a new map, the response may come from an earlier interval than the queue's.
+    const sender = operation.queue?.isSent(operation) ? operation.queue : undefined;
     switch (message.type) {
       case "operationResult": {
         const { version, results } = message;
-        operation.queue?.clearStallReason();
+        sender?.markActive();
         this.#remove(operation);
         if (countBytesRead(results) === data.byteLength) {
           resolve({ type: "done", version, results, data });
@@ -129,10 +149,19 @@ export class Objecter {
       }
       case "failed": {
         const { code, step, detail } = message;
+        // An OSD returns these two codes even if the PG is inactive.
+        if (code !== "INVALID" && code !== "BLOCKED") sender?.markActive();
         this.#remove(operation);
         resolve({ type: "failed", failure: { code, step, detail } });
         return;
       }
+      case "backoff":
+        if (sender === undefined) this.#failIfUnavailable(operation);
+        else {
+          this.#backOff(sender, message.isUnavailable);
+          this.#watchPg(sender);
+        }
+        return;
       case "retarget": {
         const { epoch = -1 } = this.map ?? {};
         const isOsdAhead = message.epoch > epoch;
@@ -146,6 +175,14 @@ export class Objecter {
     }
   }
 
+  /** Handles the response to `waitForPg`. If there is none, the operations are sent again. */
+  onPgStatus(queue: PgQueue, message: ClientMessage | undefined): void {
+    if (!queue.isAwaitingPg) return;
+    if (message?.type === "pgActive") queue.markActive();
+    if (message?.type === "backoff") this.#backOff(queue, message.isUnavailable);
+    else queue.endBackoff();
+  }
+
   /** Handles an attempt that ended without a response. */
   onError(operation: Operation, attempt: number, error: ClusterError): void {
     if (!this.#isCurrent(operation, attempt)) return;
@@ -154,7 +191,7 @@ export class Objecter {
   }
 
   /** Abandons an operation and rejects its promise. */
-  fail(operation: Operation, error: ClusterError): void {
+  fail(operation: Operation, error: Error): void {
     if (!this.#operations.has(operation.sequence)) return;
     this.#remove(operation);
     operation.request.reject(error);
@@ -162,6 +199,7 @@ export class Objecter {
 
   failAll(error: ClusterError): void {
     for (const operation of [...this.#operations.values()]) this.fail(operation, error);
+    for (const queue of this.#queues.list()) queue.drain();
   }
 
   tick(nowMs: number): void {
@@ -182,10 +220,25 @@ export class Objecter {
     const queue = this.#queues.queueFor(pool, object);
     if (queue !== undefined) {
       queue.push(operation);
+      this.#failIfUnavailable(operation);
       return;
     }
     operation.queue = undefined;
     this.fail(operation, new ClusterError("POOL_MISSING", `pool ${pool} was deleted`));
+  }
+
+  #backOff(queue: PgQueue, isUnavailable: boolean): void {
+    queue.backOff(isUnavailable);
+    for (const operation of queue.listUnsent()) this.#failIfUnavailable(operation);
+  }
+
+  /** A write that may have executed stays pending, because only a resend reveals its outcome. */
+  #failIfUnavailable(operation: Operation): void {
+    const { queue, request, attempt, backoffCount } = operation;
+    const error = queue?.unavailableError;
+    if (error === undefined || !request.failFast) return;
+    if (attempt === backoffCount || request.steps.every(({ type }) => READ_STEPS.has(type)))
+      this.fail(operation, error);
   }
 
   #buildMessage({ sequence, queue, request }: Operation): Operate {

@@ -3,13 +3,19 @@
  *
  * A queue holds one PG's pending operations in call order, for as long as the PG's mapping is
  * unchanged. The sent operations always precede the unsent ones, so resending starts at the front.
+ *
+ * An inactive PG answers with a backoff, after which its operations wait here and use no part of the
+ * OSD's window. The PG could activate between two operations, so those on one object are pipelined
+ * only once it is known to be active. It then stays active until its mapping changes (invariant O4).
  */
 import { assert } from "../base/assert.ts";
 import type { OsdId, PoolId } from "../base/ids.ts";
+import { PgUnavailableError } from "../base/pg-unavailable.ts";
 import { TransientMap } from "../base/transient-map.ts";
+import { Waiters } from "../base/waiters.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import { placementOf } from "../map/osd-map-placement.ts";
-import type { PgId } from "../map/pg-id.ts";
+import { formatPgId, type PgId } from "../map/pg-id.ts";
 import { isSamePgMapping, type PgMapping, pgMappingOf } from "../map/pg-interval.ts";
 import { objectToPg, type PlacementPool } from "../map/pool.ts";
 import type { ObjectVersion } from "../message/object-version.ts";
@@ -18,9 +24,11 @@ import { findPrimary } from "./routing.ts";
 
 /**
  * Maximum operations in flight per PG. An OSD accepts a limited number of requests per connection,
- * and a few inactive PGs must not use them all up.
+ * and a few slow PGs must not use them all up.
  */
 export const MAX_IN_FLIGHT_PER_PG = 32;
+/** Leaves room for a stripe of another PG while one PG waits for a replica. */
+const MAX_IN_FLIGHT_BYTES_PER_PG = 16 << 20;
 /** Maximum operations in flight per OSD. Matches the OSD's limit per connection. */
 export const MAX_IN_FLIGHT_PER_OSD = 256;
 /**
@@ -50,6 +58,7 @@ export interface Request {
   readonly deadlineMs: number;
   /** Passed to the transport, which forwards a cancellation to the OSD. */
   readonly signal: AbortSignal | undefined;
+  readonly failFast?: boolean | undefined;
   readonly resolve: (result: OperationResult) => void;
   readonly reject: (error: Error) => void;
 }
@@ -59,6 +68,8 @@ export class Operation {
   readonly request: Request;
   /** Number of times sent. Responses to earlier attempts are ignored. */
   attempt = 0;
+  /** Number of attempts that got a backoff. Any other attempt may have executed. */
+  backoffCount = 0;
   queue: PgQueue | undefined;
 
   constructor(sequence: number, request: Request) {
@@ -128,6 +139,7 @@ export interface PgQueueOptions {
   /** The primary's window, or undefined if the PG has no usable primary. */
   readonly window: OsdWindow | undefined;
   readonly stallReason: string;
+  readonly isUnavailable?: boolean;
 }
 
 export class PgQueue {
@@ -137,18 +149,25 @@ export class PgQueue {
   #stallReason: string;
   /**
    * "sending": operations are sent as the windows allow. Otherwise nothing is in flight, and the
-   * queue waits for the next tick or the next map.
+   * queue waits for the next tick, the next map or the PG's activation.
    */
-  #state: "sending" | "awaitingTick" | "awaitingMap";
+  #state: "sending" | "awaitingTick" | "awaitingMap" | "awaitingPg";
   readonly #sent = new TransientMap<number, Operation>();
+  #sentBytes = 0;
   #unsent: Operation[] = [];
+  #isActive = false;
+  /** The objects whose operation in flight may still get a backoff. */
+  readonly #unconfirmed = new Set<string>();
+  /** Set while the PG is unavailable. */
+  #outage: { readonly error: PgUnavailableError; readonly ended: Waiters } | undefined;
 
-  constructor({ pg, mapping, window, stallReason }: PgQueueOptions) {
+  constructor({ pg, mapping, window, stallReason, isUnavailable }: PgQueueOptions) {
     this.pg = pg;
     this.mapping = mapping;
     this.window = window;
     this.#stallReason = stallReason;
     this.#state = window === undefined ? "awaitingMap" : "sending";
+    if (isUnavailable) this.#beginOutage();
   }
 
   /** Why the PG is not responding, for timeout messages. Empty if unknown. */
@@ -164,10 +183,26 @@ export class PgQueue {
     return this.#state === "awaitingMap";
   }
 
+  get isAwaitingPg(): boolean {
+    return this.#state === "awaitingPg";
+  }
+
+  /** Undefined unless the PG is known to be unavailable. */
+  get unavailableError(): PgUnavailableError | undefined {
+    return this.#outage?.error;
+  }
+
+  listUnsent(): Operation[] {
+    return [...this.#unsent];
+  }
+
   /** The operation to send next, if the OSD's window has room. */
   get next(): Operation | undefined {
     if (this.#state !== "sending" || this.#sent.size >= MAX_IN_FLIGHT_PER_PG) return undefined;
-    return this.#unsent[0];
+    const next = this.#unsent[0];
+    if (next === undefined || this.#sent.size === 0) return next;
+    if (this.#unconfirmed.has(next.request.object)) return undefined;
+    return this.#sentBytes + next.request.bytes <= MAX_IN_FLIGHT_BYTES_PER_PG ? next : undefined;
   }
 
   isSent(operation: Operation): boolean {
@@ -180,20 +215,39 @@ export class PgQueue {
     this.#notifyWindow();
   }
 
-  /** Call when the PG has responded. */
-  clearStallReason(): void {
+  /** Call when the PG has executed a request that this queue sent. */
+  markActive(): void {
+    this.#isActive = true;
     this.#stallReason = "";
+  }
+
+  /** Stops sending until `endBackoff`. */
+  backOff(isUnavailable: boolean): void {
+    assert(this.pg !== undefined, "a queue that gets a backoff must have a PG");
+    this.#stopSending("awaitingPg", `PG ${formatPgId(this.pg)} is not active`);
+    if (isUnavailable && this.#outage === undefined) this.#beginOutage();
+  }
+
+  endBackoff(): void {
+    this.#state = "sending";
+    this.#endOutage();
+    this.#notifyWindow();
   }
 
   /** Marks the next operation as sent. Only the window calls this. */
   takeNext(): void {
     const operation = this.#unsent.shift();
-    if (operation !== undefined) this.#sent.set(operation.sequence, operation);
+    if (operation === undefined) return;
+    this.#sent.set(operation.sequence, operation);
+    this.#sentBytes += operation.request.bytes;
+    if (!this.#isActive) this.#unconfirmed.add(operation.request.object);
   }
 
   /** Removes an operation that has completed or been abandoned. */
   remove(operation: Operation): void {
     if (this.#sent.delete(operation.sequence)) {
+      this.#sentBytes -= operation.request.bytes;
+      this.#unconfirmed.delete(operation.request.object);
       this.window?.release(operation);
     } else {
       const index = this.#unsent.indexOf(operation);
@@ -205,12 +259,7 @@ export class PgQueue {
 
   /** Stops sending, and moves the operations in flight back to the front of the queue. */
   pause(until: "tick" | "map", stallReason: string): void {
-    this.#stallReason = stallReason;
-    this.#state = until === "tick" ? "awaitingTick" : "awaitingMap";
-    for (const operation of this.#sent.values()) this.window?.release(operation);
-    this.#unsent = [...this.#sent.values(), ...this.#unsent];
-    this.#sent.clear();
-    this.#notifyWindow();
+    this.#stopSending(until === "tick" ? "awaitingTick" : "awaitingMap", stallReason);
   }
 
   resume(): void {
@@ -221,9 +270,34 @@ export class PgQueue {
   /** Retires the queue and returns its operations in order. */
   drain(): Operation[] {
     this.pause("map", this.#stallReason);
+    this.#endOutage();
     const operations = this.#unsent;
     this.#unsent = [];
     return operations;
+  }
+
+  #stopSending(state: "awaitingTick" | "awaitingMap" | "awaitingPg", stallReason: string): void {
+    this.#stallReason = stallReason;
+    this.#state = state;
+    for (const operation of this.#sent.values()) this.window?.release(operation);
+    this.#unsent = [...this.#sent.values(), ...this.#unsent];
+    this.#sent.clear();
+    this.#sentBytes = 0;
+    this.#unconfirmed.clear();
+    this.#notifyWindow();
+  }
+
+  #beginOutage(): void {
+    const ended = new Waiters();
+    const error = new PgUnavailableError(this.#stallReason, async (signal) => {
+      if (this.#outage?.ended === ended) await ended.wait(signal);
+    });
+    this.#outage = { error, ended };
+  }
+
+  #endOutage(): void {
+    this.#outage?.ended.wakeAll();
+    this.#outage = undefined;
   }
 
   #notifyWindow(): void {
@@ -270,7 +344,8 @@ export class PgQueues {
       const mapping = pgMappingOf(map, pg);
       const { osd, reason } = findPrimary(map, pg, mapping);
       const window = osd === undefined ? undefined : this.#windowFor(osd);
-      queue = new PgQueue({ pg, mapping, window, stallReason: reason });
+      const isUnavailable = osd === undefined && !map.flags.has("pause");
+      queue = new PgQueue({ pg, mapping, window, stallReason: reason, isUnavailable });
       poolQueues.queues.set(pg.seed, queue);
     }
     return queue;
@@ -283,22 +358,27 @@ export class PgQueues {
   onMap(map: OsdMap, isConsecutive: boolean): Operation[] {
     const previous = this.#map;
     const canKeepQueues = isConsecutive && previous?.flags.has("pause") === map.flags.has("pause");
-    const oldQueues = [...this.#pools.values()].flatMap(({ queues }) => [...queues.values()]);
+    const oldQueues = this.list();
     const waiting = this.#unmapped.drain();
     this.#map = map;
     this.#pools = new Map();
     this.#unmapped = createUnmappedQueue(`pool does not exist in map epoch ${map.epoch}`);
     for (const queue of oldQueues) {
-      if (queue.isEmpty) continue;
+      if (queue.isEmpty && !queue.isAwaitingPg && queue.unavailableError === undefined) continue;
       if (!(canKeepQueues && this.#keep(map, queue))) waiting.push(...queue.drain());
     }
     return waiting;
   }
 
+  list(): PgQueue[] {
+    return [...this.#pools.values()].flatMap(({ queues }) => [...queues.values()]);
+  }
+
   /** Carries a queue over to the new map if its PG's mapping is unchanged. */
   #keep(map: OsdMap, queue: PgQueue): boolean {
     const { pg, mapping } = queue;
-    if (pg === undefined || queue.isAwaitingMap) return false;
+    if (pg === undefined) return false;
+    if (queue.isAwaitingMap && findPrimary(map, pg, mapping).osd !== undefined) return false;
     if (!isSamePgMapping(mapping, pgMappingOf(map, pg))) return false;
     const pool = this.#pools.get(pg.pool) ?? this.#addPool(map, pg.pool);
     pool?.queues.set(pg.seed, queue);

@@ -141,7 +141,7 @@ const PG_COMMANDS = [
 export type PgCommand = (typeof PG_COMMANDS)[number];
 
 export const CLIENT_MESSAGES = {
-  /** An object operation. The response is `operationResult`, `failed` or `retarget`. */
+  /** An object operation. The response is `operationResult`, `failed`, `retarget` or `backoff`. */
   operate: {
     id: 0x0400,
     body: messageBody({
@@ -175,6 +175,8 @@ export const CLIENT_MESSAGES = {
     id: 0x0403,
     body: messageBody({ pg: pgIdCodec, epoch: epochCodec, command: oneOf(...PG_COMMANDS) }),
   },
+  /** Waits briefly for a PG to activate. The response is `pgActive`, `backoff` or `retarget`. */
+  waitForPg: { id: 0x0408, body: messageBody({ pg: pgIdCodec, epoch: epochCodec }) },
 
   operationResult: {
     id: 0x0410,
@@ -188,6 +190,12 @@ export const CLIENT_MESSAGES = {
   failed: { id: 0x0411, body: versioned(1, failure) },
   /** Sent to the wrong OSD: the client must fetch a map of at least this epoch and resend. */
   retarget: { id: 0x0412, body: messageBody({ epoch: epochCodec }) },
+  /**
+   * The PG is inactive, and nothing was executed. `isUnavailable` is false while the PG is expected
+   * to finish peering soon.
+   */
+  backoff: { id: 0x0418, body: messageBody({ isUnavailable: bool }) },
+  pgActive: { id: 0x0419, body: messageBody({}) },
   pgDescription: { id: 0x0414, body: messageBody({ json: str }) },
   pgCommandDone: { id: 0x0415, body: messageBody({ text: str }) },
   objectList: {

@@ -2,7 +2,8 @@
  * Routes client and peer messages from the OSD's data port to their PGs.
  *
  * Messages from a newer epoch wait for that map. Messages from an old interval or incarnation are
- * rejected (invariant O5).
+ * rejected (invariant O5). An operation on an inactive PG gets a backoff, because waiting here would
+ * use up the limits of a connection that other PGs share.
  */
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Epoch, OsdId, PeerName, PoolId } from "../../cluster/base/ids.ts";
@@ -33,6 +34,11 @@ import type { MapTracker, PeerClient } from "./peer-client.ts";
 import type { PgRegistry } from "./pg-registry.ts";
 import { describePg } from "./pg-status.ts";
 
+/** How long a `waitForPg` request waits for activation. */
+const ACTIVATION_WAIT_MS = 1_000;
+/** A PG that has been peering for this long counts as unavailable. */
+const MAX_PEERING_MS = 5_000;
+
 type OsdResponse = OutboundMessage<OsdMessage>;
 /** A message from another OSD about one PG. */
 type PgMessage = Extract<OsdMessage, { readonly since: Epoch }>;
@@ -50,8 +56,6 @@ export interface DispatcherOptions {
 
 export class Dispatcher implements TransportHandler<OsdMessage> {
   readonly #options: DispatcherOptions;
-  /** Number of requests in `#findActivePrimary`, for any PG. */
-  #waitingCount = 0;
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
@@ -77,6 +81,10 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
         await maps.waitForEpoch(message.epoch, context);
         this.#checkPoolAccess(principal, message.pg.pool);
         return await this.#list(message, context);
+      case "waitForPg":
+        await maps.waitForEpoch(message.epoch, context);
+        this.#checkPoolAccess(principal, message.pg.pool);
+        return await this.#waitForPg(message);
       case "describePg":
         return { message: await this.#describe(message, context) };
       case "pgCommand":
@@ -208,11 +216,36 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     }
     const blocked = checkBlocklist(maps.map, from);
     if (blocked !== undefined) return { message: { type: "failed", ...blocked } };
-    operation.step("waiting for PG");
-    return await this.#withActivePrimary(message, context, (primary) => {
-      operation.step("executing");
-      return primary.operate({ client: from, operation: message, hash, payload });
-    });
+    const primary = this.#findActivePrimaryNow(message);
+    if (primary === undefined) return this.#refuse(message);
+    operation.step("executing");
+    try {
+      return await primary.operate({ client: from, operation: message, hash, payload });
+    } catch (error) {
+      return this.#retargetAfter(error);
+    }
+  }
+
+  async #waitForPg(target: OsdMessageOf<"waitForPg">): Promise<OsdResponse> {
+    const timeout = new AbortController();
+    const timer = this.#options.host.clock.after(ACTIVATION_WAIT_MS, () => timeout.abort());
+    try {
+      const primary = await this.#findActivePrimary(target, timeout);
+      return primary === undefined ? this.#refuse(target) : { message: { type: "pgActive" } };
+    } catch (error) {
+      return this.#retargetAfter(error);
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  /** Returns the response to a request for which this OSD is not the active primary. */
+  #refuse({ pg: id, epoch }: Pick<Operate, "pg" | "epoch">): OsdResponse {
+    const { host, pgs } = this.#options;
+    const pg = pgs.get(id);
+    if (pgs.primaryOf(id) !== host.self || epoch < (pg?.local.sameIntervalSince ?? 0))
+      return this.#retarget();
+    return { message: { type: "backoff", isUnavailable: isPgUnavailable(pg) } };
   }
 
   /** Throws FORBIDDEN unless the peer may use the pool (invariant S2). */
@@ -280,33 +313,20 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     handle: (primary: Primary) => Promise<OsdResponse>,
   ): Promise<OsdResponse> {
     try {
-      let primary = this.#findActivePrimaryNow(target);
-      if (primary === undefined) {
-        this.#waitingCount += 1;
-        try {
-          primary = await this.#findActivePrimary(target, context);
-        } finally {
-          this.#waitingCount -= 1;
-        }
-      }
+      const primary = await this.#findActivePrimary(target, context);
       return primary === undefined ? this.#retarget() : await handle(primary);
     } catch (error) {
-      if (!(error instanceof IntervalEnded)) throw error;
-      this.#options.host.log.debug("interval ended; asking the client to retarget", {
-        pg: formatPgId(target.pg),
-      });
-      return this.#retarget();
+      return this.#retargetAfter(error);
     }
   }
 
   /**
    * Returns undefined unless this OSD is the primary in the interval that the client targeted.
-   * Waits if that interval has not started yet, because a rejected operation could be overtaken by
-   * the client's next operation.
+   * Waits if that interval has not started yet.
    */
   async #findPrimary(
     { pg: id, epoch }: Pick<Operate, "pg" | "epoch">,
-    context: RequestContext,
+    context: Pick<RequestContext, "signal">,
   ): Promise<Primary | undefined> {
     const { host, pgs } = this.#options;
     for (;;) {
@@ -325,7 +345,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
    */
   async #findActivePrimary(
     target: Pick<Operate, "pg" | "epoch">,
-    context: RequestContext,
+    context: Pick<RequestContext, "signal">,
   ): Promise<Primary | undefined> {
     const primary = await this.#findPrimary(target, context);
     if (primary === undefined || primary.phase === "active") return primary;
@@ -333,15 +353,16 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     return context.signal.aborted ? undefined : primary;
   }
 
-  /**
-   * Synchronous fast path of `#findActivePrimary`. It is disabled while any request is waiting, so
-   * that a new request cannot overtake one that PG activation has woken but that has not yet run.
-   */
   #findActivePrimaryNow({ pg: id, epoch }: Pick<Operate, "pg" | "epoch">): Primary | undefined {
-    if (this.#waitingCount > 0) return undefined;
     const pg = this.#options.pgs.get(id);
     const isActive = pg?.primary?.phase === "active" && epoch >= pg.local.sameIntervalSince;
     return isActive ? pg.primary : undefined;
+  }
+
+  /** Rethrows any error but IntervalEnded. */
+  #retargetAfter(error: unknown): OsdResponse {
+    if (!(error instanceof IntervalEnded)) throw error;
+    return this.#retarget();
   }
 
   #retarget(): OsdResponse & { readonly message: OsdMessageOf<"retarget"> } {
@@ -351,6 +372,13 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   #staleResponse(): OsdMessage {
     return { type: "staleInterval", epoch: this.#options.maps.map.epoch };
   }
+}
+
+/** Whether an inactive PG may stay so. A primary without the PG depends on an OSD that has it. */
+function isPgUnavailable(pg: Pg | undefined): boolean {
+  if (pg?.primary === undefined) return pg?.knowsInterval !== true;
+  const { blocker, interval } = pg.primary;
+  return blocker !== undefined || !interval.hasMinSize || interval.ageMs >= MAX_PEERING_MS;
 }
 
 function payloadBytes(payload: OsdResponse["payload"] = []): number {

@@ -15,7 +15,7 @@ export const MAX_SLOWEST_OPERATIONS = 20;
 const SLOWEST_RETENTION_MS = 3_600_000;
 
 export interface TrackedOperation {
-  /** Records the start of a step, such as "waiting for PG". */
+  /** Records the start of a step, such as "executing". */
   step(what: string): void;
   /** Must be called whether the operation succeeds or fails. */
   end(): void;

@@ -233,7 +233,7 @@ export const osdRegistry = createRegistry(
     if (role === "osd") return Object.hasOwn(PEER_MESSAGES, type);
     if (role === "admin") return Object.hasOwn(CLIENT_MESSAGES, type);
     if (type === "operate") return !request.object.startsWith(SNAPSHOT_OBJECT_PREFIX);
-    return type === "listObjects";
+    return type === "listObjects" || type === "waitForPg";
   },
 );
 export type OsdMessage = MessageOf<typeof osdRegistry>;

@@ -28,16 +28,19 @@ const CONTROLLER: Table = {
     ack osdCreated rejected notController probed connectedBack commandDone impact certificate
     status health pgs osdDf poolDf progress quorum pgMap`,
 };
-const OBJECT_RESPONSES = "operationResult failed retarget pgDescription pgCommandDone objectList";
+const OBJECT_RESPONSES =
+  "operationResult failed retarget backoff pgActive pgDescription pgCommandDone objectList";
 const OSD: Table = {
-  "monitor admin gateway client nbd nfs": "operate listObjects",
+  "monitor admin gateway client nbd nfs": "operate listObjects waitForPg",
   "monitor admin": `describePg pgCommand ${OBJECT_RESPONSES}`,
   "monitor osd": `
     queryInfo info queryLog log activate activated queryMissing missing history notify notifyAck
     staleInterval replicate replicated pull pulled push pushed scan scanned backfillProgress done
     scrub scrubbed reserve reserved release lease leased`,
 };
-const CLIENT: Table = { monitor: `operate listObjects describePg pgCommand ${OBJECT_RESPONSES}` };
+const CLIENT: Table = {
+  monitor: `operate listObjects waitForPg describePg pgCommand ${OBJECT_RESPONSES}`,
+};
 const MONITOR: Table = {
   monitor: `
     hello form preVote preVoteReply prepare promise nack accept accepted heartbeat heartbeatAck

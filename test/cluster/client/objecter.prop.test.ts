@@ -40,11 +40,15 @@ class Simulation {
   readonly cluster = new FakeCluster(START);
   readonly calls: { readonly object: string; readonly sequence: number }[] = [];
   readonly outcomes = new Map<number, string[]>();
-  readonly objecter = new Objecter(1, (osd, message, operation) => {
-    const sent = { operation, attempt: operation.attempt, message };
-    this.connectionTo(osd).requests.push(sent);
-    this.connectionTo(osd).open.add(sent);
-  });
+  readonly objecter = new Objecter(
+    1,
+    (osd, message, operation) => {
+      const sent = { operation, attempt: operation.attempt, message };
+      this.connectionTo(osd).requests.push(sent);
+      this.connectionTo(osd).open.add(sent);
+    },
+    () => {},
+  );
   readonly #connections = new Map<OsdId, Connection>();
   /** Requests from broken connections that their OSDs may still read. */
   readonly #staleRequests: { readonly osd: OsdId; readonly requests: SentRequest[] }[] = [];

@@ -1,7 +1,8 @@
-import { beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
+import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import { MAX_PENDING_OPERATIONS, Objecter } from "../../../cluster/client/objecter.ts";
 import {
   MAX_IN_FLIGHT_BYTES_PER_OSD,
@@ -11,6 +12,7 @@ import {
   OsdWindow,
   PgQueue,
   PgQueues,
+  type Request,
 } from "../../../cluster/client/pg-queue.ts";
 import { locate } from "../../../cluster/client/routing.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -30,17 +32,22 @@ let objecter: Objecter;
 
 beforeEach(() => {
   [sent, messages, outcomes] = [[], [], []];
-  objecter = new Objecter(1, (osd, message) => {
-    messages.push(message);
-    sent.push(`osd.${osd} #${message.sequence} e${message.epoch}`);
-  });
+  objecter = new Objecter(
+    1,
+    (osd, message) => {
+      messages.push(message);
+      sent.push(`osd.${osd} #${message.sequence} e${message.epoch}`);
+    },
+    () => {},
+  );
 });
 
-function operate(object = "a", { pool = POOL, deadlineMs = 1e9 } = {}): Operation {
+function operate(object = "a", overrides: Partial<Request> = {}): Operation {
   const operation = objecter.operate({
-    ...fakeRequest({ pool, object, deadlineMs }),
+    ...fakeRequest({ pool: POOL, object, deadlineMs: 1e9 }),
     resolve: ({ type }) => outcomes.push(type),
     reject: (error) => outcomes.push(error.message),
+    ...overrides,
   });
   return operation as Operation;
 }
@@ -71,6 +78,14 @@ function respond(
 const primary = locate(MAP, POOL, "a")?.acting.primary;
 const other = [0, 1, 2].find((osd) => osd !== primary) ?? 0;
 
+const NAMES = Array.from({ length: 200 }, (_, index) => `${index}`).filter(
+  (name) => locate(MAP, POOL, name)?.acting.primary === primary,
+);
+const seedOf = (name: string) => locate(MAP, POOL, name)?.pg.seed;
+/** Objects that have the same primary as "a". */
+const SAME_PG = NAMES.find((name) => seedOf(name) === seedOf("a"));
+const OTHER_PG = NAMES.find((name) => seedOf(name) !== seedOf("a"));
+
 /** Returns a map in which pg_temp makes `osd` the primary of object "a". */
 function withPrimary(map: OsdMap, osd: number | undefined): OsdMap {
   const { pg } = locate(map, POOL, "a") ?? { pg: { pool: POOL, seed: 0 } };
@@ -94,6 +109,7 @@ describe("an operation", () => {
   test("carries the lowest pending sequence number", () => {
     objecter.onMap(MAP, false);
     const [first, second, third] = [operate(), operate(), operate()];
+    first.queue?.markActive();
     objecter.flush();
     respond(second);
     operate();
@@ -110,6 +126,7 @@ describe("an operation", () => {
   test("is resent, along with later operations, at the first tick after its connection is lost", () => {
     objecter.onMap(MAP, false);
     const [first, second] = [operate(), operate()];
+    first.queue?.markActive();
     objecter.flush();
     objecter.onError(first, 1, LOST);
     operate();
@@ -186,6 +203,61 @@ describe("an operation", () => {
   });
 });
 
+describe("an inactive PG", () => {
+  const UNAVAILABLE = { type: "backoff", isUnavailable: true } as const;
+  const activate = ({ queue }: Operation) =>
+    objecter.onPgStatus(queue as PgQueue, { type: "pgActive" });
+
+  test("cannot reorder the operations on an object by activating between them", () => {
+    const first = sendFirst();
+    operate();
+    expect(flush()).toEqual([]);
+    respond(first, { type: "backoff", isUnavailable: false });
+    objecter.tick(100);
+    expect(flush()).toEqual([]);
+    activate(first);
+    expect(flush()).toEqual([`osd.${primary} #1 e1`, `osd.${primary} #2 e1`]);
+  });
+
+  test.each([1, 4 << 20])(
+    "leaves the window and the pending limits to other PGs (%i bytes)",
+    (bytes) => {
+      respond(sendFirst(), UNAVAILABLE);
+      while (outcomes.length === 0) operate("a", { bytes });
+      operate(OTHER_PG, { bytes: MAX_IN_FLIGHT_BYTES_PER_OSD });
+      objecter.flush();
+      expect(messages.map(({ object }) => object)).toEqual(["a", OTHER_PG]);
+    },
+  );
+
+  test("fails a failFast operation, and reports when to try again", async () => {
+    objecter.onMap(MAP, false);
+    const [reject, onAvailable] = [vi.fn(), vi.fn()];
+    const first = operate("a", { failFast: true, steps: [{ type: "remove" }], reject });
+    objecter.flush();
+    respond(first, UNAVAILABLE);
+    const available = reject.mock.lastCall?.[0].untilAvailable().then(onAvailable);
+    objecter.onMap(withFlags(MAP, "noout"), true);
+    operate("a", { failFast: true, reject });
+    expect(reject.mock.calls.flat()).toEqual(Array(2).fill(expect.any(PgUnavailableError)));
+    await new Promise(setImmediate);
+    expect(onAvailable).not.toHaveBeenCalled();
+    activate(first);
+    await available;
+  });
+
+  test("does not fail a write that may have executed", () => {
+    objecter.onMap(MAP, false);
+    const write = operate("a", { failFast: true, steps: [{ type: "remove" }] });
+    objecter.flush();
+    objecter.onError(write, 1, LOST);
+    objecter.tick(100);
+    objecter.flush();
+    respond(write, UNAVAILABLE);
+    expect(outcomes).toEqual([]);
+  });
+});
+
 describe("a new map", () => {
   test("does not resend operations whose PG is unchanged", () => {
     objecter.onMap(MAP, false);
@@ -198,7 +270,7 @@ describe("a new map", () => {
   test("resends a PG's operations if its mapping changed or epochs were skipped", () => {
     objecter.onMap(MAP, false);
     operate();
-    operate();
+    operate(SAME_PG);
     objecter.flush();
     const away = withPrimary(MAP, other);
     objecter.onMap(away, true);
@@ -271,7 +343,7 @@ describe("PG queues", () => {
 
   function push(queue: PgQueue, bytes = 1): Operation {
     sequence += 1;
-    const operation = new Operation(sequence, fakeRequest({ bytes }));
+    const operation = new Operation(sequence, fakeRequest({ bytes, object: `${sequence}` }));
     queue.push(operation);
     return operation;
   }
@@ -304,6 +376,14 @@ describe("PG queues", () => {
     slow.remove(operations[6] as Operation);
     expect(wakeCount).toBe(1);
     expect(takeAll()).toHaveLength(1);
+  });
+
+  test("a PG that does not respond leaves room for a stripe of another", () => {
+    const slow = queueOf(0);
+    for (let count = 0; count < 8; count++) push(slow, 4 << 20);
+    takeAll();
+    push(queueOf(1), 4 << 20);
+    expect(takeAll()).toEqual([9]);
   });
 
   test("an operation larger than the in-flight byte limit is sent alone and is not overtaken", () => {

@@ -203,12 +203,17 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/overtakes-waiting-operation",
     invariant: "A client's operations on one object execute in the order in which they arrive.",
-    file: "osd/daemon/dispatcher.ts",
-    find: "if (this.#waitingCount > 0) return undefined;",
-    replace: "if (this.#waitingCount < 0) return undefined;",
-    killedBy: {
-      test: "test/osd/daemon/dispatcher.test.ts",
-      title: "does not overtake one that was waiting",
-    },
+    file: "cluster/client/pg-queue.ts",
+    find: "if (this.#unconfirmed.has(next.request.object)) return undefined;",
+    replace: "",
+    killedBy: { test: "test/cluster/client/objecter.test.ts", title: "by activating between them" },
+  },
+  {
+    name: "replication/fails-fast-after-lost-response",
+    invariant: "O4: A write is reported as not executed only if every attempt got a backoff.",
+    file: "cluster/client/objecter.ts",
+    find: "attempt === backoffCount",
+    replace: "attempt >= backoffCount",
+    killedBy: { test: "test/cluster/client/objecter.test.ts", title: "may have executed" },
   },
 ];

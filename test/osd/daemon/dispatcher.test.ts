@@ -1,5 +1,4 @@
 import { describe, expect, test, vi } from "vitest";
-import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, fenceableName, type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { call } from "../../../cluster/client/class/class-method.ts";
@@ -14,6 +13,12 @@ function createRequest(pg: PgId, clientEpoch: number) {
   const header = { pg, epoch: epoch(clientEpoch), object: "a", sequence: 1, oldestInFlight: 1 };
   const message = { type: "operate", ...header, steps: CREATE } as const;
   return { from: CLIENT, message, payload: EMPTY_BYTES };
+}
+
+async function waitForPg(cluster: PgCluster, osd: OsdId) {
+  const message = { type: "waitForPg", pg: cluster.pg, epoch: cluster.map.epoch } as const;
+  const response = cluster.request(CLIENT, osd, { message, payload: EMPTY_BYTES }, 5_000);
+  return (await cluster.waitFor(response))?.message;
 }
 
 describe("an operation", () => {
@@ -32,24 +37,18 @@ describe("an operation", () => {
     expect(response?.message.type).toBe("retarget");
   });
 
-  test("that arrives as its PG activates does not overtake one that was waiting", async () => {
+  test("gets a backoff while its PG peers, and waitForPg reports the activation", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
     const [first, , third] = cluster.acting as ThreeOsds;
     const previous = cluster.primary;
     cluster.stop(third);
     await cluster.until("a new interval", () => ![previous, undefined].includes(cluster.primary));
-    const primary = assertDefined(cluster.primary, "the primary");
-    expect(primary.phase).not.toBe("active");
     const context = { signal: new AbortController().signal, deadlineMs: Number.POSITIVE_INFINITY };
-    const append = (sequence: number) => {
-      const { from, message } = createRequest(cluster.pg, cluster.map.epoch);
-      const payload = utf8(`${sequence}`);
-      const request = { from, message: { ...message, sequence, steps: APPEND }, payload };
-      return cluster.osd(first).handleRequest(request, context);
-    };
-    const later = primary.untilActive().then(() => append(2));
-    await cluster.waitFor(Promise.all([append(1), later]));
-    expect(await cluster.get("a")).toBe("12");
+    const request = createRequest(cluster.pg, cluster.map.epoch);
+    const { message } = await cluster.osd(first).handleRequest(request, context);
+    expect(message).toEqual({ type: "backoff", isUnavailable: false });
+    expect(await waitForPg(cluster, first)).toEqual({ type: "pgActive" });
+    expect(await cluster.get("a")).toBe("NOT_FOUND");
   });
 
   test("from a newer epoch waits for that map", async () => {
@@ -116,23 +115,15 @@ describe("an operation", () => {
     expect(await cluster.get("a")).toBe("xx");
   });
 
-  test("that waits for an inactive PG ends when its request is aborted", async () => {
+  test("does not wait at the OSD if its PG is below min_size", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
     const [first, second, third] = cluster.acting as ThreeOsds;
     cluster.stop(second);
     cluster.stop(third);
     await cluster.until("a peered PG", () => cluster.primary?.phase === "peered");
-
-    const request = createRequest(cluster.pg, cluster.map.epoch);
-    const controller = new AbortController();
-    const context = { signal: controller.signal, deadlineMs: Number.POSITIVE_INFINITY };
-    const onSettled = vi.fn();
-    void cluster.osd(first).dispatcher.handleRequest(request, context).then(onSettled);
-    await cluster.advance(5_000);
-    expect(onSettled).not.toHaveBeenCalled();
-    controller.abort();
-    await cluster.advance(10);
-    expect(onSettled).toHaveBeenCalled();
+    const backoff = { type: "backoff", isUnavailable: true };
+    expect(await cluster.waitFor(cluster.sendOnce(first, "a", CREATE))).toMatchObject(backoff);
+    expect(await waitForPg(cluster, first)).toEqual(backoff);
   });
 });
 

@@ -327,7 +327,7 @@ export class PgCluster implements OsdEnvironment {
       const pending =
         primary !== undefined && this.sendOnce(primary, object, steps, { ...options, sequence });
       const response = await pending;
-      if (response && response.type !== "retarget") return response;
+      if (response && response.type !== "retarget" && response.type !== "backoff") return response;
       await this.sleep(20);
     }
   }

@@ -40,7 +40,10 @@ export class PrimaryChecker {
         const response = await handler.handleRequest(received, context);
         const { message } = received;
         this.requestCounts.set(message.type, (this.requestCounts.get(message.type) ?? 0) + 1);
-        if (message.type === "operate" && response.message.type !== "retarget") {
+        if (
+          message.type === "operate" &&
+          !["retarget", "backoff"].includes(response.message.type)
+        ) {
           this.#checkResponse(osdNode, message);
         }
         return response;
