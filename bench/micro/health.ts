@@ -201,6 +201,7 @@ function measure(scale: Scale, progress: Progress): Measurement[] {
       pgNumRecommendations,
       servers: [],
       jobAlerts: [],
+      damage: [],
       epochsKept: 1,
       minRequiredEpoch: minEpoch,
       poolSizeDefault: 3,

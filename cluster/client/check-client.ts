@@ -7,11 +7,12 @@
 import { type Clock, sleep } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import type { PoolId } from "../base/ids.ts";
+import { isInLostPg } from "../map/lost-pgs.ts";
 import { formatPgId, type PgId } from "../map/pg-id.ts";
 import { objectHashOf, pgOfHash } from "../map/pool.ts";
 import type { PoolInfo } from "../map/pool-info.ts";
 import type { ClusterClient } from "./cluster-client.ts";
-import type { CheckContext } from "./damage.ts";
+import { type CheckContext, isUnavailable } from "./damage.ts";
 import { listPage } from "./list-page.ts";
 
 /** How long a PG may take to become active. It covers the failover of a primary. */
@@ -26,6 +27,8 @@ export interface PgStatus {
   readonly state: string;
   readonly intervalSince: number;
   readonly isScrubRequested: boolean;
+  readonly unfound: readonly string[];
+  readonly mightHaveUnfound?: readonly unknown[];
   readonly inconsistent: readonly {
     readonly object: string;
     readonly copies: readonly { readonly state: string }[];
@@ -42,11 +45,14 @@ export interface CheckClientOptions {
   readonly signal: AbortSignal;
 }
 
+/** The objects of a PG that scrub or recovery could not repair. */
+type Defects = ReadonlyMap<string, "corrupt" | "inconsistent" | "unfound">;
+
 type Methods = CheckContext["client"];
 
 export class CheckClient implements Methods {
   readonly #options: CheckClientOptions;
-  readonly #inconsistent = new Map<string, Promise<PgStatus["inconsistent"]>>();
+  readonly #defects = new Map<string, Promise<Defects>>();
   readonly #unavailable = new Map<string, ClusterError>();
   readonly #pending = new Set<(reason: unknown) => void>();
 
@@ -57,8 +63,8 @@ export class CheckClient implements Methods {
   readonly operate: Methods["operate"] = async (address, steps, options) => {
     const { pool, object } = address;
     const pg = this.locate(pool, object);
-    const copies = (await this.requireActive(pg)).find((each) => each.object === object)?.copies;
-    if (copies?.every(({ state }) => state !== "there")) {
+    const defect = (await this.requireActive(pg)).get(object);
+    if (defect === "corrupt") {
       const detail = `object ${object} is corrupt on every replica`;
       return { type: "failed", failure: { code: "UNFOUND", step: 0, detail } };
     }
@@ -66,7 +72,7 @@ export class CheckClient implements Methods {
       this.#options.client.operate(address, steps, { timeoutMs: REQUEST_TIMEOUT_MS, ...options }),
     );
     const code = result.type === "failed" && result.failure.code;
-    if (code === "UNFOUND" || (code === "NOT_FOUND" && copies !== undefined)) {
+    if (code === "UNFOUND" || (code === "NOT_FOUND" && defect === "inconsistent")) {
       const problem = code === "UNFOUND" ? "unfound" : "inconsistent";
       const hint = `see kelp pg query ${formatPgId(pg)}`;
       throw new ClusterError("UNAVAILABLE", `object ${object} is ${problem}; ${hint}`);
@@ -80,8 +86,19 @@ export class CheckClient implements Methods {
       pool,
       pgNum: () => this.#requirePool(pool).pgNum,
       listPg: async (pg, page) => {
-        await this.requireActive(pg);
-        return this.#send(pg, () => this.#options.client.listPg(pg, page, REQUEST_TIMEOUT_MS));
+        try {
+          const defects = await this.requireActive(pg);
+          const { objects, cursor } = await this.#send(pg, () =>
+            this.#options.client.listPg(pg, page, REQUEST_TIMEOUT_MS),
+          );
+          return {
+            objects: objects.map((each) => (defects.has(each.name) ? { ...each, size: 0 } : each)),
+            cursor,
+          };
+        } catch (error) {
+          if (!options?.skipsUnavailable || !isUnavailable(error)) throw error;
+          return { objects: [], cursor: undefined };
+        }
       },
     });
 
@@ -93,11 +110,15 @@ export class CheckClient implements Methods {
     return { pool, seed: pgOfHash(info, objectHashOf(info, object)) };
   }
 
-  /** Returns the PG's inconsistent objects. Rejects with UNAVAILABLE. */
-  requireActive(pg: PgId): Promise<PgStatus["inconsistent"]> {
+  forgetScrubResults(): void {
+    this.#defects.clear();
+  }
+
+  /** Rejects with UNAVAILABLE. */
+  requireActive(pg: PgId): Promise<Defects> {
     const name = formatPgId(pg);
-    const objects = this.#inconsistent.get(name) ?? this.#waitUntilActive(pg);
-    this.#inconsistent.set(name, objects);
+    const objects = this.#defects.get(name) ?? this.#waitUntilActive(pg);
+    this.#defects.set(name, objects);
     return objects;
   }
 
@@ -106,15 +127,29 @@ export class CheckClient implements Methods {
     return JSON.parse(await this.#send(pg, () => this.#options.client.describePg(pg, timeoutMs)));
   }
 
-  async #waitUntilActive(pg: PgId): Promise<PgStatus["inconsistent"]> {
+  async #waitUntilActive(pg: PgId): Promise<Defects> {
     const { clock } = this.#options;
     const timeoutMs = this.#unavailable.size === 0 ? ACTIVE_TIMEOUT_MS : OUTAGE_TIMEOUT_MS;
     for (const deadlineMs = clock.nowMs() + timeoutMs; clock.nowMs() < deadlineMs; ) {
-      const { state, inconsistent } = await this.queryPg(pg, timeoutMs);
-      if (state.split("+").includes("active")) return inconsistent;
+      const status = await this.queryPg(pg, timeoutMs);
+      if (status.state.split("+").includes("active")) return this.#listDefects(pg, status);
       await sleep(clock, POLL_INTERVAL_MS);
     }
     throw this.#markUnavailable(pg);
+  }
+
+  #listDefects({ pool }: PgId, { unfound, mightHaveUnfound, inconsistent }: PgStatus): Defects {
+    const { map } = this.#options.client;
+    // In a lost PG, `kelp pg give-up-unfound` may still revert the object to an older version.
+    const isGone = (object: string) =>
+      mightHaveUnfound?.length === 0 && map !== undefined && !isInLostPg(map, pool, object);
+    return new Map([
+      ...inconsistent.map(({ object, copies }) => {
+        const hasReadableCopy = copies.some(({ state }) => state === "there");
+        return [object, hasReadableCopy ? "inconsistent" : "corrupt"] as const;
+      }),
+      ...unfound.map((object) => [object, isGone(object) ? "corrupt" : "unfound"] as const),
+    ]);
   }
 
   async #send<T>(pg: PgId, request: () => Promise<T>): Promise<T> {

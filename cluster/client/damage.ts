@@ -3,7 +3,7 @@
 import { type ClusterError, isClusterError } from "../base/error.ts";
 import type { PoolId } from "../base/ids.ts";
 import type { OmapEntry } from "../message/osd-op.ts";
-import type { ClusterClient, ObjectAddress } from "./cluster-client.ts";
+import type { ClusterClient, ListOptions, ObjectAddress } from "./cluster-client.ts";
 
 /** A unit that is checked, repaired and reported to `kelp health` as a whole. */
 export interface Subject {
@@ -52,7 +52,13 @@ export interface CheckContext {
    * Rejects with UNAVAILABLE if a PG does not respond, or if a down OSD may have the object. Any
    * operation on an object that is corrupt on every replica fails with UNFOUND.
    */
-  readonly client: Pick<ClusterClient, "operate" | "list" | "waitForEpoch">;
+  readonly client: Pick<ClusterClient, "operate" | "waitForEpoch"> & {
+    /** Corrupt and unfound objects are listed with size 0. */
+    readonly list: (
+      pool: PoolId,
+      options?: ListOptions & { readonly skipsUnavailable?: boolean },
+    ) => ReturnType<ClusterClient["list"]>;
+  };
   /** Whether the name belongs to a PG that was declared lost and has not been repaired since. */
   readonly isLost: (pool: PoolId, object: string) => boolean;
   readonly readBackup: (address: ObjectAddress) => Promise<ObjectBackup | undefined>;

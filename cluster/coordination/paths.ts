@@ -28,6 +28,8 @@
  *   /kelp/token/<id>          hashes of join tokens
  *   /kelp/volume-wakeup       the name of the last volume whose servers should reread the catalog
  *   /kelp/damage/<role>       damaged buckets, volumes and file systems
+ *   /kelp/backup/<pool>.<object>/<n>    backups of the catalogs and the key store
+ *   /kelp/repair              lock of `kelp check --repair`
  *   /kelp/mutes               muted health checks
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
@@ -76,6 +78,8 @@ export const CREDENTIALS_PATH = `${KELP}/auth`;
 export const HOSTS_PATH = `${KELP}/host`;
 export const TOKENS_PATH = `${KELP}/token`;
 export const VOLUME_WAKEUP_PATH = `${KELP}/volume-wakeup`;
+export const BACKUPS_PATH = `${KELP}/backup`;
+export const REPAIR_LOCK_PATH = `${KELP}/repair`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;
 export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;

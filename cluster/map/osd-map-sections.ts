@@ -170,6 +170,11 @@ export const SECTIONS: readonly Section[] = [
     ...pgRows(osdIdCodec),
   }),
   field("creating", NOT_UNDOABLE, { id: 12, name: "creation of PG", ...pgRows(epochCodec) }),
+  field("lostPgs", NOT_UNDOABLE, {
+    id: 21,
+    name: "loss of PG",
+    ...pgRows(record({ epoch: epochCodec, pgNum: u32 })),
+  }),
   field("blocklist", NOT_UNDOABLE, { id: 13, name: "blocked client", ...keyedRows(str, u53) }),
   crushField("buckets", {
     id: 32,

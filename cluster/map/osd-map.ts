@@ -71,6 +71,8 @@ export interface OsdMap {
   readonly primaryTemp: PgTable<OsdId>;
   /** PGs that no OSD has created yet, with their creation epochs (invariant C7). */
   readonly creating: PgTable<Epoch>;
+  /** The epoch and pg_num at which each PG was declared lost (see lost-pgs.ts). */
+  readonly lostPgs: PgTable<{ readonly epoch: Epoch; readonly pgNum: number }>;
   /** Blocklisted client addresses, with their wall-clock expiry times. */
   readonly blocklist: ReadonlyMap<string, number>;
 }
@@ -111,5 +113,6 @@ export const BLANK_MAP: OsdMap = {
   pgTemp: EMPTY,
   primaryTemp: EMPTY,
   creating: EMPTY,
+  lostPgs: EMPTY,
   blocklist: EMPTY,
 };

@@ -148,6 +148,10 @@ const COMMANDS = {
   pgTempClear: { id: 64, body: record({ pg: pgIdCodec }) },
   /** Recreates a PG that is lost on all OSDs (Ceph's force-create-pg). */
   pgRecreate: { id: 65, body: record({ pg: pgIdCodec, confirm: bool }) },
+  /** Records a loss before the PG's unfound objects are given up. */
+  pgDeclareLost: { id: 66, body: record({ pg: pgIdCodec }) },
+  /** Sent by `kelp check`, for the losses that were declared up to this epoch. */
+  lostPgsClear: { id: 67, body: record({ epoch: epochCodec }) },
 
   undo: { id: 70, body: record({ epoch: epochCodec }) },
 

@@ -12,6 +12,7 @@ export const JOB_HEALTH_CODES = [
   "CERTIFICATE_EXPIRING",
   "TOO_FEW_HOSTS",
   "NOTIFICATIONS_DELAYED",
+  "CATALOG_BACKUP_STALE",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

@@ -37,6 +37,7 @@ export function toMapJson(map: OsdMap): object {
     pgTemp: pgTableToJson(map.pgTemp, "osds"),
     primaryTemp: pgTableToJson(map.primaryTemp, "osd"),
     creating: pgTableToJson(map.creating, "epoch"),
+    lostPgs: pgTableToJson(map.lostPgs, "declared"),
     blocklist: [...map.blocklist].map(([address, untilMs]) => ({ address, untilMs })),
     crush: toCrushJson(map.crush),
   };

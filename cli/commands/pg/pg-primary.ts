@@ -1,16 +1,17 @@
 /** The `kelp pg` subcommands that are sent to the PG's primary OSD: query, scrub and repair. */
 import type { Command } from "commander";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
+import { plural } from "../../../cluster/base/plural.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parsePg } from "../../args/parsers.ts";
 import {
   addConfirmOption,
-  CONFIRM_FLAG,
   type ConfirmFlags,
+  requireConfirmation,
   subcommand,
 } from "../../args/subcommand.ts";
+import { withController } from "../../connect/controller.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
 import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
@@ -156,9 +157,16 @@ export function registerPgPrimaryCommands(pg: Command): void {
     .option("--delete", "delete the objects even if an older version exists")
     .addHelpText("after", "\nA down OSD may still hold the objects; check kelp pg query first.")
     .action(async (id: PgId, flags: OsdFlags & ConfirmFlags & { readonly delete?: true }) => {
-      if (flags.yesIReallyMeanIt !== true) {
-        const what = "this permanently discards the latest writes to the unfound objects";
-        throw new CommandError(EXIT_CODE.rejected, `${what}; add ${CONFIRM_FLAG} to proceed`);
+      const { pg: name, unfound } = await queryPg(id, flags);
+      requireConfirmation(
+        flags,
+        `this permanently discards the latest writes to ${plural(unfound.length, "unfound object")} ` +
+          `of PG ${name}; run "kelp check --pg ${name}" to list the affected data`,
+      );
+      if (unfound.length > 0) {
+        await withController(flags, (session) =>
+          session.execute({ type: "pgDeclareLost", pg: id }),
+        );
       }
       await sendToPrimary(id, flags.delete === true ? "delete-unfound" : "revert-unfound", flags);
     });

@@ -40,6 +40,8 @@ import { osdDestroy, osdLost, osdNew, osdPurge } from "./osd-lifecycle.ts";
 import { osdDown, osdIn, osdOut, osdPrimaryAffinity, osdReweight } from "./osd-marks.ts";
 import { osdOkToStop, osdSafeToDestroy } from "./osd-safety.ts";
 import {
+  lostPgsClear,
+  pgDeclareLost,
   pgRecreate,
   pgTempClear,
   upmapItemsRemove,
@@ -114,6 +116,8 @@ const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   upmapItemsRemove,
   pgTempClear,
   pgRecreate,
+  pgDeclareLost,
+  lostPgsClear,
   undo: undoEpoch,
   featureEnable,
   maintenanceEnter,

@@ -1,5 +1,6 @@
 /** Helpers for the messages that commands return. */
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { type Rejection, rejected } from "../edit/edit.ts";
 
 const MAX_LISTED = 10;
@@ -24,6 +25,10 @@ export function osdNames(osds: readonly OsdId[]): string {
 
 export function isOrAre(count: number): string {
   return count === 1 ? "is" : "are";
+}
+
+export function suggestCheck(pg: PgId): string {
+  return `run "kelp check --pg ${formatPgId(pg)}" to list the affected data`;
 }
 
 export function rejectUnconfirmed(warning: string): Rejection {

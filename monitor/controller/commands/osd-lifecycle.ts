@@ -8,6 +8,7 @@
 
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
+import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import {
   DEFAULT_REWEIGHT,
   NEW_OSD,
@@ -15,7 +16,7 @@ import {
   type OsdReweight,
 } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntries, updatePgTable, withoutPgEntries } from "../../../cluster/map/pg-table.ts";
 import type { UpmapPair } from "../../../cluster/map/placement.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
@@ -24,9 +25,9 @@ import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import { findFreeOsdId } from "../edit/osd-edits.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { editCrush } from "./crush-tree.ts";
-import { isRejection, rejectUnconfirmed } from "./format.ts";
+import { formatList, isRejection, rejectUnconfirmed, suggestCheck } from "./format.ts";
 import { findOsd, type OsdState, withOsdStates } from "./lookup.ts";
-import { findDestroyRisk } from "./osd-safety.ts";
+import { findDestroyRisk, listPgsAtStake } from "./osd-safety.ts";
 
 /** The highest allowed OSD ID. Placement allocates arrays up to the highest ID in use. */
 export const MAX_OSD_ID = 65_535;
@@ -72,7 +73,8 @@ export function osdDestroy(
   if (isRejection(state)) return state;
   const { info, reweight } = state;
   if (info.destroyed) return edit(pending, `osd.${osd} is already destroyed`);
-  if (!confirm) return requireConfirmation(pending, osd, "destroyed", context);
+  const map = giveUpData(pending, { osd, confirm }, "destroyed", context);
+  if (isRejection(map)) return map;
   const destroyed: OsdInfo = {
     ...info,
     uuid: "",
@@ -85,7 +87,7 @@ export function osdDestroy(
     destroyed: true,
   };
   return edit(
-    withOsdStates(pending, new Map([[osd, { info: destroyed, reweight }]])),
+    withOsdStates(map, new Map([[osd, { info: destroyed, reweight }]])),
     `destroyed osd.${osd}`,
   );
 }
@@ -98,13 +100,14 @@ export function osdPurge(
 ): CommandResult {
   const state = findDownOsd(pending, osd, "purged");
   if (isRejection(state)) return state;
-  if (!confirm) return requireConfirmation(pending, osd, "purged", context);
+  const map = giveUpData(pending, { osd, confirm }, "purged", context);
+  if (isRejection(map)) return map;
   const name = pending.crush.itemNames.get(osd);
   const description = `purged osd.${osd}`;
   const result =
     name === undefined
-      ? edit(pending, description)
-      : editCrush(pending, (crush) => removeItem(crush, name), description);
+      ? edit(map, description)
+      : editCrush(map, (crush) => removeItem(crush, name), description);
   return isRejection(result) ? result : edit(withoutOsd(result.map, osd), description);
 }
 
@@ -120,9 +123,10 @@ export function osdLost(
     return rejected("INVALID", `osd.${osd} has never been up, so it cannot be marked lost`);
   }
   if (info.lostAt >= info.downAt) return edit(pending, `osd.${osd} is already marked lost`);
-  if (!confirm) return requireConfirmation(pending, osd, "marked lost", context);
+  const map = giveUpData(pending, { osd, confirm }, "marked lost", context);
+  if (isRejection(map)) return map;
   const lost = { info: { ...info, lostAt: info.downAt }, reweight };
-  return edit(withOsdStates(pending, new Map([[osd, lost]])), `osd.${osd} marked lost`);
+  return edit(withOsdStates(map, new Map([[osd, lost]])), `osd.${osd} marked lost`);
 }
 
 /** The OSD must be down in a published map: its state changes once per epoch (invariant C5). */
@@ -137,13 +141,20 @@ function findDownOsd(pending: OsdMap, osd: OsdId, action: string): OsdState | Re
   return state;
 }
 
-function requireConfirmation(
+/** Records the PGs that may lose data with the OSD. Without confirmation, only names them. */
+function giveUpData(
   pending: OsdMap,
-  osd: OsdId,
-  action: string,
-  context: CommandContext,
-): Rejection {
-  const risk = findDestroyRisk(pending, [osd], context.stats);
+  { osd, confirm }: Omit<CommandOf<"osdLost">, "type">,
+  action: "destroyed" | "purged" | "marked lost",
+  { stats }: CommandContext,
+): OsdMap | Rejection {
+  // Every PG is unknown just after an election, which must not turn a routine removal into a loss.
+  const pgs = listPgsAtStake(pending, stats, { includeUnknown: action === "marked lost" });
+  if (confirm) return withLostPgs(pending, pgs);
+  const risk =
+    pgs[0] === undefined
+      ? findDestroyRisk(pending, [osd], stats)
+      : `PG ${formatList(pgs.map(formatPgId))} may lose data; ${suggestCheck(pgs[0])}`;
   const safety = risk === undefined ? "no data depends on it" : `this is not safe: ${risk}`;
   return rejectUnconfirmed(`osd.${osd} would be ${action}, which cannot be undone; ${safety}`);
 }

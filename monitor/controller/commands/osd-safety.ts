@@ -6,13 +6,15 @@
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { formatPgId } from "../../../cluster/map/pg-id.ts";
-import { isInState } from "../../../cluster/map/pg-state.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
+import { isInState, pgState } from "../../../cluster/map/pg-state.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { edit, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult, PgReport, PgReports } from "./command-context.ts";
 import { formatList, isOrAre, isRejection, osdNames } from "./format.ts";
 import { findOsds } from "./lookup.ts";
+
+const WAITING_STATES = pgState("down", "incomplete", "recovery_unfound", "backfill_unfound");
 
 export function osdSafeToDestroy(
   pending: OsdMap,
@@ -62,6 +64,19 @@ export function findDestroyRisk(
   );
   if (unclean.length === 0) return undefined;
   return `${pgNames(unclean)} ${isOrAre(unclean.length)} not active+clean`;
+}
+
+/** Returns the PGs that cannot recover unless a down OSD returns or its data is given up. */
+export function listPgsAtStake(
+  { osds }: OsdMap,
+  stats: PgReports,
+  { includeUnknown }: { readonly includeUnknown: boolean },
+): PgId[] {
+  const isAtStake = ({ state, acting }: PgReport): boolean =>
+    (state === 0 && includeUnknown) ||
+    (state & WAITING_STATES) !== 0 ||
+    (isInState(state, "stale") && !acting.some((osd) => osds.get(osd)?.up));
+  return [...stats.reports()].filter(isAtStake).map(({ pg }) => pg);
 }
 
 /** Returns the reason why stopping the OSDs is unsafe, or undefined. */

@@ -7,17 +7,30 @@
 
 import { hasWeights, poolConstraints } from "../../../cluster/balancer/upmap-changes.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
+import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { isInState } from "../../../cluster/map/pg-state.ts";
-import { type PgTable, pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
+import {
+  type PgTable,
+  pgEntry,
+  updatePgTable,
+  withoutPgEntries,
+} from "../../../cluster/map/pg-table.ts";
 import { isOsd, type OsdOrNone } from "../../../cluster/map/placement.ts";
 import { satisfiesRule } from "../../../cluster/map/rule-constraints.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
-import { formatChoices, formatList, isRejection, osdNames, rejectUnconfirmed } from "./format.ts";
+import {
+  formatChoices,
+  formatList,
+  isRejection,
+  osdNames,
+  rejectUnconfirmed,
+  suggestCheck,
+} from "./format.ts";
 import { findOsd } from "./lookup.ts";
 
 export function upmapSet(pending: OsdMap, { pg, osds }: CommandOf<"upmapSet">): CommandResult {
@@ -183,9 +196,19 @@ export function pgRecreate(
   }
   if (!confirm) {
     return rejectUnconfirmed(
-      `${name} would be recreated empty, and any data on down OSDs would be lost`,
+      `${name} would be recreated empty, and any data on down OSDs would be lost; ${suggestCheck(pg)}`,
     );
   }
   const creating = updatePgTable(pending.creating, [[pg, nextEpoch(pending)]]);
-  return edit({ ...pending, creating }, `recreating ${name}`);
+  return edit(withLostPgs({ ...pending, creating }, [pg]), `recreating ${name}`);
+}
+
+export function pgDeclareLost(pending: OsdMap, { pg }: CommandOf<"pgDeclareLost">): CommandResult {
+  const description = `declared objects of PG ${formatPgId(pg)} lost`;
+  return checkPgExists(pending, pg) ?? edit(withLostPgs(pending, [pg]), description);
+}
+
+export function lostPgsClear(pending: OsdMap, { epoch }: CommandOf<"lostPgsClear">): CommandResult {
+  const lostPgs = withoutPgEntries(pending.lostPgs, (loss) => loss.epoch <= epoch);
+  return edit({ ...pending, lostPgs }, `checked the PGs that were lost up to epoch ${epoch}`);
 }

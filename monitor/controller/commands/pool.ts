@@ -374,6 +374,7 @@ function withoutPool(map: OsdMap, id: PoolId): OsdMap {
     pgTemp: withoutKey(map.pgTemp, id),
     primaryTemp: withoutKey(map.primaryTemp, id),
     creating: withoutKey(map.creating, id),
+    lostPgs: withoutKey(map.lostPgs, id),
     crush: map.crush.chooseArgs.has(id)
       ? { ...map.crush, chooseArgs: withoutKey(map.crush.chooseArgs, id) }
       : map.crush,

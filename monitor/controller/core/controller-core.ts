@@ -68,7 +68,14 @@ export function createController(options: {
   readonly settings: ControllerSettings;
   readonly wallOffsetMs: number;
 }): ControllerState {
-  return { ...options, monitors: [], isAwaitingMonitors: false, leader: undefined, out: [] };
+  return {
+    ...options,
+    monitors: [],
+    isAwaitingMonitors: false,
+    damage: [],
+    leader: undefined,
+    out: [],
+  };
 }
 
 export function stepController(
@@ -98,6 +105,9 @@ export function stepController(
       break;
     case "monitorsPolled":
       onMonitorsPolled(state, event, nowMs);
+      break;
+    case "damageChanged":
+      state.damage = event.damage;
       break;
     case "wallClock":
       state.wallOffsetMs = event.offsetMs;

@@ -94,6 +94,7 @@ export type ControllerEvent =
   /** Sent before `elected`. Health is unknown until the first `monitorsPolled`. */
   | { readonly type: "monitorPollStarted" }
   | { readonly type: "monitorsPolled"; readonly monitors: readonly MonitorStatus[] }
+  | { readonly type: "damageChanged"; readonly damage: readonly string[] }
   | { readonly type: "wallClock"; readonly offsetMs: number }
   | Exclude<LeaderEvent, Tick>;
 
@@ -213,6 +214,8 @@ export interface ControllerState {
   monitors: readonly MonitorStatus[];
   /** The first poll of the monitors is in progress. A hung monitor delays it. */
   isAwaitingMonitors: boolean;
+  /** One line for each entry of the damage lists. */
+  damage: readonly string[];
   /** Wall clock minus monotonic clock. */
   wallOffsetMs: number;
   leader: LeaderState | undefined;

@@ -80,7 +80,7 @@ function formatElectionLine({ name }: ControllerState, { status, checks }: Healt
 }
 
 function buildHealthInput(
-  { settings, wallOffsetMs, monitors }: ControllerState,
+  { settings, wallOffsetMs, monitors, damage }: ControllerState,
   leader: LeaderState,
   pgs: PgSummary,
   nowMs: number,
@@ -99,6 +99,7 @@ function buildHealthInput(
     monitors,
     pgNumRecommendations: recommendPgNum(map, pgs, settings),
     servers: leader.membership.servers,
+    damage,
     jobAlerts: leader.jobAlerts,
     mixedVersions: findOverdueVersions(leader.upgrade, settings.mixedVersionsDelay, nowMs),
     epochsKept: map.epoch - leader.oldestEpoch,

@@ -33,6 +33,7 @@ import { BuildWatch } from "./build-watch.ts";
 import { ExpiryWatch, withRenewals } from "./certificates.ts";
 import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
+import { watchDamage } from "./damage-watch.ts";
 import { QuorumWatch } from "./quorum-watch.ts";
 
 export const CONTROLLER_SESSION_TIMEOUT_MS = 10_000;
@@ -207,6 +208,10 @@ function startLeaderJobs(
     map,
     onSurvey: (daemons) => controller.submit({ type: "buildsSurveyed", daemons }),
   });
-  const jobs = [quorum, builds, new ExpiryWatch(context)];
+  const damageWatch = watchDamage({
+    ...context,
+    onChange: (damage) => controller.submit({ type: "damageChanged", damage }),
+  });
+  const jobs = [quorum, builds, damageWatch, new ExpiryWatch(context)];
   return startLeaderJob === undefined ? jobs : [...jobs, startLeaderJob({ ...context, map })];
 }

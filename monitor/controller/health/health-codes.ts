@@ -25,6 +25,18 @@ export const HEALTH_CODES = {
       "Some PGs are inactive or in an unknown state. Requests for their objects block, and S3 responds with 503.",
     command: "kelp pg ls --stuck inactive",
   },
+  DATA_DAMAGED: {
+    severity: ERR,
+    explanation:
+      "Part of a bucket, volume or file system is missing or corrupt, and requests for that part fail. A check lists it, and clears this error once it is repaired, overwritten or deleted.",
+    command: "kelp check",
+  },
+  PG_LOST: {
+    severity: WARN,
+    explanation:
+      "Data in these PGs was given up. A check lists the affected keys, volumes and files, and clears this warning once nothing is left to repair.",
+    command: "kelp check",
+  },
   MON_DOWN: {
     severity: WARN,
     explanation:
@@ -269,6 +281,12 @@ export const HEALTH_CODES = {
     explanation:
       "A credential has less than a quarter of its lifetime left. After it expires, its holder cannot connect.",
     command: "kelp auth ls",
+  },
+  CATALOG_BACKUP_STALE: {
+    severity: WARN,
+    explanation:
+      "A catalog or the key store cannot be copied to the znode tree. If its PG is lost now, so are its recent changes.",
+    command: "kelp health --detail",
   },
   SNAPSHOT_STALE: {
     severity: WARN,

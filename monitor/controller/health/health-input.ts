@@ -26,6 +26,8 @@ export interface HealthInput {
   readonly monitors: readonly MonitorStatus[];
   readonly pgNumRecommendations: ReadonlyMap<PoolId, PgNumRecommendation>;
   readonly servers: Membership["servers"];
+  /** One line for each damaged bucket, volume or file system. */
+  readonly damage: readonly string[];
   /** Raised by the background jobs of gateways. */
   readonly jobAlerts: readonly JobAlert[];
   /** The daemons of each version, if the versions have differed for `mixed-versions-delay`. */

@@ -3,6 +3,8 @@
  * its input, which includes how long each condition has lasted.
  */
 import { plural } from "../../../cluster/base/plural.ts";
+import { formatPgId } from "../../../cluster/map/pg-id.ts";
+import { pgEntries } from "../../../cluster/map/pg-table.ts";
 import { JOB_HEALTH_CODES, type JobHealthCode } from "../../../cluster/message/job-report.ts";
 import { HEALTH_STATUSES, type HealthCheck } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES, healthCheck } from "./health-codes.ts";
@@ -21,6 +23,7 @@ export function healthChecks(input: HealthInput): HealthCheck[] {
     ...osdChecks(input),
     ...poolChecks(input),
     ...pgChecks(input),
+    ...damageChecks(input),
     ...fileSystemChecks(input),
     ...historyChecks(input),
     ...jobChecks(input),
@@ -47,6 +50,21 @@ function* monitorChecks({ monitors }: HealthInput): Generator<HealthCheck> {
     count: down.length,
     details: down.map(({ name }) => `mon.${name} is down (out of quorum)`),
   });
+}
+
+function* damageChecks({ damage, map }: HealthInput): Generator<HealthCheck> {
+  if (damage.length > 0) {
+    const first = damage[0]?.split(": ", 1)[0];
+    const others = damage.length > 1 ? ` and ${damage.length - 1} more` : "";
+    const summary = `damaged data in ${first}${others}`;
+    yield healthCheck("DATA_DAMAGED", { summary, count: damage.length, details: damage });
+  }
+  const details = [...pgEntries(map.lostPgs)].map(
+    ([pg, { epoch }]) => `PG ${formatPgId(pg)} was declared lost in epoch ${epoch}`,
+  );
+  const count = details.length;
+  if (count === 0) return;
+  yield healthCheck("PG_LOST", { summary: `${plural(count, "PG")} declared lost`, count, details });
 }
 
 function* fileSystemChecks({ servers }: HealthInput): Generator<HealthCheck> {
@@ -102,6 +120,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
   NOTIFICATIONS_DELAYED: "bucket notifications are delayed",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
+  CATALOG_BACKUP_STALE: "a catalog or the key store cannot be backed up",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
   TOO_FEW_HOSTS: "too few hosts for three replicas and three monitors",
 };

@@ -258,6 +258,8 @@ const EXAMPLES: Command[] = [
   { type: "upmapItemsRemove", pg },
   { type: "pgTempClear", pg },
   { type: "pgRecreate", pg, confirm: true },
+  { type: "pgDeclareLost", pg },
+  { type: "lostPgsClear", epoch: epoch(3) },
   { type: "undo", epoch: epoch(12) },
   { type: "featureEnable", feature: "pg-split" },
   { type: "maintenanceEnter", host: "h" },

@@ -70,6 +70,7 @@ export function healthInput(given: GivenHealth = {}): HealthInput {
     pgNumRecommendations: new Map(),
     servers: [],
     jobAlerts: [],
+    damage: [],
     epochsKept: 1,
     minRequiredEpoch: epoch(1),
     poolSizeDefault: 3,

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
+import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
 import { type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
 import {
   type ClusterStatus,
@@ -118,6 +119,9 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
     ]),
   },
   TOO_FEW_HOSTS: { jobAlerts: [{ code: "TOO_FEW_HOSTS", count: 1, details: ["a"] }] },
+  CATALOG_BACKUP_STALE: { jobAlerts: [{ code: "CATALOG_BACKUP_STALE", count: 1, details: ["a"] }] },
+  DATA_DAMAGED: { damage: ["volume v: map page 0 is missing"] },
+  PG_LOST: { map: withLostPgs(MAP, [{ pool: poolId(1), seed: 0 }]) },
   FS_FAILED: {
     servers: [
       { host: "h", address: "a:1", group: { name: "g", isActive: true, failedIds: ["1"] } },

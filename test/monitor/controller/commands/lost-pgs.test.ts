@@ -1,0 +1,57 @@
+import { expect, test } from "vitest";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { osdId } from "../../../../cluster/base/ids.ts";
+import { isInLostPg } from "../../../../cluster/map/lost-pgs.ts";
+import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
+import { pgState } from "../../../../cluster/map/pg-state.ts";
+import { pgEntries } from "../../../../cluster/map/pg-table.ts";
+import { objectHashOf, pgOfHash } from "../../../../cluster/map/pool.ts";
+import { published } from "../../../cluster/map/osd-map-fixture.ts";
+import { cleanReports, MAP, osds, pg, runCommand, runRejected } from "./fixture.ts";
+
+const osd = osdId(3);
+const PG = pg(1, 3);
+const DOWN = published(MAP, runCommand(MAP, { type: "osdDown", osds: [osd] }).map);
+const lostSeeds = ({ lostPgs }: OsdMap) => [...pgEntries(lostPgs)].map(([{ seed }]) => seed);
+
+test.each([
+  ["osdLost", [0, 1, 4]],
+  ["osdDestroy", [0, 1]],
+  ["osdPurge", [0, 1]],
+] as const)("%s names and records only the PGs that wait for a down OSD", (type, seeds) => {
+  const changes = [
+    { state: pgState("peering", "down") },
+    { state: pgState("active", "stale"), acting: osds(3) },
+    { state: pgState("active", "stale"), acting: osds(3, 0) },
+    { state: pgState("peered", "degraded") },
+    { state: 0 },
+  ];
+  const reports = () =>
+    cleanReports(DOWN, ({ pg: { pool, seed } }) => (pool === 1 && changes[seed]) || {});
+  const context = { stats: { remappedAt: DOWN.epoch, reports } };
+  const { message } = runRejected(DOWN, { type, osd, confirm: false }, context);
+  expect(message).toContain("1.0, 1.1");
+  expect(message).toContain("kelp check --pg 1.0");
+  expect(lostSeeds(runCommand(DOWN, { type, osd, confirm: true }, context).map)).toEqual(seeds);
+});
+
+test("a loss covers the same names after a split", () => {
+  const info = assertDefined(MAP.pools.get(PG.pool), "the pool");
+  const lost = runCommand(MAP, { type: "pgRecreate", pg: PG, confirm: true }).map;
+  const split = { ...lost, pools: new Map(lost.pools).set(PG.pool, { ...info, pgNum: 29 }) };
+  const again = runCommand(split, { type: "pgDeclareLost", pg: PG }).map;
+  const names = Array.from({ length: 200 }, (_, index) => `${index}`);
+  const expected = names.filter((name) => pgOfHash(info, objectHashOf(info, name)) === PG.seed);
+  expect(expected).not.toEqual([]);
+  for (const map of [lost, split, again]) {
+    expect(names.filter((name) => isInLostPg(map, PG.pool, name))).toEqual(expected);
+  }
+});
+
+test("a check does not clear a loss that was declared after it started", () => {
+  const first = published(MAP, runCommand(MAP, { type: "pgDeclareLost", pg: PG }).map);
+  const second = runCommand(first, { type: "pgDeclareLost", pg: pg(1, 5) }).map;
+  expect(lostSeeds(runCommand(second, { type: "lostPgsClear", epoch: first.epoch }).map)).toEqual([
+    5,
+  ]);
+});
