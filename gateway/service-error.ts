@@ -48,7 +48,8 @@ const SERVICE_ERRORS = {
   INDEX_BUSY: "server",
   /** The write would notify a webhook that has too many undelivered events. */
   BACKLOG_FULL: "server",
-  STRIPE_TRUNCATED: "server",
+  /** An object that must exist is missing or truncated. */
+  DATA_DAMAGED: "server",
   USER_CACHE_STALE: "server",
 } as const;
 export type ServiceErrorCode = keyof typeof SERVICE_ERRORS;

@@ -24,7 +24,11 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { Buckets } from "../../gateway/store/buckets.ts";
 import { KeyStore } from "../../gateway/store/key-store.ts";
 import { withRequestTimeout } from "../../gateway/store/operation.ts";
-import { type GatewayPools, readRecordedPools } from "../../gateway/store/pools.ts";
+import {
+  createRootMarker,
+  type GatewayPools,
+  readRecordedPools,
+} from "../../gateway/store/pools.ts";
 import { Quotas } from "../../gateway/store/quotas.ts";
 import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
@@ -189,7 +193,8 @@ export class AdminContext {
       attach,
       onFailure: fail,
     });
-    const indexPool = { client: withRequestTimeout(client), pool: pools.index };
+    const marker = createRootMarker(this.zookeeper, pools.index);
+    const indexPool = { client: withRequestTimeout(client), pool: pools.index, marker };
     const buckets = new Buckets({ ...indexPool, clock, newId });
     const keys = new KeyStore({ ...indexPool, clock, keyring, randomBytes });
     const webhooks = new WebhookStore(

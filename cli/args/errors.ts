@@ -5,6 +5,7 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { FileSystemError } from "../../fs/catalog/environment.ts";
+import { isServiceError } from "../../gateway/service-error.ts";
 import { wrapHanging } from "../output/text.ts";
 
 /** Exit codes of `kelp`. Scripts depend on them, so never change the meaning of a code. */
@@ -110,7 +111,7 @@ export function describeFailure(error: unknown, columns = DEFAULT_COLUMNS): Fail
     const exitCode = SERVICE_EXIT_CODES[error.code] ?? EXIT_CODE.failure;
     return { text: format(prefixedLines(error.message)), exitCode };
   }
-  if (isZooKeeperError(error)) {
+  if (isZooKeeperError(error) || isServiceError(error, "DATA_DAMAGED")) {
     return { text: format(prefixedLines(error.message)), exitCode: EXIT_CODE.failure };
   }
   return { text: formatBugReport(error), exitCode: EXIT_CODE.bug };

@@ -20,10 +20,11 @@ import { UploadBudget } from "../service/object-data.ts";
 import { ObjectService } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";
 import { KeyStore } from "../store/key-store.ts";
-import { withRequestTimeout } from "../store/operation.ts";
+import { CLUSTER_TIMEOUT_MS, withRequestTimeout } from "../store/operation.ts";
 import type { GatewayPools } from "../store/pools.ts";
 import { Quotas } from "../store/quotas.ts";
 import { ReadTracker } from "../store/read-tracker.ts";
+import type { RootedPool } from "../store/roots.ts";
 import { createSwiftServices, type SwiftGateway } from "../swift/gateway.ts";
 import type { KeystoneConfig } from "../swift/keystone-config.ts";
 import { WebhookClient } from "../webhooks/webhook-client.ts";
@@ -50,25 +51,28 @@ interface GatewayParts extends Required<Pick<Gateway, "users" | "dashboard" | "n
   readonly name: string;
   readonly client: ClusterClient;
   readonly pools: GatewayPools;
+  readonly roots: Required<Pick<RootedPool, "marker" | "reportDamage">>;
   readonly config: GatewayConfig;
   readonly metrics: Metrics;
 }
 
 export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
   const { keyring, domains, publicUrls, keystone, region, dayMs, log } = options;
-  const { name, client, pools, users, config, metrics, dashboard, newId } = parts;
+  const { name, client, pools, roots, users, config, metrics, dashboard, newId } = parts;
   const clock = realClock;
-  const index = { client: withRequestTimeout(client), pool: pools.index };
+  const index = { client: withRequestTimeout(client), pool: pools.index, ...roots };
+  const listing = { client, pool: pools.index, timeoutMs: CLUSTER_TIMEOUT_MS };
   const stripes = { client: index.client, pool: pools.data };
   const webhooks = new WebhookStore(index, deriveGatewaySecret(keyring, "webhooks"), randomBytes);
   const notifier = startNotifier(options, webhooks, metrics);
-  const buckets = new Buckets({ ...index, clock, newId, delivery: notifier });
+  const buckets = new Buckets({ ...index, listing, clock, newId, delivery: notifier });
   const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
   const readers = new ReadTracker({ client, clock, pool: pools.index, name, log });
   const objects = new ObjectService({
     ...shared,
     stripes,
     readers,
+    reportDamage: roots.reportDamage,
     keys: new KeyStore({ ...index, clock, keyring, randomBytes }),
     uploads: new UploadBudget(),
     findClassPool: (storageClass) =>
@@ -106,7 +110,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
       // An older controller could not decode the health code.
       if (!objects.hasExtensions) return;
       // Like garbage collection, the sweep has no request timeout and waits for an unavailable PG.
-      const pool = { client, pool: pools.index };
+      const pool = { ...index, client };
       const store = new WebhookStore(pool, deriveGatewaySecret(keyring, "webhooks"), randomBytes);
       await sweepNotifications(
         { ...pool, clock, buckets, notifier, webhooks: store, alerts },

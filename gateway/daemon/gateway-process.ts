@@ -9,6 +9,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import { createDamageReporter } from "../../cluster/client/damage-reports.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
@@ -29,6 +30,7 @@ import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { signOrigin } from "../http/dashboard-access.ts";
 import { S3Server } from "../http/server.ts";
+import { CATALOG_UPDATE_INTERVAL_MS, updateCatalog } from "../jobs/catalog-update.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
 import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
@@ -36,7 +38,8 @@ import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-surve
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { formatPublicUrl } from "../s3/protocol/request.ts";
 import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
-import { openPools } from "../store/pools.ts";
+import { createRootMarker, openPools } from "../store/pools.ts";
+import type { RootedPool } from "../store/roots.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { type AssemblyOptions, assembleGateway } from "./assemble-gateway.ts";
@@ -92,11 +95,15 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
   const metrics = new Metrics();
   const dashboard = watchDashboards(options, zookeeper);
-  const parts = { name, client, pools, users, config, metrics, dashboard, newId };
+  const roots = {
+    marker: createRootMarker(zookeeper, pools.index),
+    reportDamage: createDamageReporter({ client: zookeeper, role: "gateway", log }),
+  };
+  const parts = { name, client, pools, roots, users, config, metrics, dashboard, newId };
   const { gateway, stripes, readers, sweepJob } = assembleGateway(options, parts);
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
-    ...createJobs(gateway, { client, pool: pools.index, stripes }, health),
+    ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health),
     sweepJob,
     clockCheck(zookeeper, realClock, host),
   ];
@@ -148,13 +155,20 @@ function respondToSurveys(shutdown: Shutdown, options: SurveyResponderOptions): 
 
 function createJobs(
   gateway: Gateway,
-  { client, pool, stripes }: Pick<CollectorOptions, "client" | "pool" | "stripes">,
+  index: RootedPool & Pick<CollectorOptions, "client" | "stripes">,
   health: () => Promise<HealthReport>,
 ): readonly Job[] {
   const hasClockSkew = async () =>
     (await health()).checks.some(({ code }) => code === "CLOCK_SKEW");
-  const { clock, dayMs } = gateway;
+  const { clock, dayMs, newId } = gateway;
+  const { client, pool, stripes } = index;
   return [
+    {
+      name: "bucket catalog update",
+      intervalMs: CATALOG_UPDATE_INTERVAL_MS,
+      failureCode: "GC_FAILED",
+      run: (signal, alerts) => updateCatalog({ ...index, newId, alerts }, signal),
+    },
     {
       name: "garbage collection",
       intervalMs: GC_INTERVAL_MS,

@@ -28,10 +28,10 @@ import {
 import { storedTags } from "../s3/protocol/tagging.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
 import type { PageQuery, Shard, ShardPage } from "../store/bucket-index.ts";
-import { type BucketScanOptions, listAllBuckets } from "../store/bucket-record.ts";
+import { listAllBuckets } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
-import { callIndex, isIndexError, type OsdClient } from "../store/operation.ts";
+import { callIndex, isIndexError, type OsdClient, type PoolListing } from "../store/operation.ts";
 
 const PAGE_SIZE = 1_000;
 /**
@@ -41,8 +41,8 @@ const PAGE_SIZE = 1_000;
 const RULE_CHECKS_PER_TURN = 2_000;
 const SKEW_CHECK_INTERVAL_MS = 10_000;
 
-export interface LifecycleOptions extends BucketScanOptions {
-  readonly client: BucketScanOptions["client"] & OsdClient;
+export interface LifecycleOptions extends PoolListing {
+  readonly client: PoolListing["client"] & OsdClient;
   readonly gateway: { readonly buckets: Buckets; readonly clock: Clock; readonly dayMs: number };
   readonly alerts: JobAlerts;
   /**

@@ -24,14 +24,17 @@ import {
   type VersionDetails,
   type VersionExtras,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ReportDamage } from "../../cluster/client/damage.ts";
 import type { ByteRange } from "../../cluster/client/striping.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
+import { type BucketName, bucketSubject } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { KeyStore } from "../store/key-store.ts";
 import type { EventSource } from "../store/notification-rules.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
+import type { StripePool } from "../store/stripes.ts";
 import type { DataKey } from "./data-key.ts";
 import {
   checkBinding,
@@ -71,6 +74,7 @@ export interface ObjectServiceOptions extends DataOptions {
   readonly keys: KeyStore;
   readonly buckets: Buckets;
   readonly readers: ReadTracker;
+  readonly reportDamage: ReportDamage;
   readonly findClassPool: FindClassPool;
   /** Whether the cluster has enabled the feature `gateway-extensions`. */
   readonly hasExtensions: () => boolean;
@@ -103,6 +107,7 @@ export interface VersionContent {
 
 /** The data, metadata and customer key that a read of a version needs. */
 export interface ReadableContent extends Pick<VersionContent, "data" | "metadata"> {
+  readonly bucket: BucketName;
   /** Required if and only if the version is encrypted with SSE-C. */
   readonly customerKey?: Uint8Array | undefined;
 }
@@ -233,7 +238,7 @@ export class ObjectService {
   async read<Selection extends ReadableContent & { readonly range: ByteRange }>(
     select: () => Promise<Selection>,
   ): Promise<{ selection: Selection; body: Uint8Array | AsyncIterable<Uint8Array> }> {
-    const { readers, stripes } = this.#options;
+    const { readers } = this.#options;
     const read = readers.begin();
     const abort = (error: unknown): never => {
       readers.end(read);
@@ -244,7 +249,7 @@ export class ObjectService {
     const content = needsKeyCheck(selection)
       ? await this.#unseal(selection).catch(abort)
       : selection;
-    const body = readRange(stripes, content, selection.range);
+    const body = readRange(this.#stripesOf(selection), content, selection.range);
     return { selection, body: body instanceof Uint8Array ? body : readers.endAfter(read, body) };
   }
 
@@ -257,13 +262,13 @@ export class ObjectService {
     findSource: () => Promise<Source>,
     write: (source: Source, open: OpenRange) => Promise<T>,
   ): Promise<T> {
-    const { readers, stripes } = this.#options;
+    const { readers } = this.#options;
     return readers.withRead(async (read) => {
       const source = await findSource();
       readers.pin(read, source.data);
       const content = needsKeyCheck(source) ? await this.#unseal(source) : source;
       return await write(source, (range, hashers) => ({
-        source: new CopyReader(readRange(stripes, content, range), hashers),
+        source: new CopyReader(readRange(this.#stripesOf(source), content, range), hashers),
         size: range.length,
       }));
     });
@@ -443,6 +448,11 @@ export class ObjectService {
     checkUploadEncrypted(bucket, target);
     if (envelope !== undefined) checkBinding(envelope, bucket, key);
     return openDataKey(this.#options.keys, envelope, customerKey);
+  }
+
+  #stripesOf({ bucket }: ReadableContent): StripePool {
+    const { stripes, reportDamage } = this.#options;
+    return { onDamage: (problem) => reportDamage(bucketSubject(bucket), problem), ...stripes };
   }
 
   async #unseal({ data, metadata: { envelope }, customerKey }: ReadableContent) {

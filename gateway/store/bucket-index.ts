@@ -4,21 +4,33 @@
  * Each shard holds a contiguous range of keys and links to the next shard. The gateway's cache of
  * those ranges is only a hint: a shard checks every call against its own range (invariant G3), and
  * the gateway retries when the key has moved or is being moved by a split.
+ *
+ * If a shard is lost, requests for its keys fail (invariant G18). The gateway finds the shards after
+ * it by listing the index pool, and continues to serve those.
  */
 
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   positionAfterPrefix,
   positionOfKey,
+  positionOfPrefix,
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import type { ShardHeader } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
-import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
+import {
+  callIndex,
+  type IndexPool,
+  isIndexError,
+  listObjectNames,
+  type OsdClient,
+  type PoolListing,
+} from "./operation.ts";
 import { indexBusy, ShardThrottle } from "./shard-throttle.ts";
 import { recoverSplit, splitShard } from "./splitter.ts";
 
@@ -33,6 +45,8 @@ const STALLED_SPLIT_MS = 2_000;
  * would grow without bound while writes outpace the splits.
  */
 const MAX_CONCURRENT_SPLITS = 2;
+/** Minimum time between two listings of the index pool for one damaged bucket. */
+const SHARD_SEARCH_INTERVAL_MS = 60_000;
 
 export interface BucketIndexOptions {
   readonly client: OsdClient;
@@ -41,6 +55,9 @@ export interface BucketIndexOptions {
   /** The bucket ID. */
   readonly bucket: string;
   readonly newId: () => string;
+  /** Called for a missing shard. Returns the error to throw, or undefined if the bucket was deleted. */
+  readonly reportIfLost?: (object: string) => Promise<Error | undefined>;
+  readonly listing?: PoolListing;
 }
 
 interface KeyInput {
@@ -61,10 +78,15 @@ export class BucketIndex {
   readonly #throttles = new Map<string, ShardThrottle>();
   /** Header reads in flight, by shard. */
   readonly #headerReads = new Map<string, Promise<void>>();
+  readonly #searches: PromiseCache<readonly Shard[]>;
 
   constructor(options: BucketIndexOptions) {
     this.#options = options;
     this.#ranges = new ShardRanges(firstShardName(options.bucket));
+    this.#searches = new PromiseCache(options.clock, {
+      ttlMs: SHARD_SEARCH_INTERVAL_MS,
+      maxSize: 1,
+    });
   }
 
   callByKey<Input extends KeyInput, Output>(
@@ -87,12 +109,18 @@ export class BucketIndex {
     const { clock, pool } = this.#options;
     const deadlineMs = clock.nowMs() + MAX_RETRY_MS;
     let busySinceMs: number | undefined;
+    const missing: string[] = [];
     for (;;) {
-      const { object } = this.#ranges.find(position);
+      const range = this.#ranges.find(position);
+      const { object } = range;
       const client = this.#throttles.get(object)?.clientUntil(deadlineMs) ?? this.#options.client;
       try {
         return await callIndex(client, { pool, object }, method, input);
       } catch (error) {
+        if (isIndexError(error, "GONE")) {
+          await this.#routeAround(range, position, missing, error);
+          continue;
+        }
         // ELSEWHERE: the key has moved to another shard. BUSY: a split is moving it.
         if (!isIndexError(error, "ELSEWHERE", "BUSY")) throw error;
         const nowMs = clock.nowMs();
@@ -110,11 +138,39 @@ export class BucketIndex {
     }
   }
 
+  /**
+   * Corrects the cached ranges after a call found no shard, or throws if no other shard owns
+   * `position`. `missing` holds the shards that this call has already failed to find.
+   */
+  async #routeAround(
+    gone: ShardRange,
+    position: IndexPosition,
+    missing: string[],
+    cause: Error,
+  ): Promise<void> {
+    const { bucket, listing, reportIfLost } = this.#options;
+    if (!missing.includes(gone.object)) {
+      // A repair replaces adjacent lost shards with one. Follow the links again before giving up.
+      missing.push(gone.object);
+      if (this.#ranges.forget(gone)) return;
+    }
+    const loss = await reportIfLost?.(gone.object);
+    if (loss === undefined || listing === undefined) throw loss ?? cause;
+    const shards = await this.#searches.get(bucket, () => searchShards(this.#options, listing));
+    const nearest = shards.findLast(
+      ({ object, header: { state, from } }) =>
+        state !== "filling" && compareBytes(from, position) <= 0 && !missing.includes(object),
+    );
+    if (nearest === undefined || compareBytes(nearest.header.from, gone.from) <= 0) throw loss;
+    this.#ranges.recordSuccessor({ to: nearest.header.from, next: nearest.object });
+  }
+
   /** Caches the shard ranges from the shard `from` up to the one that owns `position`. */
   async #loadRanges(position: IndexPosition, from: string, deadlineMs: number): Promise<void> {
     let object = from;
     do {
-      await this.#loadSuccessor(object, deadlineMs);
+      // The caller's next attempt goes to the missing shard, and handles the error.
+      await this.#loadSuccessor(object, deadlineMs).catch(ignoreMissingShard);
       const owner = this.#ranges.find(position).object;
       if (owner === object) return;
       object = owner;
@@ -170,8 +226,40 @@ export class BucketIndex {
   }
 
   /** Yields the current shards in key order. */
-  shards(): AsyncGenerator<Shard> {
-    return listShards(this.#options);
+  async *shards(): AsyncGenerator<Shard> {
+    let next = firstShardName(this.#options.bucket);
+    try {
+      for await (const shard of listShards(this.#options)) {
+        next = shard.header.next ?? next;
+        yield shard;
+      }
+    } catch (error) {
+      throw await this.#explain(error, next);
+    }
+  }
+
+  /** Reads each shard's `next` link after the update, so that a concurrent split is covered. */
+  async callAll(
+    method: typeof indexClass.configure | typeof indexClass.close,
+    { generation, versioning }: Pick<ShardHeader, "generation" | "versioning">,
+  ): Promise<void> {
+    const { client, pool, bucket } = this.#options;
+    const input = { bucket, generation, versioning };
+    for (let next: string | undefined = firstShardName(bucket); next !== undefined; ) {
+      const object: string = next;
+      try {
+        await callIndex(client, { pool, object }, method, input);
+        next = (await readHeader(this.#options, object)).next;
+      } catch (error) {
+        throw await this.#explain(error, object);
+      }
+    }
+  }
+
+  /** Replaces GONE, which means that the bucket was deleted, if the shard `object` was lost. */
+  async #explain(error: unknown, object: string): Promise<unknown> {
+    if (!isIndexError(error, "GONE")) return error;
+    return (await this.#options.reportIfLost?.(object)) ?? error;
   }
 }
 
@@ -190,6 +278,26 @@ export async function* listShards(
     yield { object, header };
     object = header.next;
   }
+}
+
+/** Finds a bucket's shards without following links, sorted by `from`. Includes split targets. */
+export async function searchShards(
+  index: IndexPool & { readonly bucket: string },
+  listing: PoolListing,
+  onUnreadable = ignoreMissingShard,
+): Promise<Shard[]> {
+  const shards: Shard[] = [];
+  for await (const object of listObjectNames(listing)) {
+    if (!object.startsWith(`index.${index.bucket}.`)) continue;
+    const header = await readHeader(index, object).catch(onUnreadable);
+    if (header?.bucket === index.bucket) shards.push({ object, header });
+  }
+  return shards.sort((left, right) => compareBytes(left.header.from, right.header.from));
+}
+
+export function ignoreMissingShard(error: unknown): undefined {
+  if (!isIndexError(error, "GONE")) throw error;
+  return undefined;
 }
 
 export async function readHeader(
@@ -224,6 +332,13 @@ export class ShardRanges {
     const index = this.#findIndex(to);
     if (this.#shards[index]?.object === next) return;
     this.#shards.splice(index + 1, 0, { object: next, from: to });
+  }
+
+  /** Returns false for the first shard, which cannot be forgotten. */
+  forget({ object }: ShardRange): boolean {
+    const index = this.#shards.findIndex((shard) => shard.object === object);
+    if (index > 0) this.#shards.splice(index, 1);
+    return index !== 0;
   }
 
   #findIndex(position: IndexPosition): number {
@@ -277,7 +392,10 @@ export async function collectPages<Found extends ListingItem>(
 ): Promise<{ readonly items: readonly Found[]; readonly isComplete: boolean }> {
   const items: Found[] = [];
   let from = limit === 0 ? undefined : start;
-  while (from !== undefined) {
+  // Skip the shards outside the prefix, which may be unavailable or lost.
+  const [first, end] = [positionOfPrefix(prefix), positionAfterPrefix(prefix)];
+  if (from !== undefined && compareBytes(from, first) < 0) from = first;
+  while (from !== undefined && (end === undefined || compareBytes(from, end) < 0)) {
     // With a limit of 0, the call only finds out whether more items follow.
     const remaining = limit - items.length;
     const page = await fetchPage(from, { bucket: id, from, prefix, delimiter, limit: remaining });

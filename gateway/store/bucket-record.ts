@@ -15,12 +15,13 @@
  */
 
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8, EMPTY_BYTES, successorOf, utf8 } from "../../cluster/base/bytes.ts";
-import type { PoolId } from "../../cluster/base/ids.ts";
+import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import { VERSIONING } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import { call } from "../../cluster/client/class/class-method.ts";
+import type { Subject } from "../../cluster/client/damage.ts";
 import type { ListCursor } from "../../cluster/client/list-page.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   decode,
   encode,
@@ -36,11 +37,13 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import { tenantOf } from "../users/user.ts";
 import {
   attributesOf,
-  callIndex,
   failureToError,
   type IndexPool,
+  listObjectNames,
+  listRows,
   operateIfExists,
   operateOrThrow,
+  type PoolListing,
   rowsOf,
 } from "./operation.ts";
 
@@ -85,8 +88,16 @@ export interface BucketName {
 }
 
 /** The result is unambiguous because tenant and bucket names contain no slash. */
-export function bucketObjectName({ tenant, name }: BucketName): string {
-  return `bucket.${tenant === "" ? "" : `${tenant}/`}${name}`;
+function qualifiedName({ tenant, name }: BucketName): string {
+  return tenant === "" ? name : `${tenant}/${name}`;
+}
+
+export function bucketObjectName(name: BucketName): string {
+  return `bucket.${qualifiedName(name)}`;
+}
+
+export function bucketSubject(name: BucketName): Subject {
+  return { kind: "bucket", name: qualifiedName(name) };
 }
 
 /** Returns undefined if the object is not a bucket object. */
@@ -95,9 +106,49 @@ export function parseBucketObjectName(object: string): BucketName | undefined {
   return name === undefined ? undefined : { tenant, name };
 }
 
+export interface StoredBucket extends BucketName, BucketRecord {
+  readonly settings: ReadonlyMap<BucketSetting, Uint8Array>;
+}
+
+/** Returns undefined if the object does not exist. Only the catalog knows whether it should. */
+export async function readBucket(
+  { client, pool }: IndexPool,
+  { tenant, name }: BucketName,
+): Promise<StoredBucket | undefined> {
+  const address = { pool, object: bucketObjectName({ tenant, name }) };
+  const results = await operateIfExists(client, address, [
+    { type: "getAttributes" },
+    { type: "getRows", keys: BUCKET_SETTINGS.map(utf8) },
+  ]);
+  if (results === undefined) return undefined;
+  const [attributes, rows] = results;
+  const stored = attributesOf(attributes).get(RECORD_ATTRIBUTE);
+  const fields = decode(bucketRecord, assertDefined(stored, `the record of bucket ${name}`));
+  const settings = new Map(
+    rowsOf(rows).map(({ key, value }) => [decodeUtf8(key) as BucketSetting, value]),
+  );
+  return { tenant, name, ...fields, settings };
+}
+
+/** The steps that create a bucket object. They fail with EXISTS if the name is taken. */
+export function createBucketSteps(bucket: Omit<StoredBucket, keyof BucketName>): ObjectStep[] {
+  const rows = [...bucket.settings].map(([setting, value]) => ({ key: utf8(setting), value }));
+  const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, bucket)]]);
+  return [
+    { type: "create", isExclusive: true },
+    { type: "setAttributes", attributes },
+    { type: "setRows", rows },
+  ];
+}
+
 /** Name of the object that lists a user's buckets. */
 export function ownerObjectName(owner: string): string {
   return `buckets.${owner}`;
+}
+
+/** Returns the owner, or undefined if the object is not a list of buckets. */
+export function parseOwnerObjectName(object: string): string | undefined {
+  return /^buckets\.(.+)$/.exec(object)?.[1];
 }
 
 export const ownedBucket = versioned(
@@ -113,14 +164,6 @@ export type OwnedBucket = TypeOf<typeof ownedBucket>;
 
 const PAGE_SIZE = 1_000;
 
-export interface BucketScanOptions {
-  readonly client: Pick<ClusterClient, "list">;
-  /** The index pool. */
-  readonly pool: PoolId;
-  /** How long to wait for each PG. */
-  readonly timeoutMs?: number;
-}
-
 export interface BucketPage {
   /** May be empty even if `cursor` is set. */
   readonly buckets: readonly BucketName[];
@@ -128,7 +171,7 @@ export interface BucketPage {
 }
 
 export async function listBucketPage(
-  { client, pool, ...timeout }: BucketScanOptions,
+  { client, pool, ...timeout }: PoolListing,
   cursor?: ListCursor,
 ): Promise<BucketPage> {
   const page = await client.list(pool, { limit: PAGE_SIZE, ...timeout, ...(cursor && { cursor }) });
@@ -136,13 +179,11 @@ export async function listBucketPage(
   return { buckets, cursor: page.cursor };
 }
 
-export async function* listAllBuckets(listing: BucketScanOptions): AsyncGenerator<BucketName> {
-  let cursor: ListCursor | undefined;
-  do {
-    const page = await listBucketPage(listing, cursor);
-    yield* page.buckets;
-    cursor = page.cursor;
-  } while (cursor !== undefined);
+export async function* listAllBuckets(listing: PoolListing): AsyncGenerator<BucketName> {
+  for await (const object of listObjectNames(listing)) {
+    const name = parseBucketObjectName(object);
+    if (name !== undefined) yield name;
+  }
 }
 
 function tombstoneName(id: string): string {
@@ -194,18 +235,8 @@ export class OwnedBuckets {
     const { client, pool } = this.#options;
     const address = { pool, object: ownerObjectName(owner) };
     const tenant = tenantOf(owner);
-    let from = EMPTY_BYTES;
-    for (;;) {
-      const step = { type: "getRange", from, limit: PAGE_SIZE } as const;
-      const [page] = (await operateIfExists(client, address, [step])) ?? [];
-      if (page?.type !== "rows") return;
-      const { rows, isComplete } = page;
-      for (const { key, value } of rows) {
-        yield { tenant, name: decodeUtf8(key), ...decode(ownedBucket, value) };
-      }
-      const last = rows.at(-1);
-      if (last === undefined || isComplete) return;
-      from = successorOf(last.key);
+    for await (const { key, value } of listRows(client, address)) {
+      yield { tenant, name: decodeUtf8(key), ...decode(ownedBucket, value) };
     }
   }
 
@@ -224,7 +255,10 @@ export class OwnedBuckets {
     const { client, pool } = this.#options;
     const address = { pool, object: ownerObjectName(owner) };
     const value = encode(ownedBucket, { id, createdMs, state: "pending" });
-    await callIndex(client, address, indexClass.setRowEvenIfFull, { key: utf8(name), value });
+    await operateOrThrow(client, address, [
+      { type: "create", isExclusive: false },
+      call(indexClass.setRowEvenIfFull, { key: utf8(name), value }),
+    ]);
   }
 
   /**

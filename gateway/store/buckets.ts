@@ -7,8 +7,7 @@
  * shards, which reject mutations that were authorized against older settings (invariant G1).
  */
 
-import { assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8, EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import {
@@ -22,7 +21,6 @@ import {
   type WebhookRef,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import {
   MAX_OBJECT_NAME_SIZE,
   MAX_OMAP_VALUE_SIZE,
@@ -30,29 +28,25 @@ import {
 } from "../../cluster/message/osd-op.ts";
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
+import { BucketCatalog } from "./bucket-catalog.ts";
 import { BucketIndex, firstShardName } from "./bucket-index.ts";
 import {
-  BUCKET_SETTINGS,
   type BucketName,
-  type BucketRecord,
   type BucketSetting,
   bucketObjectName,
   bucketRecord,
+  bucketSubject,
+  createBucketSteps,
   type OwnedBucket,
   OwnedBuckets,
   RECORD_ATTRIBUTE,
+  readBucket,
+  type StoredBucket,
   writeTombstone,
 } from "./bucket-record.ts";
 import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
-import {
-  attributesOf,
-  callIndex,
-  failureToError,
-  type IndexPool,
-  isIndexError,
-  operateIfExists,
-  rowsOf,
-} from "./operation.ts";
+import { callIndex, failureToError, isIndexError, type PoolListing } from "./operation.ts";
+import { type RootedPool, reportLoss } from "./roots.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 const CACHE_TTL_MS = 1_000;
@@ -64,7 +58,9 @@ const REOPENING = 0;
 /** Settings that are not sent to the shards, because no object mutation depends on them. */
 const UNFENCED_SETTINGS: readonly BucketSetting[] = ["cors", "tags", "website"];
 
-export interface BucketsOptions extends IndexPool {
+export interface BucketsOptions extends RootedPool {
+  /** Lists the index pool, to find the shards that follow a lost one. */
+  readonly listing?: PoolListing;
   readonly clock: Clock;
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
@@ -86,8 +82,7 @@ export interface EventDelivery {
   deliver(webhook: WebhookRef, target: IndexedKey): void;
 }
 
-export interface Bucket extends BucketName, BucketRecord {
-  readonly settings: ReadonlyMap<BucketSetting, Uint8Array>;
+export interface Bucket extends StoredBucket {
   readonly index: BucketIndex;
 }
 
@@ -128,6 +123,7 @@ export interface Usage {
 
 export class Buckets {
   readonly #options: BucketsOptions;
+  readonly #catalog: BucketCatalog;
   readonly #owned: OwnedBuckets;
   /** Keyed by the name of the bucket object. */
   readonly #cache: PromiseCache<Bucket>;
@@ -135,11 +131,12 @@ export class Buckets {
    * Keyed by bucket ID. Stale shard ranges are corrected on use, so these entries do not expire
    * with the cached bucket record.
    */
-  readonly #indexes = new Map<string, BucketIndex>();
+  readonly #indexes = new Map<string, { index: BucketIndex; isNamed: boolean }>();
 
   constructor(options: BucketsOptions) {
     this.#options = options;
-    this.#owned = new OwnedBuckets(options);
+    this.#catalog = new BucketCatalog(options);
+    this.#owned = new OwnedBuckets(this.#catalog.ownerLists);
     this.#cache = new PromiseCache(options.clock, {
       ttlMs: CACHE_TTL_MS,
       maxSize: MAX_CACHED_BUCKETS,
@@ -200,6 +197,8 @@ export class Buckets {
     const createdMs = Math.floor(clock.wallMs());
     const versioning: IndexVersioning = settings.has("objectLock") ? "enabled" : "off";
     const record = { id, owner, createdMs, versioning, generation: 0 };
+    // Otherwise any user could take the name of a lost bucket.
+    await this.#checkNotLost({ tenant, name });
     await this.#owned.markPending(owner, name, record);
     // Count the buckets after adding the entry, so that concurrent creations see each other.
     let count = 1;
@@ -213,23 +212,20 @@ export class Buckets {
     }
     const header = { ...NEW_SHARD, bucket: id, versioning };
     await callIndex(client, { pool, object: firstShardName(id) }, indexClass.create, { header });
-    const rows = [...settings].map(([setting, value]) => ({ key: utf8(setting), value }));
-    const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, record)]]);
     const address = { pool, object: bucketObjectName({ tenant, name }) };
-    const result = await client.operate(address, [
-      { type: "create", isExclusive: true },
-      { type: "setAttributes", attributes },
-      { type: "setRows", rows },
-    ]);
+    const result = await client.operate(address, createBucketSteps({ settings, ...record }));
     this.#invalidate({ tenant, name });
     if (result.type === "failed") {
       await client.operate({ pool, object: firstShardName(id) }, [{ type: "remove" }]);
       if (result.failure.code !== "EXISTS") throw failureToError(result.failure, address);
       const isOwner = await this.#reconcileOwner(owner, { tenant, name, id });
+      // The first attempt of this request may have ended before it updated the catalog.
+      if (isOwner) await this.#updateCatalog({ tenant, name });
       const code = isOwner ? "BUCKET_ALREADY_OWNED" : "BUCKET_EXISTS";
       throw new ServiceError(code, `Bucket ${name} already exists.`);
     }
     await this.#reconcileOwner(owner, { tenant, name, id });
+    await this.#updateCatalog({ tenant, name });
   }
 
   /**
@@ -252,7 +248,9 @@ export class Buckets {
     await this.#updateRecord(bucket, next, [step]);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
-    if (!UNFENCED_SETTINGS.includes(setting)) await this.#callAllShards(next, indexClass.configure);
+    if (!UNFENCED_SETTINGS.includes(setting))
+      await bucket.index.callAll(indexClass.configure, next);
+    await this.#updateCatalog(bucket);
   }
 
   /** Once this returns, every shard applies the new versioning state (invariant G1). */
@@ -260,8 +258,9 @@ export class Buckets {
     if (bucket.settings.has("objectLock") && versioning !== "enabled") throw lockNeedsVersioning();
     const next = { ...nextGeneration(bucket, versioning === bucket.versioning), versioning };
     await this.#updateRecord(bucket, next);
-    await this.#callAllShards(next, indexClass.configure);
+    await bucket.index.callAll(indexClass.configure, next);
     this.#invalidate(bucket);
+    await this.#updateCatalog(bucket);
   }
 
   /** Throws BUCKET_NOT_EMPTY. Unfinished multipart uploads are left to the garbage collector. */
@@ -278,13 +277,14 @@ export class Buckets {
     const closing = { ...bucket, generation, closing: { startedAtMs: Math.floor(clock.wallMs()) } };
     await this.#updateRecord(bucket, closing);
     try {
-      await this.#callAllShards(closing, indexClass.close);
+      await bucket.index.callAll(indexClass.close, closing);
     } catch (error) {
       if (!isIndexError(error, "NOT_EMPTY", "BUSY")) throw error;
       await this.#reopen(closing);
       throw error.code === "BUSY" ? bucketBusy(bucket, error) : bucketNotEmpty(bucket, error);
     }
     await writeTombstone(this.#options, closing);
+    await this.#updateCatalog(closing);
     // Fails if this deletion was so slow that another gateway has started to roll it back.
     await this.#applyIfUnchanged(closing, [{ type: "remove" }]);
     await this.#reconcileOwner(owner, bucket);
@@ -333,7 +333,7 @@ export class Buckets {
     const open = { ...opening, closing: undefined };
     try {
       if (!isReopening) await this.#updateRecord(bucket, opening);
-      await this.#callAllShards(open, indexClass.configure);
+      await bucket.index.callAll(indexClass.configure, open);
       await this.#updateRecord(opening, open);
     } catch (error) {
       // Another gateway has finished the rollback or started a new deletion.
@@ -341,35 +341,43 @@ export class Buckets {
       throw error;
     }
     await this.#reconcileOwner(bucket.owner, bucket);
+    await this.#updateCatalog(bucket);
     return open;
   }
 
-  async #find({ tenant, name }: BucketName): Promise<Bucket | undefined> {
-    const { client, pool } = this.#options;
-    const address = { pool, object: bucketObjectName({ tenant, name }) };
-    if (utf8Size(address.object) > MAX_OBJECT_NAME_SIZE) return undefined;
-    const keys = BUCKET_SETTINGS.map(utf8);
-    const results = await operateIfExists(client, address, [
-      { type: "getAttributes" },
-      { type: "getRows", keys },
-    ]);
-    if (results === undefined) return undefined;
-    const [attributes, rows] = results;
-    const stored = attributesOf(attributes).get(RECORD_ATTRIBUTE);
-    const record = decode(bucketRecord, assertDefined(stored, `the record of bucket ${name}`));
-    const settings = new Map(
-      rowsOf(rows).map(({ key, value }) => [decodeUtf8(key) as BucketSetting, value]),
-    );
-    return { tenant, name, ...record, settings, index: this.getIndex(record.id) };
+  async #find(name: BucketName): Promise<Bucket | undefined> {
+    if (utf8Size(bucketObjectName(name)) > MAX_OBJECT_NAME_SIZE) return undefined;
+    const stored = await readBucket(this.#options, name);
+    if (stored !== undefined) return { index: this.getIndex(stored.id, stored), ...stored };
+    await this.#checkNotLost(name);
+    return undefined;
   }
 
-  /** Returns the index of the bucket with this ID, even if the bucket has been deleted. */
-  getIndex(id: string): BucketIndex {
+  async #checkNotLost(name: BucketName): Promise<void> {
+    if ((await this.#catalog.findLost(name)) === undefined) return;
+    throw reportLoss(this.#options, bucketSubject(name), "the bucket record is missing");
+  }
+
+  #updateCatalog(name: BucketName): Promise<void> {
+    return this.#catalog.update(name, this.#options.newId);
+  }
+
+  /**
+   * Returns the index of the bucket with this ID, even if the bucket has been deleted. An index
+   * reports lost shards once a caller has supplied the bucket's name.
+   */
+  getIndex(id: string, bucket?: BucketName): BucketIndex {
     const cached = this.#indexes.get(id);
-    if (cached !== undefined) return cached;
+    if (cached !== undefined && (cached.isNamed || bucket === undefined)) return cached.index;
     if (this.#indexes.size >= MAX_CACHED_BUCKETS) this.#indexes.clear();
-    const index = new BucketIndex({ ...this.#options, bucket: id });
-    this.#indexes.set(id, index);
+    const name = bucket && { tenant: bucket.tenant, name: bucket.name };
+    const reportIfLost = async (object: string) => {
+      // Shards are removed only after the record, so the bucket must not be read from the cache.
+      if (name === undefined || (await this.#find(name))?.id !== id) return undefined;
+      return reportLoss(this.#options, bucketSubject(name), `index shard ${object} is missing`);
+    };
+    const index = new BucketIndex({ ...this.#options, bucket: id, reportIfLost });
+    this.#indexes.set(id, { index, isNamed: name !== undefined });
     return index;
   }
 
@@ -399,25 +407,12 @@ export class Buckets {
     throw failureToError(result.failure, address);
   }
 
-  /** Reads each shard's `next` link after the update, so that a concurrent split is covered. */
-  async #callAllShards(
-    bucket: Bucket,
-    method: typeof indexClass.configure | typeof indexClass.close,
-  ): Promise<void> {
-    const { client, pool } = this.#options;
-    for (let object: string | undefined = firstShardName(bucket.id); object !== undefined; ) {
-      const address: ObjectAddress = { pool, object };
-      await callIndex(client, address, method, { ...bucket, bucket: bucket.id });
-      object = (await callIndex(client, address, indexClass.header, {})).header.next;
-    }
-  }
-
   #reconcileOwner(owner: string, bucket: BucketName & Pick<Bucket, "id">): Promise<boolean> {
     return this.#owned.reconcile(owner, bucket, () => this.#find(bucket));
   }
 }
 
-const NEW_SHARD = {
+export const NEW_SHARD = {
   generation: 0,
   state: "open",
   token: "",

@@ -16,17 +16,16 @@ import {
   type IndexErrorCode,
   indexClass,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { ListCursor } from "../../cluster/client/list-page.ts";
+import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
-import { firstShardName, listShards, readHeader } from "./bucket-index.ts";
+import { firstShardName, ignoreMissingShard, listShards, readHeader } from "./bucket-index.ts";
 import { isBucketDeleted } from "./bucket-record.ts";
 import type { JobAlerts } from "./job-alerts.ts";
 import {
   callIndex,
   isIndexError,
-  type OsdClient,
-  operateIfExists,
+  listObjectNames,
+  objectExists,
   removeObject,
 } from "./operation.ts";
 import { minSafeAgeMs } from "./read-tracker.ts";
@@ -125,15 +124,10 @@ export async function* listIndexObjects({
   client,
   pool,
 }: Pick<CollectorOptions, "client" | "pool">) {
-  let cursor: ListCursor | undefined;
-  do {
-    const page = await client.list(pool, { limit: PAGE_SIZE, ...(cursor && { cursor }) });
-    for (const { name: object } of page.objects) {
-      const [, kind, bucket] = /^(index|gone)\.([^.]+\.[^.]+)/.exec(object) ?? [];
-      if (bucket !== undefined) yield { object, bucket, isShard: kind === "index" };
-    }
-    cursor = page.cursor;
-  } while (cursor !== undefined);
+  for await (const object of listObjectNames({ client, pool })) {
+    const [, kind, bucket] = /^(index|gone)\.([^.]+\.[^.]+)/.exec(object) ?? [];
+    if (bucket !== undefined) yield { object, bucket, isShard: kind === "index" };
+  }
 }
 
 function isolateErrors(
@@ -146,7 +140,7 @@ function isolateErrors(
 
 /** Removes a bucket's tombstone once its first shard, which is removed last, is gone. */
 async function removeTombstone({ client, pool }: CollectorOptions, { object, bucket }: ShardRef) {
-  if (await exists(client, { pool, object: firstShardName(bucket) })) return;
+  if (await objectExists(client, { pool, object: firstShardName(bucket) })) return;
   await removeObject(client, { pool, object });
 }
 
@@ -200,13 +194,19 @@ async function recoverSplitTarget(
   { client, pool }: CollectorOptions,
   { object, bucket }: ShardRef,
 ) {
-  if (await exists(client, { pool, object: firstShardName(bucket) })) {
+  // The tombstone of a failed deletion makes a bucket whose record is lost look deleted.
+  const first = await readHeader({ client, pool }, firstShardName(bucket)).catch(
+    ignoreMissingShard,
+  );
+  if (first?.state === "open" || !(await isBucketDeleted({ client, pool }, bucket))) {
     // A missing shard throws GONE, so the target is kept: it may hold the only copy of its index
-    // entries.
+    // entries (invariant G18).
     for await (const other of listShards({ client, pool, bucket })) {
       if (other.object === object) return await recoverSplit({ client, pool, bucket }, object);
       if (other.header.split?.target === object) return;
     }
+    // A repair retires the target before it restores the links. This then throws GONE.
+    await readHeader({ client, pool }, object);
   }
   await removeObject(client, { pool, object });
 }
@@ -267,10 +267,6 @@ async function executeDeletes(
     await callIndex(client, address, indexClass.deleted, { bucket, deletes: omapKeys });
 }
 
-async function exists(client: OsdClient, address: ObjectAddress): Promise<boolean> {
-  return (await operateIfExists(client, address, [{ type: "assertExists" }])) !== undefined;
-}
-
 /** Removes a shard of a deleted bucket once it has no uploads, intents, deferred deletes or events. */
 async function removeShard({ client, pool }: CollectorOptions, { object, bucket }: ShardRef) {
   const address = { pool, object };
@@ -282,6 +278,7 @@ async function removeShard({ client, pool }: CollectorOptions, { object, bucket 
   }
   // Shards are removed from last to first, so that the remaining ones stay reachable.
   const { header } = await callIndex(client, address, indexClass.header, {});
-  if (header.next !== undefined && (await exists(client, { pool, object: header.next }))) return;
+  if (header.next !== undefined && (await objectExists(client, { pool, object: header.next })))
+    return;
   await callIndex(client, address, indexClass.discard, { bucket });
 }

@@ -10,11 +10,12 @@ import { createHmac } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecret, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8, EMPTY_BYTES, successorOf, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import { call } from "../../cluster/client/class/class-method.ts";
+import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import {
   bool,
   bytes,
@@ -28,9 +29,8 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";
-import { failureToError, type IndexPool, operateIfExists, rowsOf } from "./operation.ts";
+import { KEY_STORE_OBJECT, type RootedPool, RootObject } from "./roots.ts";
 
-export const KEY_STORE_OBJECT = "keystore";
 /** The master key of SSE-S3. It is created on first use. */
 export const DEFAULT_KEY = "default";
 export const KEY_SIZE = 32;
@@ -39,7 +39,6 @@ export const MAX_KEY_VERSIONS = 1_000;
 export const KEY_CACHE_TTL_MS = 1_000;
 const MAX_CACHED_KEYS = 1_000;
 const VERSION_ID_SIZE = 8;
-const PAGE_SIZE = 100;
 const KEY_NAME = /^(?:\w{1,128}:)?[A-Za-z0-9][\w.-]{0,63}$/;
 
 export const masterKeyRecord = versioned(
@@ -83,7 +82,7 @@ export class KeyStoreError extends Error {
   }
 }
 
-export interface KeyStoreOptions extends IndexPool {
+export interface KeyStoreOptions extends RootedPool {
   readonly clock: Clock;
   readonly keyring: Pick<Keyring, "secret">;
   readonly randomBytes: (size: number) => Uint8Array;
@@ -98,11 +97,13 @@ export function deriveKey(parent: Uint8Array, label: string, context: unknown): 
 
 export class KeyStore {
   readonly #options: KeyStoreOptions;
+  readonly #root: RootObject;
   readonly #secret: Uint8Array;
   readonly #cache: PromiseCache<KeyRecord | undefined>;
 
   constructor(options: KeyStoreOptions) {
     this.#options = options;
+    this.#root = new RootObject(options, KEY_STORE_OBJECT);
     this.#secret = deriveGatewaySecret(options.keyring, "keyStore");
     this.#cache = new PromiseCache(options.clock, {
       ttlMs: KEY_CACHE_TTL_MS,
@@ -143,19 +144,29 @@ export class KeyStore {
 
   /** Returns all keys in name order. */
   async list(): Promise<KeySummary[]> {
-    const { client, pool } = this.#options;
     const keys: KeySummary[] = [];
-    for (let from = EMPTY_BYTES; ; ) {
-      const step = { type: "getRange", from, limit: PAGE_SIZE } as const;
-      const results = await operateIfExists(client, { pool, object: KEY_STORE_OBJECT }, [step]);
-      const rows = rowsOf(results?.[0]);
-      const last = rows.at(-1);
-      if (last === undefined) return keys;
-      for (const { key, value } of rows) {
-        keys.push(summarize(decodeUtf8(key), decode(masterKeyRecord, value)));
-      }
-      from = successorOf(last.key);
+    for await (const { key, value } of this.#root.listRows()) {
+      keys.push(summarize(decodeUtf8(key), decode(masterKeyRecord, value)));
     }
+    return keys;
+  }
+
+  /** Whether the store has every version of a key from a backup. */
+  async includes({ key, value }: OmapEntry): Promise<boolean> {
+    const stored = await this.#readRow(decodeUtf8(key));
+    if (stored === undefined) return false;
+    return (
+      findLostVersions(decode(masterKeyRecord, value), decode(masterKeyRecord, stored)).length === 0
+    );
+  }
+
+  /** Adds the lost versions of a key from a backup. Keeps the key's state and newest version. */
+  async merge({ key, value }: OmapEntry): Promise<void> {
+    const backup = decode(masterKeyRecord, value);
+    await this.#update(decodeUtf8(key), (old = backup) => ({
+      ...old,
+      versions: [...findLostVersions(backup, old), ...old.versions],
+    }));
   }
 
   async create(name: string): Promise<KeySummary> {
@@ -200,32 +211,25 @@ export class KeyStore {
       const rule = "use up to 64 letters, digits and _.-, optionally after TENANT:";
       throw new KeyStoreError("INVALID", `invalid key name ${JSON.stringify(name)}; ${rule}`);
     }
-    const { client, pool } = this.#options;
-    const address = { pool, object: KEY_STORE_OBJECT };
     const key = utf8(name);
     for (;;) {
       const stored = await this.#readRow(name);
       const updated = edit(stored && decode(masterKeyRecord, stored));
       const row = { key, value: encode(masterKeyRecord, updated) };
-      const result = await client.operate(address, [
-        { type: "create", isExclusive: false },
+      const isWritten = await this.#root.write(
         { type: "compareRow", key, value: stored },
         // Disabling or enabling a key needs no space, and must work on a full cluster.
         row.value.byteLength === stored?.byteLength
           ? call(indexClass.setRowEvenIfFull, row)
           : { type: "setRows", rows: [row] },
-      ]);
+      );
       this.#cache.delete(name);
-      if (result.type === "done") return updated;
-      if (result.failure.code !== "MISMATCH") throw failureToError(result.failure, address);
+      if (isWritten) return updated;
     }
   }
 
   async #readRow(name: string): Promise<Uint8Array | undefined> {
-    const { client, pool } = this.#options;
-    const step = { type: "getRows", keys: [utf8(name)] } as const;
-    const results = await operateIfExists(client, { pool, object: KEY_STORE_OBJECT }, [step]);
-    return rowsOf(results?.[0])[0]?.value;
+    return (await this.#root.getRows(utf8(name)))[0]?.value;
   }
 
   /** Missing keys and failures are not cached. */
@@ -262,6 +266,11 @@ export class KeyStore {
   #wrappingKey(name: string, version: string): Uint8Array {
     return deriveKey(this.#secret, "master key", [name, version]);
   }
+}
+
+function findLostVersions(backup: KeyRecord, current: KeyRecord) {
+  const ids = new Set(current.versions.map(({ id }) => id));
+  return backup.versions.filter(({ id }) => !ids.has(id));
 }
 
 function summarize(name: string, { isEnabled, versions }: KeyRecord): KeySummary {

@@ -3,6 +3,7 @@
  * (Ceph's OSDOp), and a row is an omap entry.
  */
 
+import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { IndexErrorCode } from "../../cluster/client/class/bucket-index/index-class.ts";
@@ -13,7 +14,8 @@ import {
   decodeOutput,
 } from "../../cluster/client/class/class-method.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { Failure, ObjectStep, StepResult } from "../../cluster/message/osd-op.ts";
+import type { ListCursor } from "../../cluster/client/list-page.ts";
+import type { Failure, ObjectStep, OmapEntry, StepResult } from "../../cluster/message/osd-op.ts";
 import { ServiceError, type ServiceErrorCode } from "../service-error.ts";
 
 export type OsdClient = Pick<ClusterClient, "operate">;
@@ -24,6 +26,7 @@ export type OsdClient = Pick<ClusterClient, "operate">;
  */
 export const CLUSTER_TIMEOUT_MS = 14_000;
 const DEFAULT_OPTIONS = { timeoutMs: CLUSTER_TIMEOUT_MS };
+const PAGE_SIZE = 1_000;
 
 /**
  * Adds the request timeout. An operation that times out may still commit, so callers must not undo
@@ -114,6 +117,51 @@ export async function operateIfExists(
   if (result.type === "done") return result.results;
   if (result.failure.code === "NOT_FOUND") return undefined;
   throw failureToError(result.failure, address);
+}
+
+export function isNotFound(result: Awaited<ReturnType<OsdClient["operate"]>>): boolean {
+  return result.type === "failed" && result.failure.code === "NOT_FOUND";
+}
+
+export async function objectExists(client: OsdClient, address: ObjectAddress): Promise<boolean> {
+  return (await operateIfExists(client, address, [{ type: "assertExists" }])) !== undefined;
+}
+
+/** Yields an object's omap entries in key order, or nothing if the object does not exist. */
+export async function* listRows(
+  client: OsdClient,
+  address: ObjectAddress,
+): AsyncGenerator<OmapEntry> {
+  for (let from = EMPTY_BYTES; ; ) {
+    const step = { type: "getRange", from, limit: PAGE_SIZE } as const;
+    const [page] = (await operateIfExists(client, address, [step])) ?? [];
+    if (page?.type !== "rows") return;
+    yield* page.rows;
+    const last = page.rows.at(-1);
+    if (last === undefined || page.isComplete) return;
+    from = successorOf(last.key);
+  }
+}
+
+export interface PoolListing {
+  readonly client: Pick<ClusterClient, "list">;
+  readonly pool: PoolId;
+  /** How long to wait for each PG. */
+  readonly timeoutMs?: number;
+}
+
+export async function* listObjectNames({
+  client,
+  pool,
+  timeoutMs,
+}: PoolListing): AsyncGenerator<string> {
+  const options = { limit: PAGE_SIZE, ...(timeoutMs !== undefined && { timeoutMs }) };
+  let cursor: ListCursor | undefined;
+  do {
+    const page = await client.list(pool, { ...options, ...(cursor && { cursor }) });
+    for (const { name } of page.objects) yield name;
+    cursor = page.cursor;
+  } while (cursor !== undefined);
 }
 
 /** Succeeds if the object does not exist. */

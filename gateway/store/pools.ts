@@ -16,13 +16,18 @@ import {
   poolIdCodec,
 } from "../../cluster/map/pool-info.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
-import { decode, encode, record, type TypeOf } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { bool, decode, encode, optional, type TypeOf } from "../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import type { RootMarker } from "./roots.ts";
 
-export const poolsRecord = versioned(1, record({ index: poolIdCodec, data: poolIdCodec }));
-export type GatewayPools = TypeOf<typeof poolsRecord>;
+export const poolsRecord = extendedRecord(
+  { index: poolIdCodec, data: poolIdCodec },
+  /** Set once the root objects of the index pool have been created (roots.ts). */
+  { hasRoots: optional(bool) },
+);
+export type GatewayPools = Omit<TypeOf<typeof poolsRecord>, "hasRoots">;
 
 export interface OpenPoolsOptions {
   readonly zookeeper: ZooKeeperClient;
@@ -40,8 +45,9 @@ export async function openPools(options: OpenPoolsOptions): Promise<GatewayPools
     const index = await resolvePool(options, GATEWAY_POOL_NAMES.index, stored?.index);
     const data = await resolvePool(options, GATEWAY_POOL_NAMES.data, stored?.data);
     if (index === stored?.index && data === stored.data) return { index, data };
+    const hasRoots = index === stored?.index ? stored.hasRoots : undefined;
     // If another gateway writes first, the next iteration uses its record.
-    const value = encode(poolsRecord, { index, data });
+    const value = encode(poolsRecord, { index, data, hasRoots });
     await withRetries<unknown>(zookeeper, () =>
       node === undefined
         ? ignoreError("NODEEXISTS", zookeeper.create(GATEWAY_POOLS_PATH, value))
@@ -55,6 +61,38 @@ export async function readRecordedPools(
   zookeeper: ZooKeeperClient,
 ): Promise<GatewayPools | undefined> {
   return (await readPoolsNode(zookeeper))?.pools;
+}
+
+/** The marker of the recorded index pool. */
+export function createRootMarker(zookeeper: ZooKeeperClient, index: PoolId): RootMarker {
+  let isSet = false;
+  const refresh = async () => {
+    const { version, pools } = (await readPoolsNode(zookeeper)) ?? {};
+    if (pools?.index !== index) {
+      throw new ClusterError(
+        "POOL_MISSING",
+        `pool ${index} is no longer the index pool; restart all gateways`,
+      );
+    }
+    isSet ||= pools.hasRoots === true;
+    return { version, pools };
+  };
+  return {
+    async isSet() {
+      if (!isSet) await refresh();
+      return isSet;
+    },
+    async set() {
+      while (!isSet) {
+        const { version, pools } = await refresh();
+        if (isSet) return;
+        const value = encode(poolsRecord, { ...pools, hasRoots: true });
+        await withRetries(zookeeper, () =>
+          ignoreError("BADVERSION", zookeeper.setData(GATEWAY_POOLS_PATH, value, version)),
+        );
+      }
+    },
+  };
 }
 
 /** `pools` is undefined if the znode was created empty, with the cluster's first credential. */

@@ -16,12 +16,14 @@ import {
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { type ByteRange, splitRange } from "../../cluster/client/striping.ts";
 import { ServiceError } from "../service-error.ts";
-import { type OsdClient, operateOrThrow, removeObject } from "./operation.ts";
+import { failureToError, isNotFound, type OsdClient, removeObject } from "./operation.ts";
 
 export interface StripePool {
   readonly client: OsdClient;
   /** The default data pool. */
   readonly pool: PoolId;
+  /** Called when a read finds a stripe missing or truncated. */
+  readonly onDamage?: (problem: string) => void;
 }
 
 export function stripesIdInPool(id: string, pool: PoolId | undefined): string {
@@ -69,11 +71,19 @@ export async function writeStripe(
 ): Promise<void> {
   const address = { pool: poolOfStripes(id) ?? pool, object: stripeName(id, index) };
   const length = data.reduce((sum, { byteLength }) => sum + byteLength, 0);
-  const step =
+  // A later chunk must not create the stripe, or the lost chunks before it would read as zeros.
+  const steps =
     offset === 0
-      ? ({ type: "writeFull", length } as const)
-      : ({ type: "write", offset, length } as const);
-  await operateOrThrow(client, address, [step], { data });
+      ? ([{ type: "writeFull", length }] as const)
+      : ([{ type: "assertExists" }, { type: "write", offset, length }] as const);
+  const result = await client.operate(address, steps, { data });
+  if (isNotFound(result)) {
+    throw new ServiceError(
+      "INTENT_EXPIRED",
+      `Stripe ${address.object} was removed during the upload.`,
+    );
+  }
+  if (result.type === "failed") throw failureToError(result.failure, address);
 }
 
 export async function removeStripes(
@@ -137,15 +147,19 @@ export function* mapToStripes(
 }
 
 async function readStripeRange(
-  { client, pool: defaultPool }: StripePool,
+  { client, pool: defaultPool, onDamage }: StripePool,
   range: StripeRange,
   format: StripeFormat,
 ): Promise<Iterable<Uint8Array>> {
   const { pool = defaultPool, object } = range;
   const { offset, length } = format.toStoredRange(range);
-  const result = await operateOrThrow(client, { pool, object }, [{ type: "read", offset, length }]);
-  if (result.data.byteLength === length) return format.decode(range, result.data);
-  throw new ServiceError("STRIPE_TRUNCATED", `Stripe ${object} is shorter than expected.`);
+  const result = await client.operate({ pool, object }, [{ type: "read", offset, length }]);
+  if (result.type === "done") {
+    if (result.data.byteLength === length) return format.decode(range, result.data);
+  } else if (!isNotFound(result)) throw failureToError(result.failure, { pool, object });
+  const problem = `${object} is ${result.type === "done" ? "shorter than expected" : "missing"}`;
+  onDamage?.(`stripe ${problem}`);
+  throw new ServiceError("DATA_DAMAGED", `Stripe ${problem}.`);
 }
 
 function stripeName(id: string, index: number): string {

@@ -1,7 +1,8 @@
 /** The state that the Swift API adds to a gateway. */
 
 import type { ContainerAcls, Gateway } from "../s3/handlers/gateway.ts";
-import type { IndexPool } from "../store/operation.ts";
+import { BucketCatalog } from "../store/bucket-catalog.ts";
+import type { RootedPool } from "../store/roots.ts";
 import { AccountStore } from "./account-store.ts";
 import { withPublicContainerGrant } from "./container-acl.ts";
 import { Keystone, type KeystoneOptions } from "./keystone.ts";
@@ -21,7 +22,7 @@ export interface SwiftGateway extends Gateway {
 }
 
 export interface SwiftOptions {
-  readonly index: IndexPool;
+  readonly index: RootedPool;
   /** The key that signs TempAuth tokens. */
   readonly secret: Uint8Array;
   readonly keystone?: Pick<KeystoneOptions, "config" | "fetch"> | undefined;
@@ -33,7 +34,7 @@ export function createSwiftServices(
 ): SwiftServices {
   return {
     withPublicContainerGrant,
-    accounts: new AccountStore(index, clock),
+    accounts: new AccountStore(new BucketCatalog(index).ownerLists, clock),
     quotas: new SwiftQuotas(buckets, clock),
     tempAuth: new TempAuth(secret, users),
     keystone: keystone && new Keystone({ ...keystone, users, clock }),

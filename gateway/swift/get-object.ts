@@ -49,7 +49,8 @@ export async function getObject(call: SwiftCall): Promise<S3Response> {
     const prepared = prepareRead(call, object, content);
     // A plain object is read with this lookup. Manifests and multiple ranges look it up again.
     const composed = prepared.body ?? (isPlain ? undefined : content.read(prepared.range));
-    return { prepared, composed, range: composed ? NO_BYTES : prepared.range, ...object.content };
+    const range = composed ? NO_BYTES : prepared.range;
+    return { prepared, composed, range, bucket: object.bucket, ...object.content };
   });
   const { prepared, composed } = selection;
   // Drain the unused empty body, so that the read tracker releases the object.

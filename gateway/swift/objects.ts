@@ -88,7 +88,7 @@ export async function* readStored(
       type: "sequence",
       sequence: version.sequence,
     });
-    if (found?.content !== undefined) return { range, ...found.content };
+    if (found?.content !== undefined) return { bucket, range, ...found.content };
     throw new SwiftError(409, "The object was replaced while it was being read. Try again.");
   });
   if (body instanceof Uint8Array) yield body;

@@ -7,28 +7,14 @@
  * The encryption hides a webhook's secrets from the OSDs, and prevents them from changing its URL.
  */
 import { NONCE_SIZE, openGcm, sealGcm } from "../../cluster/auth/gcm.ts";
-import {
-  concatBytes,
-  decodeUtf8,
-  EMPTY_BYTES,
-  equalBytes,
-  successorOf,
-  toHex,
-  utf8,
-} from "../../cluster/base/bytes.ts";
+import { concatBytes, decodeUtf8, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
+import { call } from "../../cluster/client/class/class-method.ts";
+import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode, map, str } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import {
-  callIndex,
-  failureToError,
-  type IndexPool,
-  operateIfExists,
-  rowsOf,
-} from "../store/operation.ts";
+import { type RootedPool, RootObject, WEBHOOKS_OBJECT } from "../store/roots.ts";
 import type { RandomBytes } from "../users/user.ts";
 import {
   type Backlog,
@@ -43,6 +29,8 @@ import {
 const BACKLOGS_KEY = utf8("backlogs");
 /** Concurrent additions can exceed MAX_WEBHOOKS slightly. */
 const backlogsRow = versioned(1, map(str, backlogRecord, { max: 2 * MAX_WEBHOOKS }));
+/** Sweeps run only if the omap has an entry. This one lets them discard a removed webhook's events. */
+export const NO_BACKLOGS: OmapEntry = { key: BACKLOGS_KEY, value: encode(backlogsRow, new Map()) };
 
 export interface WebhookState {
   readonly webhook: Webhook;
@@ -51,34 +39,26 @@ export interface WebhookState {
 }
 
 export class WebhookStore {
-  readonly #client: IndexPool["client"];
-  readonly #address: ObjectAddress;
+  readonly #root: RootObject;
   readonly #key: Uint8Array;
   readonly #randomBytes: RandomBytes;
 
   /** `key` encrypts the webhooks. */
-  constructor({ client, pool }: IndexPool, key: Uint8Array, randomBytes: RandomBytes) {
+  constructor(index: RootedPool, key: Uint8Array, randomBytes: RandomBytes) {
     this.#randomBytes = randomBytes;
-    this.#client = client;
-    this.#address = { pool, object: "webhooks" };
+    this.#root = new RootObject(index, WEBHOOKS_OBJECT);
     this.#key = key;
   }
 
   async get(name: string): Promise<WebhookState | undefined> {
-    return this.#decode(await this.#getRows(BACKLOGS_KEY, webhookKey(name)))[0];
+    return this.#decode(await this.#root.getRows(BACKLOGS_KEY, webhookKey(name)))[0];
   }
 
   /** Returns the webhooks in name order, or undefined if the cluster has never had one. */
   async list(): Promise<readonly WebhookState[] | undefined> {
     const rows: OmapEntry[] = [];
-    for (;;) {
-      const last = rows.at(-1);
-      const from = last === undefined ? EMPTY_BYTES : successorOf(last.key);
-      const [page] = (await this.#read({ type: "getRange", from, limit: MAX_WEBHOOKS })) ?? [];
-      if (page?.type !== "rows") return undefined;
-      rows.push(...page.rows);
-      if (page.isComplete) return this.#decode(rows);
-    }
+    for await (const row of this.#root.listRows()) rows.push(row);
+    return rows.length === 0 ? undefined : this.#decode(rows);
   }
 
   /** Returns undefined if the name is taken. Throws CONFIG_INVALID. */
@@ -96,7 +76,7 @@ export class WebhookStore {
   async replace(settings: WebhookSettings): Promise<Webhook | undefined> {
     checkWebhook(settings);
     for (;;) {
-      const [row] = await this.#getRows(webhookKey(settings.name));
+      const [row] = await this.#root.getRows(webhookKey(settings.name));
       if (row === undefined) return undefined;
       const webhook = { ...settings, id: this.#unseal(row).id };
       if (await this.#swap(webhook.name, row.value, webhook)) return webhook;
@@ -106,8 +86,12 @@ export class WebhookStore {
   /** The gateways then discard the webhook's events. Returns false if it is missing. */
   async remove(name: string): Promise<boolean> {
     for (;;) {
-      const [row] = await this.#getRows(webhookKey(name));
+      const [row] = await this.#root.getRows(webhookKey(name));
       if (row === undefined) return false;
+      await this.#root.write(
+        { type: "compareRow", key: BACKLOGS_KEY, value: undefined },
+        call(indexClass.setRowEvenIfFull, NO_BACKLOGS),
+      );
       if (await this.#swap(name, row.value, undefined)) return true;
     }
   }
@@ -115,32 +99,20 @@ export class WebhookStore {
   /** Works on a full cluster too, where a stale backlog would otherwise block deletes. */
   async setBacklogs(byId: ReadonlyMap<string, Backlog>): Promise<void> {
     const row = { key: BACKLOGS_KEY, value: encode(backlogsRow, byId) };
-    const [stored] = await this.#getRows(row.key);
+    const [stored] = await this.#root.getRows(row.key);
     if (stored !== undefined && equalBytes(stored.value, row.value)) return;
-    await callIndex(this.#client, this.#address, indexClass.setRowEvenIfFull, row);
-  }
-
-  #read(step: ObjectStep) {
-    return operateIfExists(this.#client, this.#address, [step]);
-  }
-
-  async #getRows(...keys: Uint8Array[]): Promise<readonly OmapEntry[]> {
-    return rowsOf((await this.#read({ type: "getRows", keys }))?.[0]);
+    await this.#root.write(call(indexClass.setRowEvenIfFull, row));
   }
 
   /** Compare-and-swap. Returns false if the stored row differs from `before`. */
-  async #swap(name: string, before: Uint8Array | undefined, after: Webhook | undefined) {
+  #swap(name: string, before: Uint8Array | undefined, after: Webhook | undefined) {
     const key = webhookKey(name);
-    const result = await this.#client.operate(this.#address, [
-      ...(before === undefined ? [{ type: "create", isExclusive: false } as const] : []),
+    return this.#root.write(
       { type: "compareRow", key, value: before },
       after === undefined
         ? { type: "removeRows", keys: [key] }
         : { type: "setRows", rows: [{ key, value: this.#seal(key, after) }] },
-    ]);
-    if (result.type === "done") return true;
-    if (result.failure.code === "MISMATCH") return false;
-    throw failureToError(result.failure, this.#address);
+    );
   }
 
   #decode(rows: readonly OmapEntry[]): WebhookState[] {

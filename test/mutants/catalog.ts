@@ -24,6 +24,7 @@ import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
 import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
 import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
+import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
@@ -41,6 +42,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NFS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
+  ...S3_DAMAGE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
   ...CONTROLLER_MUTANTS,
   ...CREDENTIAL_MUTANTS,

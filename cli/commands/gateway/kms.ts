@@ -6,7 +6,7 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { KeyStore, KeyStoreError, type KeySummary } from "../../../gateway/store/key-store.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
-import { readRecordedPools } from "../../../gateway/store/pools.ts";
+import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -64,7 +64,7 @@ function withKeyStore(flags: OsdFlags, body: (store: KeyStore) => Promise<void>)
     }
     const timed: OsdClient = { operate: (at, steps) => client.operate(at, steps, { timeoutMs }) };
     const options = { client: timed, pool: pools.index, clock: realClock, keyring, randomBytes };
-    await body(new KeyStore(options));
+    await body(new KeyStore({ ...options, marker: createRootMarker(zookeeper, pools.index) }));
   });
 }
 

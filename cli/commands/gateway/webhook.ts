@@ -7,7 +7,7 @@ import { Secret } from "../../../cluster/config/config-value.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { withRequestTimeout } from "../../../gateway/store/operation.ts";
-import { readRecordedPools } from "../../../gateway/store/pools.ts";
+import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
 import {
   summarizeWebhook,
   validateWebhook,
@@ -167,7 +167,8 @@ function withWebhooks(flags: MapFlags, body: (store: WebhookStore) => Promise<vo
       throw new CommandError(EXIT_CODE.rejected, message);
     }
     await withClusterClient(session, (client) => {
-      const indexPool = { client: withRequestTimeout(client), pool: pools.index };
+      const marker = createRootMarker(session.client, pools.index);
+      const indexPool = { client: withRequestTimeout(client), pool: pools.index, marker };
       return body(new WebhookStore(indexPool, secret, randomBytes));
     });
   });

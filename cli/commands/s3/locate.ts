@@ -7,7 +7,7 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
-import { readRecordedPools } from "../../../gateway/store/pools.ts";
+import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseCount } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -72,8 +72,9 @@ async function findLocation(
   }
   const timed: OsdClient = { operate: (at, steps) => client.operate(at, steps, { timeoutMs }) };
   const options = { client: timed, pool: pools.index, clock: realClock, newId: randomUUID };
+  const marker = createRootMarker(zookeeper, pools.index);
   const colon = url.bucket.indexOf(":");
-  const bucket = await new Buckets(options).get({
+  const bucket = await new Buckets({ ...options, marker }).get({
     tenant: url.bucket.slice(0, Math.max(colon, 0)),
     name: url.bucket.slice(colon + 1),
   });

@@ -87,9 +87,9 @@ async function prepareRead(call: ApiCall, inspect?: InspectObject): Promise<Prep
   const isPartial = range !== undefined && first <= last;
   if (isPartial) responseHeaders["content-range"] = contentRange(range, summary.size);
   const response = { status: isPartial ? 206 : 200, headers: responseHeaders };
-  const { data, metadata } = object;
+  const { bucket, data, metadata } = object;
   const length = last + 1 - first;
-  return { response, data, metadata, customerKey, range: { offset: first, length } };
+  return { response, bucket, data, metadata, customerKey, range: { offset: first, length } };
 }
 
 function addObjectHeaders(headers: Record<string, string>, object: FoundObject): void {

@@ -17,6 +17,7 @@ import {
 import {
   deferredDelete,
   deferredDeleteV1,
+  detailsRow,
   hasExtras,
   type IndexedVersion,
   indexedVersion,
@@ -28,7 +29,6 @@ import {
   STRIPE_BYTES,
   type StoredDetails,
   type Stripes,
-  storedDetails,
   stripeCount,
   type VersionSummary,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
@@ -43,7 +43,6 @@ export const entryRow = extended(versioned(1, keyEntryV1), keyEntry, ({ version 
 export const noncurrentRow = extended(versioned(1, indexedVersionV1), indexedVersion, hasExtras);
 export const expiryRow = versioned(1, record({ expiresAtMs: u53 }));
 const EXPIRY_ROW_SIZE = encode(expiryRow, { expiresAtMs: 0 }).byteLength;
-const detailsRow = versioned(1, storedDetails);
 export const deferredRow = versioned(2, deferredDelete, {
   previous: versioned(1, deferredDeleteV1),
   migrate: (old) => ({ ...old, bytes: maxStripeBytes(old.stripes) }),

@@ -34,6 +34,7 @@ import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext } from "../object-class.ts";
 
 const HEADER_XATTR = "shard";
+const RETIRED_HEADER_XATTR = "retired";
 const storedHeader = versioned(1, shardHeader);
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
@@ -137,6 +138,12 @@ export class Shard {
     if (this.header.split === undefined) return;
     this.header.split = undefined;
     this.context.removeRange({ from: SPLIT_LOG_PREFIX, until: prefixEnd(SPLIT_LOG_PREFIX) });
+  }
+
+  /** Moves the header aside, after which every method fails with GONE. */
+  retire(): void {
+    this.context.setAttribute(RETIRED_HEADER_XATTR, encode(storedHeader, this.header));
+    this.context.setAttribute(HEADER_XATTR, undefined);
   }
 
   save(): void {

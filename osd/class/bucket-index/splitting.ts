@@ -156,6 +156,13 @@ export const splittingMethods = {
     return { isAborted: true };
   },
 
+  retire(context, { bucket }) {
+    const shard = openShard(context, bucket);
+    if (shard.header.state !== "filling") failWith(context, "BUSY");
+    shard.retire();
+    return {};
+  },
+
   async trim(context, { bucket }) {
     const { to, counts } = openShard(context, bucket).header;
     if (to === undefined) return { isDone: true };

@@ -6,6 +6,7 @@ import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { createPrng, randomBytes as seededBytes } from "../../../cluster/base/prng.ts";
+import type { ReportDamage } from "../../../cluster/client/damage.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
@@ -22,9 +23,10 @@ import {
 } from "../../../gateway/service/object-service.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
 import { KeyStore } from "../../../gateway/store/key-store.ts";
-import type { OsdClient } from "../../../gateway/store/operation.ts";
+import type { OsdClient, PoolListing } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
+import type { RootMarker } from "../../../gateway/store/roots.ts";
 import {
   createSwiftServices,
   type SwiftGateway,
@@ -34,14 +36,15 @@ import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
+import { createMemoryMarker } from "../store/fake-cluster.ts";
 
-const KEYRING = { secret: () => Buffer.alloc(32, "secret") };
+export const KEYRING = { secret: () => Buffer.alloc(32, "secret") };
 const HOST = "s3.test";
 export const WEBSITE_DOMAIN = "website.test";
 export const REQUEST_IDS = { ids: { requestId: "request", hostId: "host" } };
 export const DAY_MS = 86_400_000;
 
-export interface AssemblyOptions<Client extends OsdClient> {
+export interface AssemblyOptions<Client extends OsdClient & PoolListing["client"]> {
   readonly client: Client;
   readonly clock: Clock;
   readonly log: Log;
@@ -54,6 +57,9 @@ export interface AssemblyOptions<Client extends OsdClient> {
   /** The storage classes that the operator has defined. */
   readonly classPools?: ReadonlyMap<string, PoolId>;
   readonly hasExtensions?: () => boolean;
+  readonly marker?: RootMarker;
+  /** By default, damage is logged as an error. */
+  readonly reportDamage?: ReportDamage;
   readonly keystone?: SwiftOptions["keystone"];
 }
 
@@ -61,7 +67,7 @@ export interface AssemblyOptions<Client extends OsdClient> {
 export type AssembledGateway<Client> = SwiftGateway &
   ObjectServiceOptions & { readonly client: Client; readonly notifier: Notifier };
 
-export function assembleGateway<Client extends OsdClient>({
+export function assembleGateway<Client extends OsdClient & PoolListing["client"]>({
   client,
   clock,
   log,
@@ -72,13 +78,14 @@ export function assembleGateway<Client extends OsdClient>({
   classPools,
   hasExtensions = () => true,
   keystone,
+  marker = createMemoryMarker(),
+  reportDamage = (subject, error) => log.error(`${subject.name} is damaged`, { error }),
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
   let count = 0;
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
   const prng = createPrng(1);
-  const webhooks = new WebhookStore({ client, pool: pools.index }, new Uint8Array(32), (size) =>
-    seededBytes(prng, size),
-  );
+  const index = { client, pool: pools.index, marker, reportDamage };
+  const webhooks = new WebhookStore(index, new Uint8Array(32), (size) => seededBytes(prng, size));
   const sender = { post, close: () => {} };
   const notifier = new Notifier({
     webhooks,
@@ -88,14 +95,15 @@ export function assembleGateway<Client extends OsdClient>({
     log,
     observe: () => {},
   });
-  const buckets = new Buckets({ client, clock, pool: pools.index, newId, delivery: notifier });
+  const buckets = new Buckets({ ...index, listing: index, clock, newId, delivery: notifier });
   const parts = {
     buckets,
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
     hasExtensions,
-    keys: new KeyStore({ client, clock, pool: pools.index, keyring: KEYRING, randomBytes }),
+    reportDamage,
+    keys: new KeyStore({ ...index, clock, keyring: KEYRING, randomBytes }),
     uploads: new UploadBudget(),
     readers: new ReadTracker({ client, clock, pool: pools.index, name, log }),
     users,
@@ -109,7 +117,7 @@ export function assembleGateway<Client extends OsdClient>({
     client,
     objects: new ObjectService(parts),
     swift: createSwiftServices(parts, {
-      index: { client, pool: pools.index },
+      index,
       secret: KEYRING.secret(),
       keystone,
     }),

@@ -29,7 +29,7 @@ test.each([
   ["QUOTA_EXCEEDED", "QuotaExceeded"],
   ["CLUSTER_FULL", "ServiceUnavailable"],
   ["INDEX_BUSY", "SlowDown"],
-  ["STRIPE_TRUNCATED", "InternalError"],
+  ["DATA_DAMAGED", "InternalError"],
   ["USER_CACHE_STALE", "ServiceUnavailable"],
 ] as const)("maps the service error %s to %s", (serviceCode, code) => {
   const error = new ServiceError(serviceCode, "");

@@ -12,6 +12,7 @@ import {
 import { DATA_POOL, INDEX_POOL } from "./fake-cluster.ts";
 
 /** Too large to store inline. */
+const PERMANENT_OBJECTS = ["buckets", "buckets.alice", "keystore", "webhooks"];
 const LARGE = Buffer.alloc(100_000);
 const MINUTE_MS = 60_000;
 
@@ -86,7 +87,7 @@ test("removes all objects of a deleted bucket even if a stalled deletion resumes
   late.client.resume();
   expect((await deleted).outcome).toBe("404 NoSuchBucket");
   await fixture.collect();
-  expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(["buckets.alice"]);
+  expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(PERMANENT_OBJECTS);
 });
 
 // The tombstone must outlive every shard, and not just the last one.
@@ -101,7 +102,7 @@ test("removes all objects of a deleted bucket after a collector crash at any ste
     const crashed = gateway.client.pauseAfter(count).then(() => true);
     const hasCrashed = await Promise.race([crashed, fixture.collect(gateway)]);
     await fixture.collect();
-    expect([count, fixture.cluster.namesIn(INDEX_POOL)]).toEqual([count, ["buckets.alice"]]);
+    expect([count, fixture.cluster.namesIn(INDEX_POOL)]).toEqual([count, PERMANENT_OBJECTS]);
     if (!hasCrashed) return expect(count).toBeGreaterThan(5);
   }
 });
@@ -182,7 +183,7 @@ async function expectFullCleanup(...boundaries: readonly string[]): Promise<void
   expect((await alice.delete("/bucket")).outcome).toBe("204");
   await fixture.collectAfter(DAY_MS, 4);
   expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
-  expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(["buckets.alice"]);
+  expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(PERMANENT_OBJECTS);
 }
 
 test("a corrupt shard raises GC_FAILED and the other shards are still collected", async () => {

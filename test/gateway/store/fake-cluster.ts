@@ -8,6 +8,7 @@ import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
+import type { RootMarker } from "../../../gateway/store/roots.ts";
 import { applyChange, type FakeObject, planFake, VERSION } from "../../osd/op/fake-object.ts";
 
 export const INDEX_POOL: PoolId = poolId(1);
@@ -47,7 +48,19 @@ export class FakeClock implements Clock {
   }
 }
 
+export function createMemoryMarker(): RootMarker {
+  let isSet = false;
+  return {
+    isSet: async () => isSet,
+    async set() {
+      isSet = true;
+    },
+  };
+}
+
 export class FakeCluster {
+  /** Stands in for the znode that records the root objects of the index pool. */
+  marker = createMemoryMarker();
   /** How far the OSD clocks are ahead of the gateway's. */
   skewMs = 0;
   /** Rejects the omap writes that a full OSD would. */

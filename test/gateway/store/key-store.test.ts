@@ -5,12 +5,12 @@ import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
   DEFAULT_KEY,
   KEY_CACHE_TTL_MS,
-  KEY_STORE_OBJECT,
   KeyStore,
   MAX_KEY_VERSIONS,
   masterKeyRecord,
 } from "../../../gateway/store/key-store.ts";
 import { operateOrThrow, rowsOf } from "../../../gateway/store/operation.ts";
+import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
 import { FakeClient, FakeClock, FakeCluster, INDEX_POOL } from "./fake-cluster.ts";
 
 const ADDRESS = { pool: INDEX_POOL, object: KEY_STORE_OBJECT };
@@ -20,7 +20,8 @@ function start() {
   const cluster = new FakeCluster(clock);
   const open = (secret = "secret", client = new FakeClient(cluster)) => {
     const keyring = { secret: () => Buffer.alloc(32, secret) };
-    return new KeyStore({ client, clock, pool: INDEX_POOL, keyring, randomBytes });
+    const { marker } = cluster;
+    return new KeyStore({ client, marker, clock, pool: INDEX_POOL, keyring, randomBytes });
   };
   const client = new FakeClient(cluster);
   const readRow = async (name: string) => {

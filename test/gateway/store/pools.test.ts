@@ -2,7 +2,11 @@ import { expect, test } from "vitest";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import type { Command } from "../../../cluster/message/command.ts";
-import { type OpenPoolsOptions, openPools } from "../../../gateway/store/pools.ts";
+import {
+  createRootMarker,
+  type OpenPoolsOptions,
+  openPools,
+} from "../../../gateway/store/pools.ts";
 import { applyCommand } from "../../../monitor/controller/commands/apply-command.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { MAP, makeContext } from "../../monitor/controller/commands/fixture.ts";
@@ -95,4 +99,20 @@ test("reports why the controller refused to create a pool", async () => {
   const { open, settings } = await startCluster();
   settings.pgsPerOsdMax = 1;
   await expect(open()).rejects.toThrow(/gateway.index: .*PGs per OSD/);
+});
+
+test("the marker of the root objects lasts until the index pool is replaced", async () => {
+  const { fixture, options, run, open } = await startCluster();
+  const openMarker = async () => createRootMarker(options.zookeeper, (await open()).index);
+  const isSet = async () => fixture.until((await openMarker()).isSet());
+  const replace = (name: string) => {
+    run({ type: "poolDelete", name, nameAgain: name, confirm: true });
+    run(create(name));
+  };
+  expect(await isSet()).toBe(false);
+  await fixture.until((await openMarker()).set());
+  replace(GATEWAY_POOL_NAMES.data);
+  expect(await isSet()).toBe(true);
+  replace(GATEWAY_POOL_NAMES.index);
+  expect(await isSet()).toBe(false);
 });

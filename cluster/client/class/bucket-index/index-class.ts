@@ -98,6 +98,8 @@ const maintenanceMethods = {
   openFilled: mutation({ ...splitFields, sequence: u53 }, {}),
   /** If this returns `isAborted`, the split can never commit and the new shard was never used. */
   abortSplit: mutation(splitFields, { isAborted: bool }),
+  /** Disables a split target whose source is lost, but keeps its rows. Fails if it has been opened. */
+  retire: cleanup({ bucket: id }, {}),
   /** Deletes some of the rows that have moved to the new shard. */
   trim: cleanup({ bucket: id }, { isDone: bool }),
 

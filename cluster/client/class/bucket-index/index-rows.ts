@@ -13,6 +13,7 @@ import {
   u53,
   union,
 } from "../../../wire/codec.ts";
+import { versioned } from "../../../wire/versioned.ts";
 import { boundedString } from "../class-method.ts";
 
 /** Data that is not inline is split into stripes (objects in the data pool) of this size. */
@@ -122,6 +123,7 @@ export type VersionDetails = TypeOf<typeof versionDetails>;
 /** A delete marker has neither details nor data. */
 export const storedDetails = record({ details: versionDetails, data: objectData });
 export type StoredDetails = TypeOf<typeof storedDetails>;
+export const detailsRow = versioned(1, storedDetails);
 
 export const uploadFields = {
   owner: str,

@@ -50,6 +50,8 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   readonly gateway: TestGateway;
   /** Errors that the gateways have logged. */
   readonly errors: string[] = [];
+  /** The subjects for which the gateways have raised the damage health check. */
+  readonly damaged = new Set<string>();
   /** The storage classes that the operator has defined. */
   readonly classPools = new Map<string, PoolId>();
   /** Whether the cluster has enabled the feature `gateway-extensions`. */
@@ -78,6 +80,8 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
       classPools: this.classPools,
       hasExtensions: () => this.hasExtensions,
       keystone,
+      marker: this.cluster.marker,
+      reportDamage: ({ kind, name }) => this.damaged.add(`${kind} ${name}`),
     });
   }
 

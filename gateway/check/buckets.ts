@@ -1,0 +1,104 @@
+/** Checks and repairs one bucket: its record, its index shards and its versions. */
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import type { Location } from "../../cluster/client/damage.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import { privateAcl } from "../s3/access/acl.ts";
+import { storedAcl, storedPublicAccessBlock } from "../s3/handlers/stored-settings.ts";
+import { BucketCatalog } from "../store/bucket-catalog.ts";
+import { BucketIndex, searchShards } from "../store/bucket-index.ts";
+import {
+  type BucketName,
+  bucketObjectName,
+  bucketSubject,
+  createBucketSteps,
+  readBucket,
+  type StoredBucket,
+} from "../store/bucket-record.ts";
+import { failureToError } from "../store/operation.ts";
+import { newToken } from "./roots.ts";
+import { findDependency, type Problem, type Scan } from "./scan.ts";
+import { fillGaps, surveyShards, toKeyRange, toShardProblem } from "./shards.ts";
+import { VersionCheck } from "./versions.ts";
+
+/** `findLost` returns the copy of the bucket if its record is lost. */
+export async function checkBucket(
+  scan: Scan,
+  name: BucketName,
+  findLost: () => Promise<StoredBucket | undefined>,
+): Promise<void> {
+  const subject = bucketSubject(name);
+  const report = (location: Location, problem: Problem | undefined) =>
+    problem && scan.context.report({ subject, location, ...problem });
+  report({ type: "all" }, findDependency(scan, bucketObjectName(name)));
+  const stored = await readBucket(scan, name);
+  const bucket = stored ?? (await findLost());
+  if (bucket === undefined) return;
+  if (stored === undefined) {
+    const repair = "restore it from the bucket catalog; review the bucket's settings afterwards";
+    report({ type: "all" }, { state: "damaged", message: "the bucket record is missing", repair });
+  }
+  const versions = new VersionCheck(scan, bucket);
+  for await (const item of surveyShards(scan, bucket.id)) {
+    const range = toKeyRange("header" in item ? item.header : item);
+    report(range, findDependency(scan, item.object));
+    const problem =
+      "header" in item
+        ? await versions
+            .checkShard(item)
+            .catch((error: unknown) => toShardProblem(error, item.object))
+        : item.problem;
+    if (problem === undefined) continue;
+    // The garbage collector removes the shards of a bucket that was deleted during the check.
+    if (stored !== undefined && (await readBucket(scan, name))?.id !== bucket.id) return;
+    report(range, problem);
+  }
+}
+
+export async function repairBucket(scan: Scan, name: BucketName): Promise<void> {
+  const newId = () => newToken(scan);
+  if ((await readBucket(scan, name)) === undefined) {
+    const lost = await new BucketCatalog(scan).findLost(name);
+    if (lost === undefined) return;
+    await restoreRecord(scan, lost);
+    await new BucketCatalog(scan.writer).update(name, newId);
+  }
+  const bucket = await readBucket(scan, name);
+  if (bucket === undefined) return;
+  await fillGaps(scan, bucket);
+  // A change of the settings that failed at a gap has not reached the shards after it.
+  const current = await readBucket(scan, name);
+  if (current?.id !== bucket.id || current.closing !== undefined) return;
+  const index = new BucketIndex({ ...scan.writer, clock: scan.clock, bucket: bucket.id, newId });
+  await index.callAll(indexClass.configure, current);
+}
+
+async function restoreRecord(scan: Scan, copy: StoredBucket): Promise<void> {
+  let { generation, versioning } = copy;
+  for (const { header } of await searchShards({ ...scan, bucket: copy.id }, scan.listing)) {
+    if (header.generation >= generation) ({ generation, versioning } = header);
+  }
+  const isCurrent = generation === copy.generation && copy.settings.has("acl");
+  const settings = isCurrent ? copy.settings : restrictSettings(copy);
+  // The new generation fences requests that were authorized against the lost record.
+  const steps = createBucketSteps({ ...copy, generation: generation + 1, versioning, settings });
+  const address = { pool: scan.pool, object: bucketObjectName(copy) };
+  const result = await scan.writer.client.operate(address, steps);
+  if (result.type === "failed" && result.failure.code !== "EXISTS") {
+    throw failureToError(result.failure, address);
+  }
+}
+
+/** Outdated settings could grant access that was revoked, or expire objects that must be kept. */
+function restrictSettings({ owner, settings }: StoredBucket): StoredBucket["settings"] {
+  const restricted = new Map(settings);
+  for (const name of ["lifecycle", "policy", "swift"] as const) restricted.delete(name);
+  const block = {
+    blockPublicAcls: true,
+    ignorePublicAcls: true,
+    blockPublicPolicy: true,
+    restrictPublicBuckets: true,
+  };
+  return restricted
+    .set("acl", encode(storedAcl, privateAcl(owner)))
+    .set("publicAccessBlock", encode(storedPublicAccessBlock, block));
+}

@@ -1,0 +1,134 @@
+/** The part of `kelp check` that covers S3 and Swift: the root objects, then each bucket. */
+import { randomBytes } from "node:crypto";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { decodeUtf8 } from "../../cluster/base/bytes.ts";
+import type { CheckContext, Checker, Subject } from "../../cluster/client/damage.ts";
+import type { OmapEntry } from "../../cluster/message/osd-op.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { BucketCatalog, fromBucketEntry } from "../store/bucket-catalog.ts";
+import {
+  type BucketName,
+  bucketObjectName,
+  bucketSubject,
+  parseBucketObjectName,
+} from "../store/bucket-record.ts";
+import { listObjectNames } from "../store/operation.ts";
+import { createRootMarker, readRecordedPools } from "../store/pools.ts";
+import { CATALOG_OBJECT, ROOT_OBJECTS, type RootName, rootSubject } from "../store/roots.ts";
+import { checkBucket, repairBucket } from "./buckets.ts";
+import {
+  checkRoot,
+  exists,
+  isRootLost,
+  listCatalog,
+  ROOT_REPAIRS,
+  readBackup,
+  recoverLostEntries,
+} from "./roots.ts";
+import {
+  ignoreUnreadable,
+  type Problem,
+  type S3CheckerOptions,
+  type Scan,
+  startScan,
+  toProblem,
+} from "./scan.ts";
+
+/** Returns undefined if no gateway has started in this cluster yet. */
+export async function openS3Checker({
+  zookeeper,
+  ...options
+}: Pick<S3CheckerOptions, "client" | "clock" | "keyring"> & {
+  readonly zookeeper: ZooKeeperClient;
+}): Promise<Checker | undefined> {
+  const pools = await readRecordedPools(zookeeper);
+  if (pools === undefined) return undefined;
+  const marker = createRootMarker(zookeeper, pools.index);
+  return new S3Checker({ ...options, pools, marker, randomBytes });
+}
+
+export class S3Checker implements Checker {
+  readonly #options: S3CheckerOptions;
+  /** Stands in for a missing catalog, during whose absence no bucket can be created or deleted. */
+  #lostEntries: readonly OmapEntry[] | undefined;
+
+  constructor(options: S3CheckerOptions) {
+    this.#options = options;
+  }
+
+  async *listSubjects(context: CheckContext): AsyncGenerator<Subject> {
+    yield* ROOT_OBJECTS.map(rootSubject);
+    const seen = new Set<string>();
+    for await (const object of this.#listCandidates(startScan(this.#options, context))) {
+      const name = parseBucketObjectName(object);
+      if (name === undefined || seen.has(object)) continue;
+      seen.add(object);
+      yield bucketSubject(name);
+    }
+  }
+
+  async check(subject: Subject, context: CheckContext): Promise<void> {
+    const scan = startScan(this.#options, context);
+    const report = (problem: Problem | undefined) =>
+      problem && context.report({ subject, location: { type: "all" }, ...problem });
+    try {
+      if (subject.kind !== "bucket") return await checkRoot(scan, rootNameOf(subject), report);
+      const name = bucketNameOf(subject);
+      await checkBucket(scan, name, () => this.#findLost(scan, name));
+    } catch (error) {
+      report(toProblem(error));
+    }
+  }
+
+  async repair(subject: Subject, context: CheckContext): Promise<void> {
+    const scan = startScan(this.#options, context);
+    this.#lostEntries = undefined;
+    if (subject.kind === "bucket") await repairBucket(scan, bucketNameOf(subject));
+    else await ROOT_REPAIRS[rootNameOf(subject)](scan);
+  }
+
+  /** Only the catalog names lost buckets, and only the pool has those that are not recorded yet. */
+  async *#listCandidates(scan: Scan): AsyncGenerator<string> {
+    try {
+      const entries = (await exists(scan, CATALOG_OBJECT))
+        ? listCatalog(scan)
+        : await this.#recover(scan);
+      for await (const { key } of entries) yield decodeUtf8(key);
+    } catch (error) {
+      ignoreUnreadable(error);
+      const backup = await readBackup(scan, CATALOG_OBJECT).catch(ignoreUnreadable);
+      for (const { key } of backup ?? []) yield decodeUtf8(key);
+    }
+    try {
+      yield* listObjectNames(scan.listing);
+    } catch (error) {
+      if (!(await scan.writer.marker.isSet())) throw error;
+      ignoreUnreadable(error);
+    }
+  }
+
+  async #findLost(scan: Scan, name: BucketName) {
+    if (await exists(scan, CATALOG_OBJECT)) return await new BucketCatalog(scan).findLost(name);
+    const entry = (await this.#recover(scan)).find(
+      ({ key }) => decodeUtf8(key) === bucketObjectName(name),
+    );
+    return entry && fromBucketEntry(entry);
+  }
+
+  async #recover(scan: Scan): Promise<readonly OmapEntry[]> {
+    if (!(await isRootLost(scan, CATALOG_OBJECT))) return [];
+    this.#lostEntries ??= await recoverLostEntries(scan);
+    return this.#lostEntries;
+  }
+}
+
+function rootNameOf({ name }: Subject): RootName {
+  return assertDefined(
+    ROOT_OBJECTS.find((root) => root === name),
+    `root object ${name}`,
+  );
+}
+
+function bucketNameOf({ name }: Subject): BucketName {
+  return assertDefined(parseBucketObjectName(`bucket.${name}`), `bucket ${name}`);
+}

@@ -1,0 +1,213 @@
+/** Checks and restores the key store, the webhooks, the bucket catalog and the owners' lists. */
+import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import {
+  BucketCatalog,
+  fromBucketEntry,
+  toBucketEntry,
+  toOwnerEntry,
+} from "../store/bucket-catalog.ts";
+import {
+  bucketObjectName,
+  OwnedBuckets,
+  ownedBucket,
+  ownerObjectName,
+  parseBucketObjectName,
+  parseOwnerObjectName,
+  readBucket,
+  type StoredBucket,
+} from "../store/bucket-record.ts";
+import { KeyStore } from "../store/key-store.ts";
+import { failureToError, listObjectNames, listRows, objectExists } from "../store/operation.ts";
+import {
+  CATALOG_OBJECT,
+  hasRoots,
+  KEY_STORE_OBJECT,
+  ROOT_TITLES,
+  type RootName,
+  WEBHOOKS_OBJECT,
+} from "../store/roots.ts";
+import { NO_BACKLOGS } from "../webhooks/webhook-store.ts";
+import { findDependency, ignoreUnreadable, type Problem, type Scan, toProblem } from "./scan.ts";
+
+/** Size of the omap entries that fit in one operation, with a margin for their encoding. */
+const MAX_BATCH_BYTES = 2 << 20;
+
+export function exists({ client, pool }: Scan, object: string): Promise<boolean> {
+  return objectExists(client, { pool, object });
+}
+
+/** Until a gateway of this release has run, the roots need not exist. */
+export async function isRootLost(scan: Scan, name: RootName): Promise<boolean> {
+  return (await hasRoots({ ...scan, marker: scan.writer.marker })) && !(await exists(scan, name));
+}
+
+export async function readBackup({ context, pool }: Scan, object: RootName) {
+  return (await context.readBackup({ pool, object }))?.rows;
+}
+
+export async function checkRoot(
+  scan: Scan,
+  name: RootName,
+  report: (problem: Problem | undefined) => void,
+): Promise<void> {
+  report(findDependency(scan, name));
+  if (await isRootLost(scan, name)) {
+    const message = `${ROOT_TITLES[name]} is missing`;
+    report({ state: "damaged", message, repair: await describeRestore(scan, name) });
+  } else if (name === KEY_STORE_OBJECT) {
+    const keys = new KeyStore(scan);
+    for (const row of (await readBackup(scan, name).catch(ignoreUnreadable)) ?? []) {
+      if (await keys.includes(row)) continue;
+      const message = `master key ${decodeUtf8(row.key)} has lost versions`;
+      report({ state: "damaged", message, repair: "add them from the backup" });
+    }
+  } else if (name === CATALOG_OBJECT) {
+    for await (const owner of listOwners(scan)) {
+      report(findDependency(scan, ownerObjectName(owner)));
+      report(await checkOwnerList(scan, owner).catch(toProblem));
+    }
+  }
+}
+
+async function describeRestore(scan: Scan, name: RootName): Promise<string> {
+  if (name === CATALOG_OBJECT) return "rebuild it";
+  const hasBackup = (await readBackup(scan, name)) !== undefined;
+  return hasBackup
+    ? "restore it from the backup"
+    : "create an empty one, because there is no backup";
+}
+
+async function checkOwnerList(scan: Scan, owner: string): Promise<Problem | undefined> {
+  if (await exists(scan, ownerObjectName(owner))) return undefined;
+  const repair = "rebuild it, without the user's Swift account metadata";
+  return { state: "damaged", message: `the bucket list of user ${owner} is missing`, repair };
+}
+
+export const ROOT_REPAIRS: Readonly<Record<RootName, (scan: Scan) => Promise<void>>> = {
+  async keystore(scan) {
+    const rows = (await readBackup(scan, KEY_STORE_OBJECT)) ?? [];
+    if (await isRootLost(scan, KEY_STORE_OBJECT))
+      await createWithRows(scan, KEY_STORE_OBJECT, rows);
+    const keys = new KeyStore({ ...scan, ...scan.writer });
+    for (const row of rows) if (!(await keys.includes(row))) await keys.merge(row);
+  },
+  async webhooks(scan) {
+    if (!(await isRootLost(scan, WEBHOOKS_OBJECT))) return;
+    await createWithRows(
+      scan,
+      WEBHOOKS_OBJECT,
+      (await readBackup(scan, WEBHOOKS_OBJECT)) ?? [NO_BACKLOGS],
+    );
+  },
+  async buckets(scan) {
+    if (await isRootLost(scan, CATALOG_OBJECT)) {
+      await createWithRows(scan, CATALOG_OBJECT, await recoverLostEntries(scan));
+    }
+    const catalog = new BucketCatalog(scan.writer);
+    for await (const object of listObjectNames(scan.listing))
+      await catalog.adopt(object, () => newToken(scan));
+    for await (const owner of listOwners(scan)) {
+      if (!(await exists(scan, ownerObjectName(owner)))) await rebuildOwnerList(scan, owner);
+    }
+  },
+};
+
+export function newToken({ randomBytes }: Scan): string {
+  return toHex(randomBytes(8));
+}
+
+/** Yields nothing if the catalog is missing. */
+export function listCatalog({ client, pool }: Scan): AsyncGenerator<OmapEntry> {
+  return listRows(client, { pool, object: CATALOG_OBJECT });
+}
+
+async function* listOwners(scan: Scan): AsyncGenerator<string> {
+  for await (const { key } of listCatalog(scan)) {
+    const owner = parseOwnerObjectName(decodeUtf8(key));
+    if (owner !== undefined) yield owner;
+  }
+}
+
+/** The owner cannot create or delete a bucket while the list is missing. */
+async function rebuildOwnerList(scan: Scan, owner: string): Promise<void> {
+  const rows: OmapEntry[] = [];
+  for await (const entry of listCatalog(scan)) {
+    const bucket = fromBucketEntry(entry);
+    if (bucket?.owner !== owner) continue;
+    rows.push({
+      key: utf8(bucket.name),
+      value: encode(ownedBucket, { ...bucket, state: "confirmed" }),
+    });
+  }
+  await createWithRows(scan, ownerObjectName(owner), rows);
+}
+
+/**
+ * Returns the catalog entries of the objects that were lost together with the catalog. The backup
+ * may be outdated, so an owner's list decides which buckets exist, unless that is lost too.
+ */
+export async function recoverLostEntries(scan: Scan): Promise<OmapEntry[]> {
+  const backup = (await readBackup(scan, CATALOG_OBJECT)) ?? [];
+  const copies = new Map(
+    backup.flatMap((row) => fromBucketEntry(row) ?? []).map((copy) => [copy.id, copy]),
+  );
+  const owners = new Set([...copies.values()].map(({ owner }) => owner));
+  for await (const object of listObjectNames(scan.listing)) {
+    const name = parseBucketObjectName(object);
+    const owner = name ? (await readBucket(scan, name))?.owner : parseOwnerObjectName(object);
+    if (owner !== undefined) owners.add(owner);
+  }
+  const entries: OmapEntry[] = [];
+  for (const owner of owners) {
+    const hasList = await exists(scan, ownerObjectName(owner));
+    if (!hasList) entries.push(toOwnerEntry(ownerObjectName(owner)));
+    const buckets = hasList
+      ? listOwned(scan, owner, copies)
+      : [...copies.values()].filter((copy) => copy.owner === owner);
+    for await (const bucket of buckets) {
+      if (!(await exists(scan, bucketObjectName(bucket)))) entries.push(toBucketEntry(bucket));
+    }
+  }
+  return entries;
+}
+
+/** A bucket that the backup lacks is returned without settings. */
+async function* listOwned(
+  scan: Scan,
+  owner: string,
+  copies: ReadonlyMap<string, StoredBucket>,
+): AsyncGenerator<StoredBucket> {
+  for await (const { state, ...owned } of new OwnedBuckets(scan).list(owner)) {
+    if (state !== "confirmed") continue;
+    yield copies.get(owned.id) ?? {
+      ...owned,
+      owner,
+      versioning: "off",
+      generation: 0,
+      settings: new Map(),
+    };
+  }
+}
+
+/**
+ * Creates an object with as many of its rows as one operation allows, so that no reader or backup
+ * sees it empty, and then adds the others. Never replaces an object or a row.
+ */
+async function createWithRows({ writer }: Scan, object: string, rows: readonly OmapEntry[]) {
+  const address = { pool: writer.pool, object };
+  const write = async (guard: ObjectStep, batch: readonly OmapEntry[]) => {
+    const result = await writer.client.operate(address, [guard, { type: "setRows", rows: batch }]);
+    if (result.type === "done" || ["EXISTS", "MISMATCH"].includes(result.failure.code)) return;
+    throw failureToError(result.failure, address);
+  };
+  let size = 0;
+  const first = rows.slice(0, MAX_OMAP_ENTRIES).filter(({ key, value }) => {
+    size += key.byteLength + value.byteLength;
+    return size <= MAX_BATCH_BYTES;
+  });
+  await write({ type: "create", isExclusive: true }, first);
+  for (const row of rows.slice(first.length))
+    await write({ type: "compareRow", key: row.key, value: undefined }, [row]);
+}

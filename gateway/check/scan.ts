@@ -1,0 +1,80 @@
+/** What the parts of the S3 checker share: access to the pools, and the handling of failed reads. */
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { type CheckContext, type Finding, isUnavailable } from "../../cluster/client/damage.ts";
+import { isServiceError, ServiceError } from "../service-error.ts";
+import type { OsdClient, PoolListing } from "../store/operation.ts";
+import type { GatewayPools } from "../store/pools.ts";
+import type { RootedPool, RootMarker } from "../store/roots.ts";
+
+export interface S3CheckerOptions {
+  /** Used only for the writes of a repair. */
+  readonly client: OsdClient;
+  readonly pools: GatewayPools;
+  readonly marker: RootMarker;
+  readonly clock: Clock;
+  readonly keyring: Pick<Keyring, "secret">;
+  readonly randomBytes: (size: number) => Uint8Array;
+}
+
+/** One call of the checker. As a pool, it reads the index pool through the context's client. */
+export interface Scan
+  extends RootedPool,
+    Pick<S3CheckerOptions, "clock" | "keyring" | "randomBytes"> {
+  readonly context: CheckContext;
+  readonly dataPool: PoolId;
+  readonly listing: PoolListing;
+  readonly writer: RootedPool;
+}
+
+export type Problem = Omit<Finding, "subject" | "location">;
+
+/** Keeps a read of a missing root from creating it. */
+const ALWAYS_SET: RootMarker = { isSet: async () => true, set: async () => {} };
+
+export function startScan(
+  { pools, client, marker, ...options }: S3CheckerOptions,
+  context: CheckContext,
+): Scan {
+  const operate: OsdClient["operate"] = async (address, steps) => {
+    context.signal.throwIfAborted();
+    const result = await context.client.operate(address, steps);
+    if (result.type === "done" || result.failure.code !== "UNFOUND") return result;
+    const hint =
+      address.pool === pools.index ? "; run kelp pg give-up-unfound before a repair" : "";
+    throw new ServiceError("DATA_DAMAGED", `${address.object} has no readable replica${hint}`);
+  };
+  return {
+    ...options,
+    context,
+    client: { operate },
+    pool: pools.index,
+    marker: ALWAYS_SET,
+    dataPool: pools.data,
+    listing: { client: context.client, pool: pools.index },
+    writer: { client, pool: pools.index, marker },
+  };
+}
+
+/** Describes a read that failed because of its object or PG. Throws any other error again. */
+export function toProblem(error: unknown): Problem {
+  if (isUnavailable(error)) return { state: "unavailable", message: error.message };
+  if (isServiceError(error, "DATA_DAMAGED") || isClusterError(error, "POOL_MISSING")) {
+    return { state: "damaged", message: error.message };
+  }
+  throw error;
+}
+
+/** For `Promise.catch`, where another part of the check reports the unreadable object. */
+export function ignoreUnreadable(error: unknown): undefined {
+  toProblem(error);
+  return undefined;
+}
+
+/** Returns a problem if `kelp check --pg` selects the object. */
+export function findDependency(scan: Scan, object: string, pool = scan.pool): Problem | undefined {
+  if (!scan.context.isSelected?.(pool, object)) return undefined;
+  return { state: "dependent", message: `needs ${object}` };
+}

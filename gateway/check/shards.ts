@@ -1,0 +1,161 @@
+/**
+ * Finds and fills the gaps in a bucket's chain of index shards (invariant G19).
+ *
+ * A gap starts at a shard that is linked but missing, and ends at the next shard that survived. The
+ * repair creates one empty shard for the whole gap, under the name that the link already has. That
+ * single exclusive creation restores the chain and changes no surviving shard, so it cannot conflict
+ * with writes, splits or another repair.
+ */
+import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import {
+  type IndexPosition,
+  keyOfRow,
+  rowKey,
+} from "../../cluster/client/class/bucket-index/index-keys.ts";
+import type { Location } from "../../cluster/client/damage.ts";
+import {
+  firstShardName,
+  ignoreMissingShard,
+  readHeader,
+  type Shard,
+  type ShardRange,
+  searchShards,
+} from "../store/bucket-index.ts";
+import type { BucketRecord } from "../store/bucket-record.ts";
+import { NEW_SHARD } from "../store/buckets.ts";
+import { callIndex, isIndexError } from "../store/operation.ts";
+import { ignoreUnreadable, type Problem, type Scan, toProblem } from "./scan.ts";
+
+/** No shard assigns sequence numbers this fast, so the time bounds those of a lost shard. */
+const MAX_SEQUENCES_PER_MS = 1_000;
+/** Added to the highest surviving sequence number, in case the clock is behind. */
+const SEQUENCE_MARGIN = 2 ** 40;
+
+/** The keys from an unreadable shard up to `successor`, or to the end of the bucket. */
+export interface Gap extends ShardRange {
+  readonly error: unknown;
+  readonly successor: Shard | undefined;
+}
+
+/** Yields a bucket's shards and gaps in key order. `search` is called at the first gap. */
+async function* walk(
+  scan: Scan,
+  bucket: string,
+  search: () => Promise<readonly Shard[]>,
+): AsyncGenerator<Shard | Gap> {
+  let survivors: readonly Shard[] | undefined;
+  let range: ShardRange | undefined = { object: firstShardName(bucket), from: EMPTY_BYTES };
+  while (range !== undefined) {
+    const { object, from }: ShardRange = range;
+    try {
+      const header = await readHeader(scan, object);
+      yield { object, header };
+      const { next, to } = header;
+      range = next === undefined || to === undefined ? undefined : { object: next, from: to };
+    } catch (error) {
+      ignoreUnreadableShard(error);
+      survivors ??= await search();
+      // Only the unreadable source of a split knows whether its target is complete.
+      const successor: Shard | undefined = survivors.find(
+        ({ header }) => header.state !== "filling" && compareBytes(header.from, from) > 0,
+      );
+      yield { object, from, error, successor };
+      range = successor && { object: successor.object, from: successor.header.from };
+    }
+  }
+}
+
+/** Yields the shards that can be read, and the key ranges for which there is none. */
+export async function* surveyShards(
+  scan: Scan,
+  bucket: string,
+): AsyncGenerator<Shard | (ShardRange & { to: IndexPosition | undefined; problem: Problem })> {
+  let searchProblem: Problem | undefined;
+  const search = () =>
+    searchShards({ ...scan, bucket }, scan.listing, ignoreUnreadableShard).catch(
+      (error: unknown) => {
+        searchProblem = toProblem(error);
+        return [];
+      },
+    );
+  for await (const item of walk(scan, bucket, search)) {
+    if ("header" in item) yield item;
+    else {
+      const problem = searchProblem ?? toShardProblem(item.error, item.object);
+      yield { ...item, to: item.successor?.header.from, problem };
+    }
+  }
+}
+
+/** Rejects unless the whole index pool can be listed, because any PG may hold a surviving shard. */
+export async function fillGaps(scan: Scan, bucket: BucketRecord): Promise<void> {
+  const { client, pool } = scan.writer;
+  const { id, generation, versioning, closing } = bucket;
+  let survivors: readonly Shard[] = [];
+  const search = async () => {
+    survivors = await searchShards({ ...scan, bucket: id }, scan.listing);
+    return survivors;
+  };
+  for await (const gap of walk(scan, id, search)) {
+    if ("header" in gap) continue;
+    ignoreMissingShard(gap.error);
+    // The garbage collector would delete these split targets, or a gateway would open them.
+    for (const { object } of survivors.filter((shard) => startsIn(gap, shard))) {
+      await callIndex(client, { pool, object }, indexClass.retire, { bucket: id }).catch(
+        ignoreMissingShard,
+      );
+    }
+    const header = {
+      ...NEW_SHARD,
+      bucket: id,
+      versioning,
+      // A deletion in progress may have closed the lost shard. Its rollback opens the new one.
+      ...(closing === undefined
+        ? { generation }
+        : { generation: generation - 1, state: "closing" as const }),
+      from: gap.from,
+      to: gap.successor?.header.from,
+      next: gap.successor?.object,
+      sequence: chooseSequence(scan, survivors),
+    };
+    await callIndex(client, { pool, object: gap.object }, indexClass.create, { header }).catch(
+      (error: unknown) => {
+        if (!isIndexError(error, "EXISTS")) throw error;
+      },
+    );
+  }
+}
+
+function startsIn({ from, successor }: Gap, { header }: Shard): boolean {
+  const isBeforeEnd =
+    successor === undefined || compareBytes(header.from, successor.header.from) < 0;
+  return compareBytes(header.from, from) > 0 && isBeforeEnd;
+}
+
+/** Version IDs are sequence numbers, and the ID of a lost version must not name a new one. */
+function chooseSequence({ clock }: Scan, survivors: readonly Shard[]): number {
+  const highest = survivors.reduce((max, { header }) => Math.max(max, header.sequence), 0);
+  return Math.max(highest + SEQUENCE_MARGIN, Math.floor(clock.wallMs()) * MAX_SEQUENCES_PER_MS);
+}
+
+function ignoreUnreadableShard(error: unknown): undefined {
+  return isIndexError(error, "GONE") ? undefined : ignoreUnreadable(error);
+}
+
+export function toShardProblem(error: unknown, object: string): Problem {
+  if (!isIndexError(error, "GONE")) return toProblem(error);
+  const repair = "replace it with an empty shard";
+  return { state: "damaged", message: `index shard ${object} is missing`, repair };
+}
+
+export function toKeyRange({
+  from,
+  to,
+}: {
+  readonly from: IndexPosition;
+  readonly to?: IndexPosition | undefined;
+}): Location {
+  const keyAt = (position: IndexPosition) => keyOfRow(rowKey("e", position));
+  return { type: "key-range", from: keyAt(from), ...(to && { until: keyAt(to) }) };
+}

@@ -1,0 +1,169 @@
+/**
+ * Checks that the versions in an index shard have their stripes and master keys. It reads no stripe
+ * data; a deep scrub does that.
+ */
+import { compareBytes, readU53BE } from "../../cluster/base/bytes.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import {
+  afterRow,
+  keyOfRow,
+  positionOfRow,
+  rangeOfKind,
+  rowKey,
+  suffixOfRow,
+} from "../../cluster/client/class/bucket-index/index-keys.ts";
+import {
+  detailsRow,
+  isExpired,
+  MAX_PAGE_ITEMS,
+} from "../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { Location } from "../../cluster/client/damage.ts";
+import type { OmapEntry } from "../../cluster/message/osd-op.ts";
+import { decode } from "../../cluster/wire/codec.ts";
+import { formatVersionId } from "../s3/protocol/names.ts";
+import { encryptedSize } from "../service/data-key.ts";
+import { type Envelope, objectMetadata } from "../service/object-metadata.ts";
+import { isServiceError } from "../service-error.ts";
+import { readHeader, type Shard } from "../store/bucket-index.ts";
+import { bucketSubject, type StoredBucket } from "../store/bucket-record.ts";
+import { KeyStore } from "../store/key-store.ts";
+import { callIndex, isIndexError, operateIfExists, rowsOf } from "../store/operation.ts";
+import { KEY_STORE_OBJECT } from "../store/roots.ts";
+import { mapToStripes } from "../store/stripes.ts";
+import { findDependency, type Problem, type Scan, toProblem } from "./scan.ts";
+
+const MAX_CONCURRENT_VERSIONS = 16;
+
+export class VersionCheck {
+  readonly #scan: Scan;
+  readonly #bucket: StoredBucket;
+  readonly #keys: KeyStore;
+
+  constructor(scan: Scan, bucket: StoredBucket) {
+    this.#scan = scan;
+    this.#bucket = bucket;
+    this.#keys = new KeyStore(scan);
+  }
+
+  /** Covers the key range in the shard's header, even if a split moves part of it meanwhile. */
+  async checkShard(shard: Shard): Promise<void> {
+    const { client, pool } = this.#scan;
+    const range = rangeOfKind("d", { from: shard.header.from, until: shard.header.to });
+    let [object, from] = [shard.object, range.from];
+    while (range.until === undefined || compareBytes(from, range.until) < 0) {
+      const step = { type: "getRange", from, until: range.until, limit: MAX_PAGE_ITEMS } as const;
+      const page = rowsOf((await operateIfExists(client, { pool, object }, [step]))?.[0]);
+      // A shard's range only shrinks, so it owned this range when the page was read.
+      const { to, next } = await readHeader(this.#scan, object);
+      const rows = page.filter(
+        ({ key }) => to === undefined || compareBytes(positionOfRow(key), to) < 0,
+      );
+      await this.#checkPage(object, rows);
+      const last = rows.at(-1);
+      if (last !== undefined) from = afterRow(last.key);
+      else if (to === undefined || next === undefined) return;
+      else {
+        object = next;
+        if (compareBytes(positionOfRow(from), to) < 0) from = rowKey("d", to);
+      }
+    }
+  }
+
+  async #checkPage(shard: string, rows: readonly OmapEntry[]): Promise<void> {
+    const { context } = this.#scan;
+    const subject = bucketSubject(this.#bucket);
+    for (let start = 0; start < rows.length; start += MAX_CONCURRENT_VERSIONS) {
+      const batch = rows.slice(start, start + MAX_CONCURRENT_VERSIONS);
+      const findings = await Promise.all(
+        batch.map(async ({ key, value }) => {
+          const problems = await this.#findProblems(value);
+          const location = problems.length > 0 ? await this.#locate(shard, key) : undefined;
+          return location ? problems.map((problem) => ({ subject, location, ...problem })) : [];
+        }),
+      );
+      for (const finding of findings.flat()) context.report(finding);
+      context.onProgress(batch.length);
+    }
+  }
+
+  /** Returns the first problem of each state. */
+  async #findProblems(row: Uint8Array): Promise<Problem[]> {
+    const { details, data } = decode(detailsRow, row);
+    const { envelope } = decode(objectMetadata, details.metadata);
+    const problems: Problem[] = [];
+    const add = (problem: Problem | undefined): void => {
+      if (problem && problems.every(({ state }) => state !== problem.state)) problems.push(problem);
+    };
+    if (envelope !== undefined && envelope.mode !== "SSE-C") {
+      add(findDependency(this.#scan, KEY_STORE_OBJECT));
+      add(await this.#checkMasterKey(envelope));
+    }
+    const segments = data.type === "striped" ? data.segments : [];
+    for (const stripe of mapToStripes(segments, { offset: 0, length: Infinity })) {
+      const { pool = this.#scan.dataPool, object, length } = stripe;
+      const size = envelope === undefined ? length : encryptedSize(length);
+      add(findDependency(this.#scan, object, pool));
+      add(await this.#checkStripe({ pool, object }, size).catch(toProblem));
+    }
+    return problems;
+  }
+
+  async #checkStripe(address: ObjectAddress, size: number): Promise<Problem | undefined> {
+    const [stat] = (await operateIfExists(this.#scan.client, address, [{ type: "stat" }])) ?? [];
+    if (stat?.type === "stat" && stat.size >= size) return undefined;
+    return {
+      state: "damaged",
+      message: `stripe ${address.object} is ${stat ? "truncated" : "missing"}`,
+    };
+  }
+
+  async #checkMasterKey({ keyName, keyVersion }: Envelope): Promise<Problem | undefined> {
+    try {
+      await this.#keys.getVersion(keyName, keyVersion);
+      return undefined;
+    } catch (error) {
+      if (isServiceError(error, "MASTER_KEY_DISABLED")) return undefined;
+      const { state } = isServiceError(error, "DECRYPTION_FAILED")
+        ? { state: "damaged" as const }
+        : toProblem(error);
+      return { state, message: `cannot read version ${keyVersion} of master key ${keyName}` };
+    }
+  }
+
+  /**
+   * Returns undefined if the version has been deleted. Stripes are collected only after that, so
+   * those of a version that still exists were really lost.
+   */
+  async #locate(shard: string, row: Uint8Array): Promise<Location | undefined> {
+    const { client, pool, clock } = this.#scan;
+    const { id: bucket, versioning } = this.#bucket;
+    const key = keyOfRow(row);
+    const selector = { type: "sequence", sequence: readU53BE(suffixOfRow(row), 0) } as const;
+    try {
+      const { version } = await callIndex(client, { pool, object: shard }, indexClass.get, {
+        bucket,
+        key,
+        selector,
+      });
+      if (isExpired(version, clock.wallMs())) return undefined;
+      return {
+        type: "key",
+        key,
+        ...(versioning !== "off" && { versionId: formatVersionId(version) }),
+      };
+    } catch (error) {
+      if (isIndexError(error, "NO_VERSION", "CLOSING")) return undefined;
+      if (isIndexError(error, "BUSY")) {
+        // The target of a split rejects lookups until it is opened, but its rows are complete.
+        const found = await operateIfExists(client, { pool, object: shard }, [
+          { type: "getRows", keys: [row] },
+        ]);
+        return rowsOf(found?.[0]).length === 0 ? undefined : { type: "key", key };
+      }
+      if (!isIndexError(error, "ELSEWHERE")) throw error;
+      const { next } = await readHeader(this.#scan, shard);
+      return next === undefined ? undefined : await this.#locate(next, row);
+    }
+  }
+}

@@ -1,0 +1,163 @@
+/**
+ * The bucket catalog, which tells a lost bucket from one that does not exist (invariant G18).
+ *
+ * It has one omap entry for each bucket object and each owner's list, under that object's name. A
+ * bucket's entry is a copy of its record and settings, from which a repair restores them. Requests
+ * read the catalog only if an object is missing, or to change a bucket.
+ *
+ * An entry must never outlive its bucket, even if a slow gateway writes it. A new entry is therefore
+ * pending at first, and becomes a copy by compare-and-swap after the bucket was seen to be open.
+ * DeleteBucket marks the record as closing, removes the entry, and only then removes the record.
+ */
+import { decodeUtf8, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { call } from "../../cluster/client/class/class-method.ts";
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
+import { bytes, decode, encode, map, record, str, union } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import {
+  BUCKET_SETTINGS,
+  type BucketName,
+  type BucketSetting,
+  bucketObjectName,
+  bucketRecord,
+  parseBucketObjectName,
+  parseOwnerObjectName,
+  readBucket,
+  type StoredBucket,
+} from "./bucket-record.ts";
+import { type IndexPool, isNotFound, operateOrThrow } from "./operation.ts";
+import { CATALOG_OBJECT, type RootedPool, RootObject, reportLoss, rootSubject } from "./roots.ts";
+
+/** Larger settings are not copied, unless they control access. Those have limits of their own. */
+const MAX_COPIED_SETTING_SIZE = 4 << 10;
+const ACCESS_SETTINGS: readonly BucketSetting[] = ["acl", "policy"];
+
+const catalogEntry = versioned(
+  1,
+  union({
+    owner: { id: 0, body: record({}) },
+    /** `token` is unique, so that a writer notices if its entry was removed and written again. */
+    pending: { id: 1, body: record({ token: str }) },
+    bucket: {
+      id: 2,
+      body: record({
+        record: bucketRecord,
+        settings: map(str, bytes, { max: BUCKET_SETTINGS.length }),
+      }),
+    },
+  }),
+);
+
+export function toBucketEntry(bucket: StoredBucket): OmapEntry {
+  const copied = [...bucket.settings].filter(
+    ([name, value]) =>
+      value.byteLength <= MAX_COPIED_SETTING_SIZE || ACCESS_SETTINGS.includes(name),
+  );
+  const value = encode(catalogEntry, { type: "bucket", record: bucket, settings: new Map(copied) });
+  return { key: utf8(bucketObjectName(bucket)), value };
+}
+
+/** Returns undefined if the entry is pending, or is that of an owner's list. */
+export function fromBucketEntry({ key, value }: OmapEntry): StoredBucket | undefined {
+  const name = parseBucketObjectName(decodeUtf8(key));
+  const entry = decode(catalogEntry, value);
+  if (name === undefined || entry.type !== "bucket") return undefined;
+  return { ...name, ...entry.record, settings: entry.settings as StoredBucket["settings"] };
+}
+
+export function toOwnerEntry(object: string): OmapEntry {
+  return { key: utf8(object), value: encode(catalogEntry, { type: "owner" }) };
+}
+
+export class BucketCatalog {
+  /**
+   * Access to the owners' lists. An operation throws DATA_DAMAGED if the list was lost. Otherwise,
+   * one that starts with a `create` step creates and records the list if necessary.
+   */
+  readonly ownerLists: IndexPool;
+  readonly #index: RootedPool;
+  readonly #root: RootObject;
+
+  constructor(index: RootedPool) {
+    this.#index = index;
+    this.#root = new RootObject(index, CATALOG_OBJECT);
+    const client = { operate: this.#operateOnOwnerList.bind(this) };
+    this.ownerLists = { client, pool: index.pool };
+  }
+
+  /** Returns the copy of a bucket whose object is lost, and undefined in any other case. */
+  async findLost(name: BucketName): Promise<StoredBucket | undefined> {
+    const before = await this.#readCopy(name);
+    if (before === undefined || (await readBucket(this.#index, name))) return undefined;
+    // The bucket may have been deleted since the first read.
+    const after = await this.#readCopy(name);
+    return after?.id === before.id ? after : undefined;
+  }
+
+  /** Makes a bucket's entry match its object. Keeps the entry of a lost bucket. */
+  async update(name: BucketName, newId: () => string): Promise<void> {
+    const key = utf8(bucketObjectName(name));
+    for (;;) {
+      const [stored] = await this.#root.getRows(key);
+      const bucket = await readBucket(this.#index, name);
+      const isOpen = bucket !== undefined && bucket.closing === undefined;
+      if (stored === undefined) {
+        if (!isOpen) return;
+        await this.#swap(key, undefined, encode(catalogEntry, { type: "pending", token: newId() }));
+        continue;
+      }
+      if (bucket === undefined && fromBucketEntry(stored) !== undefined) return;
+      const value = isOpen ? toBucketEntry(bucket).value : undefined;
+      if (await this.#swap(key, stored.value, value)) return;
+    }
+  }
+
+  /** Records an existing object of the index pool, if it is a bucket or an owner's list. */
+  async adopt(object: string, newId: () => string): Promise<void> {
+    const name = parseBucketObjectName(object);
+    if (name !== undefined) await this.update(name, newId);
+    else if (parseOwnerObjectName(object) !== undefined) await this.#recordOwnerList(object);
+  }
+
+  /** A list is never removed, so its entry needs no pending state. */
+  async #recordOwnerList(object: string): Promise<void> {
+    const { key, value } = toOwnerEntry(object);
+    await this.#swap(key, undefined, value);
+  }
+
+  async #operateOnOwnerList(address: ObjectAddress, steps: readonly ObjectStep[]) {
+    const { client } = this.#index;
+    const creates = steps[0]?.type === "create";
+    const guarded = creates ? steps.with(0, { type: "assertExists" }) : steps;
+    const first = await client.operate(address, guarded);
+    if (!isNotFound(first)) return first;
+    const [entry] = await this.#root.getRows(utf8(address.object));
+    if (entry === undefined) {
+      if (!creates) return first;
+      await operateOrThrow(client, address, [{ type: "create", isExclusive: false }]);
+      await this.#recordOwnerList(address.object);
+    }
+    const second = await client.operate(address, guarded);
+    if (!isNotFound(second)) return second;
+    const problem = `the bucket list of user ${parseOwnerObjectName(address.object)} is missing`;
+    throw reportLoss(this.#index, rootSubject(CATALOG_OBJECT), problem);
+  }
+
+  async #readCopy(name: BucketName): Promise<StoredBucket | undefined> {
+    const [entry] = await this.#root.getRows(utf8(bucketObjectName(name)));
+    return entry && fromBucketEntry(entry);
+  }
+
+  /** Works on a full cluster, where a bucket's owner must still be able to remove a setting. */
+  async #swap(key: Uint8Array, before: Uint8Array | undefined, after: Uint8Array | undefined) {
+    if (before !== undefined && after !== undefined && equalBytes(before, after)) return true;
+    return await this.#root.write(
+      { type: "compareRow", key, value: before },
+      after === undefined
+        ? { type: "removeRows", keys: [key] }
+        : call(indexClass.setRowEvenIfFull, { key, value: after }),
+    );
+  }
+}

@@ -1,0 +1,409 @@
+import { randomBytes } from "node:crypto";
+import { describe, expect, test } from "vitest";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import type { CheckContext, Finding, ObjectBackup } from "../../../cluster/client/damage.ts";
+import { S3Checker } from "../../../gateway/check/checker.ts";
+import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
+import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { listRows, removeObject } from "../../../gateway/store/operation.ts";
+import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
+import { writeStripe } from "../../../gateway/store/stripes.ts";
+import { WEBHOOK } from "../../sim/gateway/notifications.ts";
+import { createCheckContext } from "../../support/check-context.ts";
+import { KEYRING } from "../http/assembled-gateway.ts";
+import {
+  DAY_MS,
+  ENABLE_VERSIONING,
+  startFixture,
+  startShardedBucket,
+} from "../s3/handlers/gateway-fixture.ts";
+import { createMemoryMarker, DATA_POOL, FakeClient, INDEX_POOL } from "../store/fake-cluster.ts";
+
+const NAME = { tenant: "", name: "bucket" };
+const LARGE = Buffer.alloc(70_000, "large");
+const SSE = { "x-amz-server-side-encryption": "AES256" };
+const PUBLIC = { "x-amz-acl": "public-read" };
+const FAILED = "500 InternalError";
+const DAMAGED = { code: "DATA_DAMAGED" };
+const CACHE_MS = 1_000;
+
+function summarize({ state, subject, location }: Finding): string {
+  const { type, ...fields } = location;
+  const where = type === "all" ? "" : ` ${Object.values(fields).join(type === "key" ? "@" : "..")}`;
+  return `${state} ${subject.name}${where}`;
+}
+
+/** Starts a bucket whose index is split at `boundaries`. */
+async function start(...boundaries: string[]) {
+  const fixture = await startShardedBucket(...boundaries);
+  const { cluster, clock } = fixture;
+  const { id } = await fixture.gateway.buckets.get(NAME);
+  const client = new FakeClient(cluster);
+  const backups = new Map<string, ObjectBackup>();
+  const run = async (
+    action: "check" | "repair",
+    via: FakeClient,
+    overrides?: Partial<CheckContext>,
+  ) => {
+    const pools = { index: INDEX_POOL, data: DATA_POOL };
+    const { marker } = cluster;
+    const checker = new S3Checker({
+      client: via,
+      pools,
+      marker,
+      clock,
+      keyring: KEYRING,
+      randomBytes,
+    });
+    const context = createCheckContext(via, {
+      readBackup: async ({ object }) => backups.get(object),
+      ...overrides,
+    });
+    for await (const subject of checker.listSubjects(context))
+      await checker[action](subject, context);
+    return context.findings.map(summarize);
+  };
+  return {
+    fixture,
+    client,
+    alice: fixture.caller(),
+    shard: (index: number) => `index.${id}.${index}`,
+    check: (via = client, overrides?: Partial<CheckContext>) => run("check", via, overrides),
+    repair: (via = client) => run("repair", via),
+    async lose(...objects: string[]) {
+      for (const object of objects) await removeObject(client, { pool: INDEX_POOL, object });
+      clock.advance(CACHE_MS);
+    },
+    async backUp() {
+      for (const object of ROOT_OBJECTS) {
+        const rows = [];
+        for await (const row of listRows(client, { pool: INDEX_POOL, object })) rows.push(row);
+        backups.set(object, { createdMs: 0, rows, attributes: new Map() });
+      }
+      return backups;
+    },
+    stripe: (index: number) => ({
+      pool: DATA_POOL,
+      object: cluster.namesIn(DATA_POOL)[index] ?? "",
+    }),
+  };
+}
+
+describe("key store", () => {
+  test("a lost key store fails requests until it is restored", async () => {
+    const { fixture, alice, lose, backUp, check, repair } = await start();
+    await alice.put("/bucket/old", "old", SSE);
+    await backUp();
+    await fixture.gateway.keys.rotate("default");
+    await alice.put("/bucket/recent", "recent", SSE);
+    await lose("keystore");
+    expect((await fixture.newGatewayCaller().put("/bucket/new", "x", SSE)).outcome).toBe(FAILED);
+    await expect(fixture.gateway.keys.list()).rejects.toMatchObject(DAMAGED);
+    expect([...fixture.damaged]).toEqual(["key-store keystore"]);
+    expect(await check()).toEqual([
+      "damaged keystore",
+      "damaged bucket old",
+      "damaged bucket recent",
+    ]);
+    await repair();
+    expect(await check()).toEqual(["damaged bucket recent"]);
+    expect((await alice.get("/bucket/old")).text).toBe("old");
+    expect((await alice.delete("/bucket/recent")).outcome).toBe("204");
+  });
+
+  test.each(["marker", "catalog"])("the loss is noticed without the %s", async (lost) => {
+    const { fixture, lose } = await start();
+    await lose("keystore");
+    if (lost === "marker") fixture.cluster.marker = createMemoryMarker();
+    else await lose("buckets");
+    await expect(fixture.startGateway().keys.create("a")).rejects.toMatchObject(DAMAGED);
+  });
+
+  test("a backup is merged with the keys that were created since", async () => {
+    const { fixture, alice, lose, backUp, check, repair } = await start();
+    await alice.put("/bucket/old", "old", SSE);
+    const backups = await backUp();
+    const mislaid = [...backups];
+    backups.clear();
+    await lose("keystore");
+    await repair();
+    await alice.put("/bucket/new", "new", SSE);
+    const newest = await fixture.gateway.keys.getNewest("default");
+    for (const entry of mislaid) backups.set(...entry);
+    expect(await check()).toEqual(["damaged keystore", "damaged bucket old"]);
+    await repair();
+    for (const key of ["old", "new"]) expect((await alice.get(`/bucket/${key}`)).text).toBe(key);
+    expect(await fixture.startGateway().keys.getNewest("default")).toEqual(newest);
+  });
+});
+
+test("a lost webhook is not taken for a removed one", async () => {
+  const { fixture, lose, backUp, check, repair } = await start();
+  const { webhooks } = fixture.gateway;
+  const webhook = await webhooks.add(WEBHOOK);
+  await backUp();
+  await lose("webhooks");
+  await expect(webhooks.get(WEBHOOK.name)).rejects.toMatchObject(DAMAGED);
+  expect(await check()).toEqual(["damaged webhooks"]);
+  await repair();
+  expect(await webhooks.get(WEBHOOK.name)).toEqual({ webhook });
+});
+
+describe("index shards", () => {
+  const KEYS = ["a", "b", "c", "d"];
+
+  test.each([
+    { lost: [0], ranges: ["..b"] },
+    { lost: [1, 2], ranges: ["b..d"] },
+    { lost: [1, 3], ranges: ["b..c", "d"] },
+    { lost: [0, 1, 2, 3], ranges: [""] },
+  ])("losing shards $lost affects only their keys", async ({ lost, ranges }) => {
+    const { fixture, alice, shard, lose, check, repair } = await start("b", "c", "d");
+    const idle = fixture.newGatewayCaller();
+    for (const key of KEYS) await idle.put(`/bucket/${key}`, LARGE);
+    const read = (caller = alice) =>
+      Promise.all(KEYS.map(async (key) => (await caller.get(`/bucket/${key}`)).outcome));
+    const expected = (outcome: string) =>
+      KEYS.map((_, at) => (lost.includes(at) ? outcome : "200"));
+    await read();
+    await lose(...lost.map(shard));
+    for (const caller of [alice, fixture.newGatewayCaller()])
+      expect(await read(caller)).toEqual(expected(FAILED));
+    for (const path of ["/bucket", "/bucket?versions", "/bucket?uploads"])
+      expect((await alice.get(path)).outcome).toBe(FAILED);
+    await expect(fixture.gateway.quotas.totalUsage("alice")).rejects.toMatchObject(DAMAGED);
+    expect([...fixture.damaged]).toEqual(["bucket bucket"]);
+    expect(await check()).toEqual(ranges.map((range) => `damaged bucket ${range}`));
+
+    await repair();
+    fixture.damaged.clear();
+    expect(await check()).toEqual([]);
+    for (const caller of [idle, alice])
+      expect(await read(caller)).toEqual(expected("404 NoSuchKey"));
+    for (const key of KEYS) await idle.put(`/bucket/${key}`, key);
+    expect((await alice.get("/bucket")).all("Key")).toEqual(KEYS);
+    for (const key of KEYS) await alice.delete(`/bucket/${key}`);
+    expect((await alice.delete("/bucket")).outcome).toBe("204");
+    await fixture.collectAfter(DAY_MS, 2);
+    expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(lost.length);
+    expect([...fixture.damaged]).toEqual([]);
+  });
+
+  test("lists a prefix that lies between lost shards", async () => {
+    const { fixture, alice, shard, lose } = await start("b", "d");
+    await alice.put("/bucket/c/1", "x");
+    await lose(shard(0), shard(2));
+    const listed = await fixture.newGatewayCaller().get("/bucket?prefix=c%2F");
+    expect([listed.outcome, listed.all("Key")]).toEqual(["200", ["c/1"]]);
+  });
+
+  test("a new shard keeps versioning and reuses no version ID", async () => {
+    const { alice, shard, lose, repair } = await start();
+    await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+    const ids = new Set();
+    for (let round = 1; round <= 3; round++) {
+      ids.add((await alice.put("/bucket/a", "x")).versionId);
+      expect(ids.size).toBe(round);
+      await lose(shard(0));
+      await repair();
+    }
+  });
+
+  test("keeps the target of a split whose source is lost at any step", async () => {
+    for (let count = 1; count < 16; count++) {
+      const { fixture, alice, shard, lose, check, repair } = await start();
+      for (const key of KEYS) await alice.put(`/bucket/${key}`, key);
+      const { client, buckets } = fixture.startGateway();
+      const { index } = await buckets.get(NAME);
+      const paused = client.pauseAfter(count);
+      const split = index.split("a").catch(() => {});
+      await Promise.race([split, paused]);
+      const objects = fixture.cluster.namesIn(INDEX_POOL);
+      await lose(shard(0));
+      await fixture.collectAfter(DAY_MS);
+      await repair();
+      await fixture.collectAfter(DAY_MS);
+      expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(objects);
+      await alice.put("/bucket/d", "new");
+      client.resume();
+      await split;
+      expect((await fixture.newGatewayCaller().get("/bucket/d")).text).toBe("new");
+      expect(await check()).toEqual([]);
+    }
+  });
+
+  test("an unavailable shard is reported and never replaced", async () => {
+    const { fixture, shard, lose, check, repair } = await start("b", "c");
+    const client = new FakeClient(fixture.cluster);
+    const operate = client.operate.bind(client);
+    client.operate = (address, steps) =>
+      address.object === shard(1)
+        ? Promise.reject(new ClusterError("UNAVAILABLE", "down"))
+        : operate(address, steps);
+    expect(await check(client)).toEqual(["unavailable bucket b..c"]);
+    await lose(shard(0));
+    await expect(repair(client)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+    expect(await check()).toEqual(["damaged bucket ..b"]);
+  });
+});
+
+describe("bucket records", () => {
+  test.each([
+    "bucket.bucket",
+    "bucket.bucket buckets",
+    "bucket.bucket buckets.alice",
+    "bucket.bucket buckets buckets.alice",
+  ])("restores a bucket and its settings after losing %s", async (objects) => {
+    const { fixture, alice, lose, backUp, check, repair } = await start();
+    await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+    await alice.put("/bucket?acl", "", PUBLIC);
+    await alice.put("/bucket/a", "a", SSE);
+    const { settings, versioning } = await fixture.gateway.buckets.get(NAME);
+    await backUp();
+    await lose(...objects.split(" "));
+    expect((await alice.get("/bucket/a")).outcome).toBe(FAILED);
+    expect((await fixture.caller("bob").put("/bucket")).outcome).toBe(FAILED);
+    expect(await check()).toContain("damaged bucket");
+    await repair();
+    expect(await check()).toEqual([]);
+    const restored = await fixture.gateway.buckets.get(NAME);
+    expect([restored.versioning, [...restored.settings].join()]).toEqual([
+      versioning,
+      [...settings].join(),
+    ]);
+    expect((await alice.get("/bucket/a")).text).toBe("a");
+    expect((await alice.get("/")).all("Name")).toEqual(["bucket"]);
+  });
+
+  test("an outdated backup restores neither revoked access nor a deleted bucket", async () => {
+    const { fixture, alice, lose, backUp, repair } = await start();
+    await alice.put("/bucket?acl", "", PUBLIC);
+    await alice.put("/deleted");
+    await backUp();
+    await alice.put("/bucket?acl", "", { "x-amz-acl": "private" });
+    await alice.delete("/deleted");
+    await alice.put("/recent");
+    await alice.put("/recent/a", "a");
+    await lose("bucket.bucket", "bucket.recent", "buckets");
+    await repair();
+    expect((await fixture.caller("").get("/bucket")).status).toBe(403);
+    expect((await alice.put("/bucket/a", "a")).status).toBe(200);
+    expect((await alice.get("/deleted")).status).toBe(404);
+    expect((await alice.get("/recent/a")).text).toBe("a");
+  });
+
+  test("a lost list of buckets is neither empty nor created again", async () => {
+    const { fixture, alice, lose, check, repair } = await start();
+    await lose("buckets.alice");
+    expect((await alice.put("/other")).outcome).toBe(FAILED);
+    await expect(fixture.gateway.swift.accounts.get("alice")).rejects.toMatchObject(DAMAGED);
+    expect((await alice.get("/")).outcome).toBe(FAILED);
+    expect((await fixture.caller("bob").get("/")).outcome).toBe("200");
+    expect(await check()).toEqual(["damaged buckets"]);
+    await repair();
+    expect((await alice.get("/")).all("Name")).toEqual(["bucket"]);
+  });
+
+  test("a slow creation never records a bucket that has been deleted", async () => {
+    for (let count = 0, isDone = false; !isDone; count++) {
+      const fixture = startFixture();
+      const slow = fixture.startGateway();
+      const paused = slow.client.pauseFrom("create", count).then(() => false);
+      const creating = fixture
+        .caller("alice", slow)
+        .put("/bucket")
+        .then(() => true);
+      isDone = await Promise.race([paused, creating]);
+      if ((await fixture.caller().delete("/bucket")).status !== 204) continue;
+      await Promise.race([slow.client.pauseAfter(1), creating]);
+      expect((await fixture.caller().get("/bucket")).outcome).toBe("404 NoSuchBucket");
+    }
+  });
+
+  test("records the objects of a cluster that had no catalog", async () => {
+    const { fixture, client, alice, lose, check } = await start();
+    await alice.put("/bucket/a", "a", SSE);
+    await lose("buckets", "webhooks");
+    const marker = createMemoryMarker();
+    fixture.cluster.marker = marker;
+    expect([await check(), await marker.isSet()]).toEqual([[], false]);
+    const options = {
+      client,
+      pool: INDEX_POOL,
+      marker,
+      newId: () => "id",
+      alerts: new JobAlerts(),
+    };
+    await updateCatalog(options, new AbortController().signal);
+    await lose("bucket.bucket", "buckets.alice");
+    expect(await check()).toEqual(["damaged buckets", "damaged bucket"]);
+  });
+});
+
+test("a repair that is interrupted at any step can be repeated", async () => {
+  for (let count = 0, isDone = false; !isDone; count++) {
+    const { fixture, alice, shard, lose, backUp, check, repair } = await start("b");
+    await alice.put("/bucket/c", "c", SSE);
+    await backUp();
+    await lose(...ROOT_OBJECTS, "buckets.alice", "bucket.bucket", shard(0));
+    const client = new FakeClient(fixture.cluster);
+    isDone = (await Promise.race([client.pauseAfter(count), repair(client)])) !== undefined;
+    if ((await check()).length > 0) await repair();
+    expect([count, await check(), (await alice.get("/bucket/c")).text]).toEqual([count, [], "c"]);
+  }
+});
+
+describe("stripes", () => {
+  test("names the versions with a missing or short stripe", async () => {
+    const { fixture, client, alice, stripe, check } = await start("b");
+    await alice.put("/bucket/a", LARGE);
+    await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+    const { versionId } = await alice.put("/bucket/b", LARGE, SSE);
+    for (const key of ["a", "b"]) await alice.put(`/bucket/${key}`, LARGE, SSE);
+    await client.operate(stripe(1), [{ type: "truncate", size: LARGE.length }]);
+    await removeObject(client, stripe(0));
+    expect(await check()).toEqual(["damaged bucket a@null", `damaged bucket b@${versionId}`]);
+    const source = { "x-amz-copy-source": "/bucket/a?versionId=null" };
+    expect((await alice.put("/bucket/copy", "", source)).outcome).toBe(FAILED);
+    expect([...fixture.damaged]).toEqual(["bucket bucket"]);
+  });
+
+  test("names what depends on the selected objects", async () => {
+    const { client, alice, stripe, shard, check } = await start("m", "p");
+    for (const key of ["a", "b"]) await alice.put(`/bucket/${key}`, LARGE);
+    await alice.put("/bucket/c", "c", SSE);
+    const selected = ["keystore", stripe(1).object, shard(1)];
+    expect(await check(client, { isSelected: (_, object) => selected.includes(object) })).toEqual(
+      ["keystore", "bucket b", "bucket c", "bucket m..p"].map((name) => `dependent ${name}`),
+    );
+  });
+
+  test.each(["split", "deletion"])(
+    "a concurrent %s and garbage collection cause no false finding",
+    async (change) => {
+      for (let count = 0, isDone = false; !isDone; count++) {
+        const { fixture, client, alice, stripe, check } = await start();
+        for (const key of ["a", "b", "c", "d"]) await alice.put(`/bucket/${key}`, LARGE);
+        if (change === "split") await removeObject(client, stripe(3));
+        const paused = client.pauseAfter(count);
+        const checking = check();
+        isDone = (await Promise.race([paused, checking])) !== undefined;
+        await (await fixture.gateway.buckets.get(NAME)).index.split("a");
+        for (const path of change === "split" ? ["/a", "/c"] : ["/a", "/b", "/c", "/d", ""])
+          await alice.delete(`/bucket${path}`);
+        await fixture.collectAfter(DAY_MS);
+        client.resume();
+        expect([count, await checking]).toEqual([
+          count,
+          change === "split" ? ["damaged bucket d"] : [],
+        ]);
+      }
+    },
+  );
+
+  test("an upload does not continue a stripe that was lost", async () => {
+    const { stripes } = startFixture().gateway;
+    const write = writeStripe(stripes, { id: "lost", index: 0, offset: 1 }, [LARGE]);
+    await expect(write).rejects.toMatchObject({ code: "INTENT_EXPIRED" });
+  });
+});
