@@ -86,8 +86,8 @@ const ASSEMBLYSCRIPT = /^(?:crush\/simd\/assembly|cluster\/wire\/crc)\//;
 /** The files that may create or rename files themselves. State files use `writeDurableFile`. */
 const FILE_WRITERS = [
   /^cluster\/kv\//,
-  // The object store's journal and segments.
-  /^osd\/(?:store\/journal-file|blob\/segment-files)\.ts$/,
+  // The object store's segments and its disposable copy.
+  /^osd\/(?:store\/offline-store|blob\/segment-files)\.ts$/,
   // Logs.
   /^(?:cli\/local-cluster\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.

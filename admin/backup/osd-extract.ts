@@ -37,8 +37,8 @@ import {
   loadIncrementals,
   loadMap,
 } from "../../osd/daemon/map-store.ts";
-import { openLevelObjectStore } from "../../osd/store/level-object-store.ts";
 import type { ObjectKey, ObjectStore, OpenObject } from "../../osd/store/object-store.ts";
+import { openStoreCopy } from "../../osd/store/offline-store.ts";
 import {
   MAX_PARTS,
   PART_BYTES,
@@ -107,15 +107,14 @@ async function openDirectory(directory: string): Promise<OsdExtract> {
     throw new ClusterError("CONFIG_INVALID", `${directory} is not an OSD data directory`);
   }
   const { cluster, osd, uuid, blobStore, recoveryZxid = 0 } = identity;
-  const store = await openLevelObjectStore({ directory: storeDirectory(directory), blobStore });
+  const { store, close } = await openStoreCopy({ directory: storeDirectory(directory), blobStore });
   try {
     const { map } = await loadMap(store);
     const incrementals = await loadIncrementals(store);
     const parts = map === undefined ? [] : await findParts(store, map);
-    const close = (): Promise<void> => store.close();
     return { cluster, osd, uuid, recoveryZxid, map, incrementals, parts, close };
   } catch (error) {
-    await store.close();
+    await close();
     throw error;
   }
 }

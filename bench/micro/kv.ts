@@ -71,8 +71,8 @@ export const kvBench: Bench = {
 };
 
 async function openStores(directory: string): Promise<Stores> {
-  const bare = await openLevelStore({ directory: join(directory, "bare") });
-  const inner = await openLevelStore({ directory: join(directory, "checksummed") });
+  const bare = await openLevelStore({ create: true, directory: join(directory, "bare") });
+  const inner = await openLevelStore({ create: true, directory: join(directory, "checksummed") });
   const checksummed = await openChecksummedStore(inner, {
     name: "the checksummed store",
     remedy: "run again",

@@ -89,9 +89,13 @@ async function runRounds(
   { roundCount, sliceCount, smallCount, largeCount }: Sizes,
   progress: Progress,
 ): Promise<Round[]> {
-  const objects = await openLevelObjectStore({ directory: join(directory, "objects") });
-  const bareStore = await openLevelStore({ directory: join(directory, "bare") });
+  const objects = await openLevelObjectStore({
+    create: true,
+    directory: join(directory, "objects"),
+  });
+  const bareStore = await openLevelStore({ create: true, directory: join(directory, "bare") });
   const bareExtentStore = await openLevelStore({
+    create: true,
     ...EXTENT_STORE_OPTIONS,
     directory: join(directory, "bare-extents"),
   });
@@ -269,7 +273,7 @@ async function writeObject(
 async function bytesWrittenPerByte(directory: string, count: number): Promise<Measurement[]> {
   const before = await bytesWritten();
   if (before === undefined) return [];
-  const store = await openLevelObjectStore({ directory });
+  const store = await openLevelObjectStore({ create: true, directory });
   await new Workload().writeLargeObjects(store, count);
   await store.close();
   const value = (((await bytesWritten()) ?? 0) - before) / (count * LARGE_BYTES);
@@ -278,7 +282,7 @@ async function bytesWrittenPerByte(directory: string, count: number): Promise<Me
 }
 
 async function measureOverwrites(directory: string, count: number): Promise<Measurement[]> {
-  const store = await openLevelObjectStore({ directory });
+  const store = await openLevelObjectStore({ create: true, directory });
   const work = new Workload();
   await work.createVolume(store);
   const before = await bytesWritten();

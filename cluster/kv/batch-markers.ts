@@ -27,10 +27,10 @@ const ORIGIN: Uint8Array = Uint8Array.of(0, 0);
 const MARKER_KEY_SIZE = ORIGIN.byteLength + 8;
 const FORMAT = Uint8Array.of(1);
 
-/** The records of a new store, as if MARKER_COUNT batches had been written. */
-export function buildInitialWrites(): Write[] {
+/** The records of a new store, as if `newest` batches had been written. */
+export function buildInitialWrites(newest = MARKER_COUNT): Write[] {
   const rows: Write[] = [{ type: "put", key: ORIGIN, value: FORMAT }];
-  for (let number = 1; number <= MARKER_COUNT; number++) rows.push(putMarker(number));
+  for (let age = MARKER_COUNT - 1; age >= 0; age--) rows.push(putMarker(newest - age));
   return rows;
 }
 

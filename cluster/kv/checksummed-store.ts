@@ -28,6 +28,8 @@ export interface ChecksummedStoreOptions {
   readonly name: string;
   /** Advice that ends each corruption message, for example "run kelp monitor rejoin". */
   readonly remedy: string;
+  /** A table repair may have dropped batch markers, so bad ones are rewritten instead of rejected. */
+  readonly hasRepairedFiles?: boolean;
 }
 
 export type LenientRow = readonly [key: Uint8Array, value: Uint8Array | undefined];
@@ -156,6 +158,7 @@ export async function openChecksummedStore(
   inner: KvStore,
   options: ChecksummedStoreOptions,
 ): Promise<ChecksummedStore> {
+  if (options.hasRepairedFiles && (await verifyBatchMarkers(inner))) await rewriteMarkers(inner);
   const rows: KeyValue[] = [];
   for await (const [key, stored] of inner.iterate({ lt: MARKERS_END })) {
     rows.push([key, verifyOrThrow(key, stored, options)]);
@@ -178,6 +181,14 @@ export async function verifyBatchMarkers(inner: KvStore): Promise<string | undef
     rows.push([key, value]);
   }
   return checkBatchMarkers(rows).problem;
+}
+
+async function rewriteMarkers(inner: KvStore): Promise<void> {
+  const rows = await inner.getRange({ lt: MARKERS_END });
+  const { newest } = checkBatchMarkers(rows.filter(([key, stored]) => verifyChecksum(key, stored)));
+  const deletes = rows.map(([key]): Write => ({ type: "delete", key }));
+  const markers = buildInitialWrites(newest).map(addChecksumToWrite);
+  await inner.batch([...deletes, ...markers], { durable: true });
 }
 
 async function isEmpty(store: KvStore): Promise<boolean> {

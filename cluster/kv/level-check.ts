@@ -2,17 +2,26 @@
  * Verifies the files of a closed LevelDB database. This must happen before LevelDB opens it,
  * because recovery and compaction permanently discard whatever they fail to read.
  */
-import { open, readdir, readFile } from "node:fs/promises";
+import { type FileHandle, open, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import { ClusterError } from "../base/error.ts";
 import { parseBatchNumber } from "./batch-markers.ts";
 import { readLogRecords } from "./level-log.ts";
+import {
+  corruptFileError,
+  type DatabaseFiles,
+  ignoreMissing,
+  type TableFile,
+} from "./level-manifest.ts";
 import { verifyTable, verifyTableIndex } from "./level-table.ts";
-import { type ByteReader, readVarint } from "./snappy.ts";
+import { readSizedBytes } from "./snappy.ts";
 
 const BATCH_HEADER_SIZE = 12;
 const PUT = 1;
+const PAGE_SIZE = 4096;
+
+/** "all" reads whole tables. "indexes" skips their data blocks, about 99% of a table. */
+export type VerifyDepth = "all" | "indexes";
 
 /**
  * Checks the LevelDB log of a checksummed store. Returns undefined if the log is intact or has only
@@ -54,143 +63,91 @@ function findBatchNumber(record: Uint8Array): number | undefined {
   while (reader.at < record.byteLength) {
     const type = record[reader.at];
     reader.at += 1;
-    const key = readBytes(reader);
-    if (key === undefined) return undefined;
+    const key = readSizedBytes(reader);
     if (type !== PUT) continue;
     const number = parseBatchNumber(key);
     if (number !== undefined) return number;
-    readBytes(reader);
+    readSizedBytes(reader);
   }
   return undefined;
 }
 
-function readBytes(reader: ByteReader): Uint8Array | undefined {
-  const size = readVarint(reader);
-  if (size === undefined) return undefined;
-  const bytes = reader.bytes.subarray(reader.at, reader.at + size);
-  reader.at += size;
-  return bytes;
-}
-
-/**
- * Returns the numbers of the tables that a manifest lists. A crash may leave other, partial tables,
- * which LevelDB deletes. Returns undefined for a corrupt manifest, which LevelDB reports itself.
- */
-export function listLiveTables(manifest: Uint8Array): Set<number> | undefined {
-  const liveTables = new Set<number>();
-  let sawBadRecord = false;
-  for (const record of readLogRecords(manifest)) {
-    if (sawBadRecord) return undefined;
-    if (record === undefined) sawBadRecord = true;
-    else if (!applyEdit(liveTables, { bytes: record, at: 0 })) return undefined;
-  }
-  return liveTables;
-}
-
-/** Applies a VersionEdit record. Returns false if it is malformed. */
-function applyEdit(liveTables: Set<number>, reader: ByteReader): boolean {
-  while (reader.at < reader.bytes.byteLength) {
-    const tag = readVarint(reader);
-    switch (tag) {
-      case 1: // comparator
-        readBytes(reader);
-        break;
-      case 2: // log
-      case 3: // next file
-      case 4: // last sequence
-      case 9: // previous log
-        readVarint(reader);
-        break;
-      case 5: // compaction pointer
-        readVarint(reader);
-        readBytes(reader);
-        break;
-      case 6: // deleted file
-        readVarint(reader);
-        liveTables.delete(readVarint(reader) ?? 0);
-        break;
-      case 7: // new file
-        readVarint(reader);
-        liveTables.add(readVarint(reader) ?? 0);
-        readVarint(reader);
-        readBytes(reader);
-        readBytes(reader);
-        break;
-      default:
-        return false;
-    }
-  }
-  return reader.at === reader.bytes.byteLength;
-}
-
-/**
- * Throws STORE_CORRUPT if a table or log is corrupt. Missing files are left for LevelDB to report
- * or create. With "indexes", the data blocks of tables are skipped, which leaves about a thousandth
- * of a large store to read.
- */
+/** Throws STORE_CORRUPT if a table or log is damaged. */
 export async function checkFiles(
   directory: string,
-  depth: "all" | "indexes" = "all",
+  files: DatabaseFiles,
+  depth: VerifyDepth,
 ): Promise<void> {
-  await checkTables(directory, depth === "all" ? verifyTableFile : verifyTableFileIndex);
-  for (const name of await readdir(directory)) {
-    const log = name.endsWith(".log") ? await readIfExists(join(directory, name)) : undefined;
-    const problem = log && verifyLog(log);
-    if (problem !== undefined) throw corruptFileError(directory, `log ${name}`, problem);
+  for (const table of files.tables.values()) {
+    const problem = await verifyTableFile(directory, table, depth);
+    if (problem !== undefined) throw corruptFileError(directory, problem);
   }
+  await checkLogs(directory, files);
 }
 
-async function verifyTableFile(path: string): Promise<string | undefined> {
-  const table = await readIfExists(path);
-  return table && verifyTable(table);
+/**
+ * Throws STORE_CORRUPT if batch markers prove that a log is corrupt. Returns a description of each
+ * other log that has a bad record before an intact one.
+ */
+export async function checkLogs(directory: string, { names }: DatabaseFiles): Promise<string[]> {
+  const problems: string[] = [];
+  for (const name of names) {
+    const log = /^\d+\.log$/.test(name) && (await readFile(join(directory, name)));
+    if (!log) continue;
+    const intact = Array.from(readLogRecords(log), (record) => record !== undefined);
+    if (!intact.includes(false) || intact.indexOf(false) > intact.lastIndexOf(true)) continue;
+    const problem = verifyLog(log);
+    if (problem !== undefined)
+      throw corruptFileError(directory, `log ${name} is corrupt: ${problem}`);
+    problems.push(`log ${name} has a bad record`);
+  }
+  return problems;
 }
 
-async function verifyTableFileIndex(path: string): Promise<string | undefined> {
-  const file = await ignoreMissing(open(path, "r"));
-  if (file === undefined) return undefined;
+/** Returns a description of the table's damage, or undefined. */
+export async function verifyTableFile(
+  directory: string,
+  { name, size }: TableFile,
+  depth: VerifyDepth,
+): Promise<string | undefined> {
+  const file = await ignoreMissing(open(join(directory, name)));
+  if (file === undefined) return `table ${name} is missing`;
   try {
-    const { size } = await file.stat();
-    return await verifyTableIndex(size, async (offset, length) => {
+    const read = async (offset: number, length: number): Promise<Uint8Array> => {
       if (offset < 0 || offset + length > size) return EMPTY_BYTES;
-      const { buffer } = await file.read(Buffer.alloc(length), 0, length, offset);
-      return buffer;
-    });
+      const bytes = Buffer.alloc(length);
+      return (await tryRead(file, bytes, offset)) ? bytes : EMPTY_BYTES;
+    };
+    const problem =
+      depth === "all" ? verifyTable(await read(0, size)) : await verifyTableIndex(size, read);
+    return problem && `table ${name} is corrupt: ${problem}`;
   } finally {
     await file.close();
   }
 }
 
-async function checkTables(
-  directory: string,
-  verify: (path: string) => Promise<string | undefined>,
-): Promise<void> {
-  const current = await readIfExists(join(directory, "CURRENT"));
-  const name = current === undefined ? "" : Buffer.from(current).toString("latin1").trim();
-  if (!/^MANIFEST-\d+$/.test(name)) return;
-  const manifest = await readIfExists(join(directory, name));
-  for (const number of (manifest && listLiveTables(manifest)) ?? []) {
-    const file = `${String(number).padStart(6, "0")}.ldb`;
-    const problem = await verify(join(directory, file));
-    if (problem !== undefined) throw corruptFileError(directory, `table ${file}`, problem);
+/** Returns `size` bytes, with zeros in place of bad sectors and of a missing tail or file. */
+export async function readDamagedFile(path: string, size: number): Promise<Buffer> {
+  const bytes = Buffer.alloc(size);
+  const file = await ignoreMissing(open(path));
+  try {
+    if (file === undefined || (await tryRead(file, bytes, 0))) return bytes;
+    const end = Math.min(size, (await file.stat()).size);
+    for (let at = 0; at < end; at += PAGE_SIZE) {
+      await tryRead(file, bytes.subarray(at, at + PAGE_SIZE), at);
+    }
+    return bytes;
+  } finally {
+    await file?.close();
   }
 }
 
-function corruptFileError(directory: string, what: string, problem: string): ClusterError {
-  return new ClusterError(
-    "STORE_CORRUPT",
-    `the store in ${directory}: ${what} is corrupt: ${problem}`,
-  );
-}
-
-function readIfExists(path: string): Promise<Uint8Array | undefined> {
-  return ignoreMissing(readFile(path));
-}
-
-async function ignoreMissing<T>(promise: Promise<T>): Promise<T | undefined> {
+/** Returns false if the range has a bad sector or extends past the end of the file. */
+async function tryRead(file: FileHandle, into: Uint8Array, offset: number): Promise<boolean> {
   try {
-    return await promise;
+    return (await file.read(into, 0, into.byteLength, offset)).bytesRead === into.byteLength;
   } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+    if ((error as NodeJS.ErrnoException).code === "EIO") return false;
     throw error;
   }
 }

@@ -7,9 +7,15 @@
  */
 import { crc32c } from "../wire/crc.ts";
 
-/** Reverses the masking that LevelDB applies to stored CRCs (crc32c::Unmask). */
+const MASK_DELTA = 0xa282ead8;
+
+/** LevelDB stores its CRCs in this form (crc32c::Mask). */
+export function maskCrc(crc: number): number {
+  return (((crc >>> 15) | (crc << 17)) + MASK_DELTA) >>> 0;
+}
+
 export function unmaskCrc(masked: number): number {
-  const rotated = (masked - 0xa282ead8) >>> 0;
+  const rotated = (masked - MASK_DELTA) >>> 0;
   return ((rotated >>> 17) | (rotated << 15)) >>> 0;
 }
 

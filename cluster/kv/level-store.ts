@@ -3,17 +3,24 @@
  * a group commit so that they share syncs. LevelDB's errors are translated to ClusterErrors.
  */
 import { randomBytes } from "node:crypto";
+import { realpath, rm } from "node:fs/promises";
+import { join } from "node:path";
 import { Level, type Iterator as LevelIterator } from "level";
 import { concatBytes, EMPTY_BYTES } from "../base/bytes.ts";
 import { ClusterError, type ClusterErrorCode } from "../base/error.ts";
 import { createDirectory, needsDriveCacheFlush, syncDirectory } from "./durable-directory.ts";
+import { writeDurableFile } from "./durable-file.ts";
 import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
-import { checkFiles } from "./level-check.ts";
-import type { KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
+import { checkFiles, type VerifyDepth } from "./level-check.ts";
+import { ignoreMissing, isUnused, readDatabaseFiles } from "./level-manifest.ts";
+import { readLastRun, TableRepairer } from "./level-repair.ts";
+import type { KeyRange, KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
 
 export interface LevelStoreOptions {
-  /** Created if missing. Only one process can open it at a time. */
+  /** Only one process can open it at a time. */
   readonly directory: string;
+  /** Creates the database if the directory has none of its files. Otherwise it must exist. */
+  readonly create?: boolean | undefined;
   /** Size of the block cache, 8 MiB by default. */
   readonly cacheBytes?: number;
   /**
@@ -25,11 +32,13 @@ export interface LevelStoreOptions {
   readonly tableBytes?: number;
   /** On by default. Turn it off for incompressible values: it slows every block read. */
   readonly compression?: boolean;
+  /** Verifies every table to this depth before opening. Off by default. */
+  readonly verifyFiles?: VerifyDepth | undefined;
   /**
-   * Verifies the files before opening them (level-check.ts). "all" reads about 300 MB per second;
-   * "indexes" skips the data blocks of tables. Off by default.
+   * Enables the repair of damaged files (level-repair.ts), which needs `compression: false`. Each
+   * repair may drop records, and starts when the returned promise resolves.
    */
-  readonly verifyFiles?: "all" | "indexes";
+  readonly beforeRepair?: ((problem: string) => Promise<void>) | undefined;
 }
 
 /** The types of `level` omit LevelDB-specific methods, because it also supports browsers. */
@@ -39,6 +48,7 @@ type Database = Level<Uint8Array, Uint8Array> & {
   getProperty(name: string): string;
 };
 type EntryIterator = LevelIterator<Database, Uint8Array, Uint8Array>;
+type ReadTarget = readonly Uint8Array[] | KeyRange;
 
 /** Read-ahead of a scan: enough to amortize the native call, but cheap to discard. */
 const READ_AHEAD_BYTES = 64 << 10;
@@ -68,16 +78,29 @@ const WRITE_BUFFER_BYTES = 4 << 20;
 const SYNCED: { readonly sync: boolean } = Object.create({ sync: true });
 const UNSYNCED: { readonly sync: boolean } = Object.create({ sync: false });
 
+/** Real paths of this process's LOCK files. File locks exclude only other processes. */
+const heldLocks = new Set<string>();
+
 export class LevelStore implements KvStore {
   readonly #directory: string;
   readonly #database: Database;
+  readonly #lockPath: string;
+  readonly #repairer: TableRepairer | undefined;
   readonly #commit = new GroupCommit((writes, sync) => this.#write(writes, sync));
   #rowsWritten = 0;
   #closing: Promise<void> | undefined;
 
-  constructor(directory: string, database: Database) {
+  constructor(directory: string, database: Database, lockPath: string, repairer?: TableRepairer) {
     this.#directory = directory;
     this.#database = database;
+    this.#lockPath = lockPath;
+    this.#repairer = repairer;
+    heldLocks.add(lockPath);
+  }
+
+  /** Set once a failed read has been traced to a table, which the next open repairs. */
+  get tableFailure(): ClusterError | undefined {
+    return this.#repairer?.failure;
   }
 
   get statistics(): CommitStatistics {
@@ -97,7 +120,7 @@ export class LevelStore implements KvStore {
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
     this.#requireOpen();
-    return this.#read(this.#database.get(key));
+    return this.#read(this.#database.get(key), [key]);
   }
 
   readonly getNow = (key: Uint8Array): Uint8Array | undefined => {
@@ -105,13 +128,13 @@ export class LevelStore implements KvStore {
     try {
       return this.#database.getSync(key);
     } catch (error) {
-      throw storeError(error, "read", this.#directory);
+      throw this.#readError(error, [key]);
     }
   };
 
   async getMany(keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
     this.#requireOpen();
-    return this.#read(this.#database.getMany([...keys]));
+    return this.#read(this.#database.getMany([...keys]), keys);
   }
 
   /**
@@ -119,7 +142,7 @@ export class LevelStore implements KvStore {
    * end of the range, so on a corrupt store a scan that stops early may silently miss entries.
    */
   iterate(options: ScanOptions): AsyncIterableIterator<KeyValue> {
-    return this.#entries(this.#iterator(options, READ_AHEAD_BYTES));
+    return this.#entries(this.#iterator(options, READ_AHEAD_BYTES), options);
   }
 
   async getRange(options: ScanOptions): Promise<KeyValue[]> {
@@ -129,7 +152,7 @@ export class LevelStore implements KvStore {
       const found: KeyValue[] = [];
       while (found.length < limit) {
         const count = Math.min(limit - found.length, RANGE_ENTRIES);
-        const page = await this.#read(iterator.nextv(count));
+        const page = await this.#read(iterator.nextv(count), options);
         if (page.length === 0) break;
         if (page.length === limit) return page;
         for (const entry of page) found.push(entry);
@@ -147,7 +170,7 @@ export class LevelStore implements KvStore {
 
   async approximateSize(from: Uint8Array, to: Uint8Array): Promise<number> {
     this.#requireOpen();
-    return this.#read(this.#database.approximateSize(from, to));
+    return this.#read(this.#database.approximateSize(from, to), [from, to]);
   }
 
   /** Returns the size of the table files below `END_KEY`. The log is not included. */
@@ -178,6 +201,7 @@ export class LevelStore implements KvStore {
       (key): Write => ({ type: "delete", key: concatBytes(key, suffix) }),
     );
     await this.batch(tombstones, { durable: false });
+    await this.#repairer?.recordCompaction({ gte: from, lte: to });
     await this.#database.compactRange(from, to);
   }
 
@@ -188,6 +212,8 @@ export class LevelStore implements KvStore {
 
   async #close(): Promise<void> {
     await this.#commit.idle();
+    await this.#repairer?.close();
+    heldLocks.delete(this.#lockPath);
     try {
       await this.#database.close();
     } catch (error) {
@@ -206,10 +232,10 @@ export class LevelStore implements KvStore {
   }
 
   /** An iterator that is never started is freed when the store closes. */
-  async *#entries(iterator: EntryIterator): AsyncIterableIterator<KeyValue> {
+  async *#entries(iterator: EntryIterator, range: KeyRange): AsyncIterableIterator<KeyValue> {
     try {
       for (;;) {
-        const page = await this.#read(iterator.nextv(READ_AHEAD_ENTRIES));
+        const page = await this.#read(iterator.nextv(READ_AHEAD_ENTRIES), range);
         if (page.length === 0) return;
         for (const entry of page) {
           this.#requireOpen();
@@ -221,12 +247,21 @@ export class LevelStore implements KvStore {
     }
   }
 
-  async #read<T>(result: Promise<T>): Promise<T> {
+  async #read<T>(result: Promise<T>, target: ReadTarget): Promise<T> {
     try {
       return await result;
     } catch (error) {
-      throw storeError(error, "read", this.#directory);
+      throw this.#readError(error, target);
     }
+  }
+
+  #readError(error: unknown, target: ReadTarget): ClusterError {
+    if (this.#closing === undefined) {
+      this.#repairer?.investigate(
+        "length" in target ? target.map((key) => ({ gte: key, lte: key })) : [target],
+      );
+    }
+    return storeError(error, "read", this.#directory);
   }
 
   async #write(writes: readonly Write[], sync: boolean): Promise<void> {
@@ -250,19 +285,69 @@ export class LevelStore implements KvStore {
 }
 
 export async function openLevelStore(options: LevelStoreOptions): Promise<LevelStore> {
-  const { directory, verifyFiles } = options;
+  const { directory, create = false } = options;
   try {
-    await createDirectory(directory);
-    if (verifyFiles !== undefined) await checkFiles(directory, verifyFiles);
-    return new LevelStore(directory, await openDatabase(options));
+    if (create) await createDirectory(directory);
+    const isNew = create && (await isUnused(directory));
+    const repairer = options.beforeRepair && new TableRepairer(directory);
+    if (isNew) {
+      await requireUnlocked(directory);
+      // After a crash, CURRENT may name an initial manifest that LevelDB did not sync.
+      await rm(join(directory, "CURRENT"), { force: true });
+    } else await prepareFiles(options, repairer);
+    const database = await openDatabase(options, isNew);
+    try {
+      await repairer?.saveHints();
+      // LevelDB does not sync its rename of CURRENT.
+      await syncDirectory(directory);
+      return new LevelStore(directory, database, await realpath(join(directory, "LOCK")), repairer);
+    } catch (error) {
+      await database.close();
+      throw error;
+    }
   } catch (error) {
     throw storeError(error, "open", directory);
   }
 }
 
-async function openDatabase(options: LevelStoreOptions): Promise<Database> {
+/** Verifies the files of an existing database, and makes the repairs that are enabled. */
+async function prepareFiles(options: LevelStoreOptions, repairer?: TableRepairer): Promise<void> {
+  const { directory, verifyFiles, beforeRepair } = options;
+  // Testing the lock rotates LOG, so the repairer must read that file first.
+  const lastRun = repairer && (await readLastRun(directory));
+  await requireUnlocked(directory);
+  const files = await readDatabaseFiles(directory);
+  if (repairer && lastRun) {
+    for (const { table, problem } of await repairer.findDamage(files, lastRun, verifyFiles)) {
+      await beforeRepair?.(problem);
+      if (table !== undefined) await repairer.repair(table);
+    }
+  } else if (verifyFiles !== undefined) await checkFiles(directory, files, verifyFiles);
+  if (!files.hasCurrent)
+    await writeDurableFile(join(directory, "CURRENT"), `${files.manifestName}\n`);
+}
+
+/** Throws STORE_LOCKED if the database is open. Changes no file except LevelDB's LOG. */
+export async function requireUnlocked(directory: string): Promise<void> {
+  const lockPath = await ignoreMissing(realpath(join(directory, "LOCK")));
+  if (lockPath === undefined) return;
+  if (heldLocks.has(lockPath)) {
+    const message = `cannot open the store in ${directory}: this process already has it open`;
+    throw new ClusterError("STORE_LOCKED", message);
+  }
+  // With these options, LevelDB tries the lock and then fails whether or not a database exists.
+  const probe = new Level(directory, { createIfMissing: false, errorIfExists: true });
+  const error = await probe.open().catch((cause) => storeError(cause, "open", directory));
+  if (error?.code === "STORE_LOCKED") throw error;
+}
+
+async function openDatabase(
+  options: LevelStoreOptions,
+  createIfMissing: boolean,
+): Promise<Database> {
   const { directory, cacheBytes, tableBytes, compression } = options;
   const database = new Level<Uint8Array, Uint8Array>(directory, {
+    createIfMissing,
     keyEncoding: "view",
     valueEncoding: "view",
     ...(cacheBytes !== undefined && { cacheSize: cacheBytes }),

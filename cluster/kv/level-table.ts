@@ -6,20 +6,24 @@
  *   data blocks, filter block, metaindex block, index block; each: contents, type (1), CRC (4)
  *   footer: metaindex handle, index handle, padding, magic number
  */
+import { concatBytes, EMPTY_BYTES } from "../base/bytes.ts";
 import { crc32c } from "../wire/crc.ts";
 import { unmaskCrc } from "./level-log.ts";
+import { KEY_TRAILER_SIZE } from "./level-manifest.ts";
 import { type ByteReader, readVarint, snappyUncompress } from "./snappy.ts";
 
-const FOOTER_SIZE = 48;
+export const FOOTER_SIZE = 48;
 const HANDLES_SIZE = 40;
-const MAGIC = [0x57, 0xfb, 0x80, 0x8b, 0x24, 0x75, 0x47, 0xdb];
-const TRAILER_SIZE = 5;
+export const MAGIC = [0x57, 0xfb, 0x80, 0x8b, 0x24, 0x75, 0x47, 0xdb];
+export const TRAILER_SIZE = 5;
+/** A key has the type 0 for a delete or 1 for a put. */
+const MAX_KEY_TYPE = 1;
 const TYPE_PLAIN = 0;
 const TYPE_SNAPPY = 1;
 /** Limit on the uncompressed size of a block, well above the largest value. */
 const MAX_BLOCK_SIZE = 1 << 30;
 
-interface BlockHandle {
+export interface BlockHandle {
   readonly offset: number;
   readonly size: number;
 }
@@ -33,6 +37,8 @@ export function verifyTable(table: Uint8Array): string | undefined {
     const contents = blockContents(table, handle);
     const handles = contents && readHandles(contents);
     if (handles === undefined) return `bad block at offset ${handle.offset}`;
+    const bad = handle === footer.index && handles.find((each) => !hasValidKeys(table, each));
+    if (bad) return `bad block at offset ${bad.offset}`;
     blocks.push(handle, ...handles);
   }
   blocks.sort((left, right) => left.offset - right.offset);
@@ -71,7 +77,9 @@ export async function verifyTableIndex(size: number, readAt: ReadAt): Promise<st
   return blocks === undefined ? `bad block at offset ${footer.index.offset}` : undefined;
 }
 
-function readFooter(table: Uint8Array): { metaindex: BlockHandle; index: BlockHandle } | undefined {
+export function readFooter(
+  table: Uint8Array,
+): { metaindex: BlockHandle; index: BlockHandle } | undefined {
   const footer = table.subarray(-FOOTER_SIZE);
   if (footer.byteLength !== FOOTER_SIZE) return undefined;
   if (MAGIC.some((byte, index) => footer[HANDLES_SIZE + index] !== byte)) return undefined;
@@ -89,7 +97,7 @@ function readHandle(reader: ByteReader): BlockHandle | undefined {
   return offset === undefined || size === undefined ? undefined : { offset, size };
 }
 
-function hasValidCrc(table: Uint8Array, { offset, size }: BlockHandle): boolean {
+export function hasValidCrc(table: Uint8Array, { offset, size }: BlockHandle): boolean {
   const checked = table.subarray(offset, offset + size + 1);
   const end = offset + size + TRAILER_SIZE;
   if (checked.byteLength !== size + 1 || end > table.byteLength) return false;
@@ -106,24 +114,51 @@ function blockContents(table: Uint8Array, handle: BlockHandle): Uint8Array | und
   return type === TYPE_SNAPPY ? snappyUncompress(stored, MAX_BLOCK_SIZE) : undefined;
 }
 
-/** Returns the block handles in an index block, ignoring its keys and restart points. */
-function readHandles(block: Uint8Array): BlockHandle[] | undefined {
-  if (block.byteLength < 4) return undefined;
-  const view = new DataView(block.buffer, block.byteOffset, block.byteLength);
-  const restartCount = view.getUint32(block.byteLength - 4, true);
-  const reader = { bytes: block.subarray(0, block.byteLength - 4 * (restartCount + 1)), at: 0 };
-  const handles: BlockHandle[] = [];
-  while (reader.at < reader.bytes.byteLength) {
-    readVarint(reader); // Length of the shared key prefix.
-    const keySize = readVarint(reader);
-    const valueSize = readVarint(reader);
-    if (keySize === undefined || valueSize === undefined) return undefined;
-    const valueAt = reader.at + keySize;
-    const value = { bytes: reader.bytes.subarray(valueAt, valueAt + valueSize), at: 0 };
-    const handle = readHandle(value);
-    if (handle === undefined) return undefined;
-    handles.push(handle);
-    reader.at = valueAt + valueSize;
+/** Returns the block handles in an index or metaindex block. */
+export function readHandles(block: Uint8Array): BlockHandle[] | undefined {
+  const handles = Array.from(readEntries(block), ({ value }) =>
+    readHandle({ bytes: value, at: 0 }),
+  );
+  return handles.every((handle) => handle !== undefined) ? handles : undefined;
+}
+
+/** Compressed blocks are not inspected. */
+function hasValidKeys(table: Uint8Array, { offset, size }: BlockHandle): boolean {
+  if (table[offset + size] !== TYPE_PLAIN) return true;
+  return isValidDataBlock(table.subarray(offset, offset + size));
+}
+
+/** Compaction copies a key with a damaged type into a block with a valid CRC, where reads fail. */
+export function isValidDataBlock(block: Uint8Array): boolean {
+  for (const { key } of readEntries(block)) {
+    const type = key.at(-KEY_TRAILER_SIZE);
+    if (type === undefined || type > MAX_KEY_TYPE) return false;
   }
-  return handles;
+  return true;
+}
+
+interface BlockEntry {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  /** Offset of the next entry. */
+  readonly end: number;
+}
+
+/**
+ * Yields the entries of the block at the start of `bytes`. The restart array that follows them
+ * begins with zeros, which read as an empty key.
+ */
+export function* readEntries(bytes: Uint8Array): Generator<BlockEntry> {
+  const reader = { bytes, at: 0 };
+  const readSize = () => readVarint(reader) ?? 0;
+  for (let key: Uint8Array = EMPTY_BYTES; ; ) {
+    const [sharedSize, suffixSize, valueSize] = [readSize(), readSize(), readSize()];
+    const valueAt = reader.at + suffixSize;
+    const end = valueAt + valueSize;
+    if (sharedSize + suffixSize === 0 || sharedSize > key.byteLength || end > bytes.byteLength)
+      return;
+    key = concatBytes(key.subarray(0, sharedSize), bytes.subarray(reader.at, valueAt));
+    yield { key, value: bytes.subarray(valueAt, end), end };
+    reader.at = end;
+  }
 }

@@ -36,6 +36,13 @@ export function readVarint(reader: ByteReader): number | undefined {
   return undefined;
 }
 
+/** Reads a varint length and that many bytes, or fewer if the input is truncated. */
+export function readSizedBytes(reader: ByteReader): Uint8Array {
+  const size = readVarint(reader) ?? 0;
+  reader.at += size;
+  return reader.bytes.subarray(reader.at - size, reader.at);
+}
+
 interface Output {
   readonly out: Uint8Array;
   readonly length: number;

@@ -357,10 +357,14 @@ async function serveBackups(
   return (stream) => backups.accept(stream);
 }
 
-/** Opens the store, locking it against other processes. */
-export async function openStore(cfg: ZooCfg): Promise<KvStore> {
+/**
+ * Opens the store, locking it against other processes. A member that starts with a new store does
+ * not vote until it has caught up (invariant M1).
+ */
+export async function openStore(cfg: ZooCfg, { create = true } = {}): Promise<KvStore> {
   const inner: LevelStore = await openLevelStore({
     directory: cfg.storeDir,
+    create,
     cacheBytes: STORE_CACHE_BYTES,
     verifyFiles: "all",
   });

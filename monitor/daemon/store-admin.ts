@@ -2,9 +2,9 @@
 
 import { stat } from "node:fs/promises";
 import { decodeUtf8Lossy, trimTrailing } from "../../cluster/base/bytes.ts";
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
-import { openLevelStore } from "../../cluster/kv/level-store.ts";
+import { requireUnlocked } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { identityWrite, membershipWrite } from "../paxos/keys.ts";
 import type { NodeId, RecoveredConsensus } from "../paxos/state.ts";
@@ -94,20 +94,10 @@ function parseMembers({ config }: TreeSettings): NodeId[] | undefined {
  */
 export async function setStoreAside(directory: string): Promise<string | undefined> {
   if (!(await exists(directory))) return undefined;
-  await checkNotInUse(directory);
+  await requireUnlocked(directory);
   const newPath = await findUnusedName(`${trimTrailing(directory, "/")}.set-aside`);
   await renameDurably(directory, newPath);
   return newPath;
-}
-
-/** Only a locked store is an error. A corrupt one fails to open, but can still be moved. */
-async function checkNotInUse(directory: string): Promise<void> {
-  try {
-    const store = await openLevelStore({ directory });
-    await store.close();
-  } catch (error) {
-    if (isClusterError(error, "STORE_LOCKED")) throw error;
-  }
 }
 
 async function findUnusedName(stem: string): Promise<string> {

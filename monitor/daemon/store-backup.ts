@@ -22,7 +22,7 @@ export async function readStoppedTree(cfg: ZooCfg): Promise<Tree> {
   if (!existsSync(cfg.storeDir)) {
     throw new ClusterError("CONFIG_INVALID", `${cfg.storeDir} does not exist; check dataDir`);
   }
-  const store = await openStore(cfg);
+  const store = await openStore(cfg, { create: false });
   try {
     const stateMachine = new TreeStateMachine();
     const { entries, applied } = (await recoverReplica(store, stateMachine)).consensus;

@@ -38,7 +38,7 @@ export class KvBlobStore implements BlobStore {
 
   async *list({ first, end }: BlobRange): AsyncIterable<number> {
     for await (const [key] of this.#store.iterate({ gte: blobKey(first), lt: blobKey(end) })) {
-      yield decodeBlobKey(key);
+      if (key.byteLength === BLOB_KEY_SIZE) yield decodeBlobKey(key);
     }
   }
 

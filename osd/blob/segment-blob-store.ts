@@ -25,6 +25,8 @@ const BLOBS_PER_RELOCATION = 16;
 export interface SegmentBlobStoreOptions {
   readonly smallBlobs: BlobStore;
   readonly index: KvStore;
+  /** Set after a file repair, which may have dropped records of the index. */
+  readonly isIndexRepaired?: boolean;
   readonly files: SegmentFiles;
   /** Used in error messages, for example "the segment index in /var/lib/kelp/osd.3". */
   readonly name: string;
@@ -56,11 +58,16 @@ export class SegmentBlobStore implements BlobStore {
 
   /** On success the store takes ownership of its components; on failure the caller closes them. */
   static async open(options: SegmentBlobStoreOptions): Promise<SegmentBlobStore> {
-    const { name, files } = options;
+    const { name, files, isIndexRepaired = false } = options;
     const remedy = "recover this OSD from its peers";
     const index = await SegmentIndex.open(
-      await openChecksummedStore(options.index, { name, remedy }),
+      await openChecksummedStore(options.index, {
+        name,
+        remedy,
+        hasRepairedFiles: isIndexRepaired,
+      }),
     );
+    if (isIndexRepaired) await index.rebuild();
     const log = await SegmentLog.open(files, await index.readCheckpoint());
     return new SegmentBlobStore(options, index, log);
   }
@@ -136,13 +143,11 @@ export class SegmentBlobStore implements BlobStore {
   async clean(segment: number): Promise<ClusterError | undefined> {
     await this.#mutate(() => this.#log.seal(segment));
     await this.#indexAll();
-    const numbers = await this.#index.listSegment(segment).catch(asReadError);
-    if (numbers instanceof ClusterError) return numbers;
-    for (let from = 0; from < numbers.length; from += BLOBS_PER_RELOCATION) {
-      const batch = numbers.slice(from, from + BLOBS_PER_RELOCATION);
-      const error = await this.#withIndexLock(() => this.#relocate(segment, batch));
-      if (error !== undefined) return error;
+    let error = await this.#relocateAll(segment, this.#index.listSegment(segment));
+    if (error === undefined && !this.#index.isKnownEmpty(segment)) {
+      error = await this.#relocateAll(segment, this.#index.searchSegment(segment));
     }
+    if (error !== undefined) return error;
     await this.#readTracker.waitForEarlierReads();
     await this.#withIndexLock(async () => {
       await this.#index.dropSegment(segment);
@@ -161,6 +166,20 @@ export class SegmentBlobStore implements BlobStore {
     await this.#lockTail;
     await this.#log.close();
     await Promise.all([this.#index.close(), this.#smallBlobs.close(), this.#files.close()]);
+  }
+
+  async #relocateAll(
+    segment: number,
+    listing: Promise<number[]>,
+  ): Promise<ClusterError | undefined> {
+    const numbers = await listing.catch(asReadError);
+    if (numbers instanceof ClusterError) return numbers;
+    for (let from = 0; from < numbers.length; from += BLOBS_PER_RELOCATION) {
+      const batch = numbers.slice(from, from + BLOBS_PER_RELOCATION);
+      const error = await this.#withIndexLock(() => this.#relocate(segment, batch));
+      if (error !== undefined) return error;
+    }
+    return undefined;
   }
 
   /** The caller must hold the index lock, so that no blob is deleted while it is being moved. */

@@ -8,6 +8,7 @@ import {
   needsDriveCacheFlush,
   syncDirectory,
 } from "../../cluster/kv/durable-directory.ts";
+import { ignoreMissing } from "../../cluster/kv/level-manifest.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
 
 /** Maximum number of segments that are kept open for reading. */
@@ -59,9 +60,11 @@ export class SegmentDirectory implements SegmentFiles {
     this.#directory = directory;
   }
 
-  /** Creates the directory if it is missing. */
-  static async open(directory: string): Promise<SegmentDirectory> {
-    await createDirectory(directory).catch(rethrow("create", directory));
+  /** Throws STORE_CORRUPT if the directory is missing and `create` is not set. */
+  static async open(directory: string, { create = false } = {}): Promise<SegmentDirectory> {
+    if (create) await createDirectory(directory).catch(rethrow("create", directory));
+    const found = await ignoreMissing(stat(directory)).catch(rethrow("open", directory));
+    if (found === undefined) throw new ClusterError("STORE_CORRUPT", `${directory} is missing`);
     return new SegmentDirectory(directory);
   }
 

@@ -5,6 +5,9 @@
  *   "c"                             checkpoint: the log is indexed up to this position
  *   "s" | u64 segment | u64 blob    empty; lists a segment's blobs for the cleaner
  *   "u" | u64 segment               live bytes of the segment; used to pick segments to clean
+ *
+ * A lost or stale location makes a read fail its checksum, like any damaged blob. The "s" and "u"
+ * records are derived from the locations, and the cleaner trusts them only if they agree.
  */
 import { concatBytes, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
@@ -20,6 +23,7 @@ const LOCATIONS = utf8("b");
 const CHECKPOINT_KEY = utf8("c");
 const MEMBERS = utf8("s");
 const USAGE = utf8("u");
+const WRITES_PER_BATCH = 10_000;
 const DURABLE = { durable: true };
 
 export const logPosition = versioned(1, record({ segment: u53, offset: u53 }));
@@ -48,9 +52,42 @@ export class SegmentIndex {
     return index;
   }
 
+  /** Without a checkpoint, replay covers every segment. Deleted blobs then return as orphans. */
   async readCheckpoint(): Promise<LogPosition> {
-    const row = await this.#store.get(CHECKPOINT_KEY);
-    return row === undefined ? { segment: 0, offset: 0 } : decode(logPosition, row);
+    const row = await this.#store.get(CHECKPOINT_KEY).catch(ignoreCorruption);
+    return row instanceof Uint8Array ? decode(logPosition, row) : { segment: 0, offset: 0 };
+  }
+
+  /** False if the segment's usage record is missing or corrupt. */
+  isKnownEmpty(segment: number): boolean {
+    return this.#liveBytes.get(segment) === 0;
+  }
+
+  /** Like `listSegment`, but reads all locations instead of the derived records. */
+  async searchSegment(segment: number): Promise<number[]> {
+    const numbers: number[] = [];
+    for await (const [number, location] of this.#scanLocations()) {
+      if (location.segment === segment) numbers.push(number);
+    }
+    return numbers;
+  }
+
+  /** Derives the member and usage records again. No other call may run meanwhile. */
+  async rebuild(): Promise<void> {
+    for (const segment of this.#liveBytes.keys()) this.#liveBytes.set(segment, 0);
+    const writes: Write[] = [];
+    const add = async (write: Write): Promise<void> => {
+      writes.push(write);
+      if (writes.length === WRITES_PER_BATCH) await this.#store.batch(writes.splice(0), DURABLE);
+    };
+    for await (const [number, { segment, length }] of this.#scanLocations()) {
+      this.#liveBytes.set(segment, this.liveBytes(segment) + length);
+      await add(put(memberKey(segment, number), EMPTY_BYTES));
+    }
+    for (const [segment, liveBytes] of this.#liveBytes) {
+      await add(put(keyOf(USAGE, segment), encode(usageRow, { liveBytes })));
+    }
+    await this.#store.batch(writes, DURABLE);
   }
 
   liveBytes(segment: number): number {
@@ -86,7 +123,9 @@ export class SegmentIndex {
     const writes: Write[] = [];
     const usage = new Map<number, number>();
     const addUsage = (segment: number, bytes: number): void => {
-      usage.set(segment, Math.max(0, (usage.get(segment) ?? this.liveBytes(segment)) + bytes));
+      // Too low a count proves that the record was lost or stale, so it must not end up as zero.
+      const liveBytes = (usage.get(segment) ?? this.liveBytes(segment)) + bytes;
+      usage.set(segment, liveBytes < 0 ? 1 : liveBytes);
     };
     for (const [at, [number, location]] of changes.entries()) {
       const old = oldLocations[at];
@@ -130,8 +169,18 @@ export class SegmentIndex {
     }
   }
 
+  /** Skips corrupt records, whose keys may be wrong too. */
+  async *#scanLocations(): AsyncIterable<[number, BlobLocation]> {
+    const range = { gte: LOCATIONS, lt: CHECKPOINT_KEY };
+    for await (const [key, row] of this.#store.iterateLenient(range)) {
+      if (row !== undefined) yield [numberOf(key), decode(locationRow, row)];
+    }
+  }
+
   async *#scanNumbers(range: ScanOptions): AsyncIterable<number> {
-    for await (const [key] of this.#store.iterateLenient(range)) yield numberOf(key);
+    for await (const [key] of this.#store.iterateLenient(range)) {
+      if (key.byteLength > BLOB_KEY_SIZE) yield numberOf(key);
+    }
   }
 }
 

@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { totalmem } from "node:os";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
 import { KvBlobStore } from "../blob/kv-blob-store.ts";
@@ -22,7 +23,8 @@ export interface OsdDisk {
    * to another cluster.
    */
   claim(cluster: string): Promise<DataIdentity>;
-  open(identity: DataIdentity): Promise<ObjectStore>;
+  /** Creates the store only if the identity has no OSD ID yet (invariant R8). */
+  open(identity: DataIdentity, log?: Log): Promise<ObjectStore>;
   /** Durably records the OSD ID. */
   record(identity: DataIdentity, osd: OsdId): Promise<DataIdentity>;
 }
@@ -36,12 +38,16 @@ export function directoryDisk(
   return {
     name: directory,
     claim: (cluster) => claimDirectory(directory, cluster, requestedKind),
-    open: ({ osd, blobStore }) =>
-      openLevelObjectStore({ directory: storeDirectory(directory), memory, blobStore }).catch(
-        (error: unknown) => {
-          throw addReplacementHint(error, osd);
-        },
-      ),
+    open: ({ osd, blobStore }, log) =>
+      openLevelObjectStore({
+        directory: storeDirectory(directory),
+        memory,
+        blobStore,
+        create: osd === undefined,
+        onRepair: (problem) => log?.warn(`repairing the store in ${directory}: ${problem}`),
+      }).catch((error: unknown) => {
+        throw addReplacementHint(error, osd);
+      }),
     record: (identity, osd) => recordOsd(directory, identity, osd),
   };
 }

@@ -96,7 +96,7 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
   await startKeyringUpkeep(client, options);
   const recoveries = await readRecoveries(client);
   const claimed = await disk.claim(cluster.id);
-  const store = await disk.open(claimed);
+  const store = await disk.open(claimed, log);
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
   const identity = await checkRecoveries(claimed, store, recoveries);
   const { uuid, blobStore } = identity;

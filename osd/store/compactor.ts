@@ -303,7 +303,7 @@ async function skipIfUnreadable<T>(measurement: Promise<T>, log: Log): Promise<T
     if (!isClusterError(error, "STORE_CORRUPT") && !isClusterError(error, "STORE_FAILED")) {
       throw error;
     }
-    log.warn("compaction skipped an unreadable key range; run kelp osd fsck", { error });
+    log.warn("compaction skipped an unreadable key range", { error });
     return undefined;
   }
 }

@@ -2,14 +2,19 @@
  * The file that backs the journal. It is created at its full size and overwritten in place, which
  * avoids the file system metadata updates that dominate the cost of syncing a growing log.
  *
- *   | block 0: u64 id, u32 size of the remaining blocks | journal blocks ... |
+ *   | block 0: u64 id, u32 size of the remaining blocks, commit mark | journal blocks ... |
+ *
+ * The commit mark is the sequence number of an entry that was durable when the mark was written. It
+ * tells a damaged newest entry from a torn one. It is written lazily and never synced, because an
+ * older mark is still true.
  */
 import { randomBytes } from "node:crypto";
-import { constants, type PathLike } from "node:fs";
-import { type FileHandle, open, rename, rm } from "node:fs/promises";
-import { dirname } from "node:path";
+import { constants } from "node:fs";
+import { type FileHandle, open, stat } from "node:fs/promises";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { needsDriveCacheFlush, syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { needsDriveCacheFlush } from "../../cluster/kv/durable-directory.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { ignoreMissing } from "../../cluster/kv/level-manifest.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
 
 /** Journal alignment. A multiple of the sector size, so a write cannot tear earlier entries. */
@@ -17,6 +22,10 @@ export const BLOCK_BYTES = 4096;
 /** Journal size, much larger than the data that is normally waiting to be applied. */
 const JOURNAL_BYTES = 16 << 20;
 const SIZE_OFFSET = 8;
+/** The mark has its own sector. Its second half is the complement of the first. */
+const MARK_OFFSET = 512;
+const MARK_SIZE = 16;
+const MARK_DELAY_MS = 20;
 const SIZE_MISMATCH = "the file size does not match its header; the file may be truncated";
 
 export interface JournalFile {
@@ -24,6 +33,10 @@ export interface JournalFile {
   readonly id: bigint;
   /** Size in bytes, a multiple of BLOCK_BYTES. */
   readonly size: number;
+  /** The commit mark when the file was opened, if it had one. */
+  readonly commitMark?: number | undefined;
+  /** Sets the commit mark in the background. */
+  markCommitted?(sequence: number): void;
   read(): Promise<Uint8Array>;
   /**
    * Writes at a block-aligned offset and resolves when the data is durable. A crash during the
@@ -33,17 +46,20 @@ export interface JournalFile {
   close(): Promise<void>;
 }
 
-/** Opens the journal file, creating it if necessary. */
-export async function openJournalFile(path: string): Promise<JournalFile> {
+/** Throws STORE_CORRUPT if the file is truncated, or is missing and `create` is not set. */
+export async function openJournalFile(path: string, { create = false } = {}): Promise<JournalFile> {
   try {
-    const handle = (await openExisting(path)) ?? (await createFile(path));
+    if (create && (await ignoreMissing(stat(path))) === undefined) await createFile(path);
+    const handle = await ignoreMissing(open(path, constants.O_RDWR | constants.O_DSYNC));
+    if (handle === undefined) throw new ClusterError("STORE_CORRUPT", "the file is missing");
     try {
       const header = new DataView(new ArrayBuffer(BLOCK_BYTES));
       await readFully(handle, new Uint8Array(header.buffer), 0);
       const size = header.getUint32(SIZE_OFFSET);
       // Truncation would silently drop committed entries.
-      if ((await handle.stat()).size !== BLOCK_BYTES + size) throw new Error(SIZE_MISMATCH);
-      return new DiskFile(path, handle, { id: header.getBigUint64(0), size });
+      if ((await handle.stat()).size !== BLOCK_BYTES + size)
+        throw new ClusterError("STORE_CORRUPT", SIZE_MISMATCH);
+      return new DiskFile(path, handle, await open(path, "r+"), header);
     } catch (error) {
       await handle.close();
       throw error;
@@ -56,14 +72,23 @@ export async function openJournalFile(path: string): Promise<JournalFile> {
 class DiskFile implements JournalFile {
   readonly id: bigint;
   readonly size: number;
+  readonly commitMark: number | undefined;
   readonly #path: string;
   readonly #handle: FileHandle;
+  /** A second handle, without O_DSYNC. */
+  readonly #markHandle: FileHandle;
+  #committed = 0;
+  #markTimer: NodeJS.Timeout | undefined;
+  #marking: Promise<unknown> = Promise.resolve();
 
-  constructor(path: string, handle: FileHandle, header: Pick<JournalFile, "id" | "size">) {
+  constructor(path: string, handle: FileHandle, markHandle: FileHandle, header: DataView) {
     this.#path = path;
     this.#handle = handle;
-    this.id = header.id;
-    this.size = header.size;
+    this.#markHandle = markHandle;
+    this.id = header.getBigUint64(0);
+    this.size = header.getUint32(SIZE_OFFSET);
+    const mark = header.getBigInt64(MARK_OFFSET);
+    if (header.getBigInt64(MARK_OFFSET + MARK_SIZE / 2) === ~mark) this.commitMark = Number(mark);
   }
 
   async read(): Promise<Uint8Array> {
@@ -89,51 +114,50 @@ class DiskFile implements JournalFile {
     }
   }
 
-  close(): Promise<void> {
-    return this.#handle.close();
+  markCommitted(sequence: number): void {
+    this.#committed = sequence;
+    this.#markTimer ??= setTimeout(() => this.#writeMark(), MARK_DELAY_MS).unref();
+  }
+
+  async close(): Promise<void> {
+    if (this.#markTimer !== undefined) this.#writeMark();
+    await this.#marking;
+    await Promise.all([this.#handle.close(), this.#markHandle.close()]);
+  }
+
+  #writeMark(): void {
+    clearTimeout(this.#markTimer);
+    this.#markTimer = undefined;
+    const mark = Buffer.alloc(MARK_SIZE);
+    mark.writeBigInt64BE(BigInt(this.#committed));
+    mark.writeBigInt64BE(~BigInt(this.#committed), MARK_SIZE / 2);
+    this.#marking = this.#marking
+      .then(() => this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET))
+      .catch(() => undefined);
   }
 }
 
-/** Opens the file with O_DSYNC. Returns undefined if it does not exist. */
-async function openExisting(path: PathLike): Promise<FileHandle | undefined> {
-  try {
-    return await open(path, constants.O_RDWR | constants.O_DSYNC);
-  } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
-    throw error;
-  }
-}
-
-/** Creates the file under a temporary name first, so that a crash cannot leave a partial one. */
-async function createFile(path: string): Promise<FileHandle> {
-  const partial = `${path}.new`;
-  await rm(partial, { force: true });
-  const handle = await open(partial, "wx+");
-  try {
+function createFile(path: string): Promise<void> {
+  return writeDurableFile(path, async (file) => {
     const header = randomBytes(SIZE_OFFSET + 4);
     header.writeUInt32BE(JOURNAL_BYTES, SIZE_OFFSET);
-    await handle.write(header, 0, header.byteLength, 0);
-    await handle.truncate(BLOCK_BYTES + JOURNAL_BYTES);
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-  await rename(partial, path);
-  await syncDirectory(dirname(path));
-  return open(path, constants.O_RDWR | constants.O_DSYNC);
+    await file.writeFile(header);
+    await file.truncate(BLOCK_BYTES + JOURNAL_BYTES);
+  });
 }
 
 async function readFully(handle: FileHandle, into: Uint8Array, from: number): Promise<void> {
   for (let done = 0; done < into.byteLength; ) {
     const remainingBytes = into.byteLength - done;
     const { bytesRead } = await handle.read(into, done, remainingBytes, from + done);
-    if (bytesRead === 0) throw new Error(SIZE_MISMATCH);
+    if (bytesRead === 0) throw new ClusterError("STORE_CORRUPT", SIZE_MISMATCH);
     done += bytesRead;
   }
 }
 
 function fileError(error: unknown, action: string, path: string): ClusterError {
   const text = error instanceof Error ? error.message : String(error);
-  const code = isDiskFull(error) ? "STORE_FULL" : "STORE_FAILED";
+  const ioCode = isDiskFull(error) ? "STORE_FULL" : "STORE_FAILED";
+  const code = error instanceof ClusterError ? error.code : ioCode;
   return new ClusterError(code, `cannot ${action} the journal ${path}: ${text}`, { cause: error });
 }

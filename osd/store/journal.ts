@@ -3,7 +3,8 @@
  *
  * An entry is durable once `append` resolves and is kept until it is released. Entries have
  * consecutive sequence numbers and are written one at a time, so a crash can lose only the newest
- * one. Any other gap is corruption (invariant R4).
+ * one, and only if it is above the file's commit mark. Any other gap in the unapplied entries is
+ * corruption (invariant R4).
  *
  *   0           8        16              20             28
  *   | u64 xxh64 | u64 id | u32 body size | u53 sequence | body | padding to the next block
@@ -87,6 +88,7 @@ export class Journal {
     this.#retained.push({ sequence, from, end });
     this.#end = end;
     await this.#file.write(from, out.written(0, size));
+    this.#file.markCommitted?.(sequence);
     out.reset();
   }
 
@@ -125,7 +127,7 @@ export interface OpenedJournal {
 /** `released` is the sequence number of the last entry that has been applied. */
 export async function openJournal(file: JournalFile, released: number): Promise<OpenedJournal> {
   const found = findEntries(await file.read(), file.id);
-  const newest = found.at(-1)?.sequence ?? 0;
+  const newest = Math.max(found.at(-1)?.sequence ?? 0, file.commitMark ?? 0);
   const entries = found.filter(({ sequence }) => sequence > released);
   const retained = found.filter(({ sequence }) => sequence >= released);
   const journal = new Journal(file, Math.max(newest, released), retained);

@@ -95,7 +95,12 @@ export interface ObjectStoreOptions {
  */
 export async function openObjectStore(options: ObjectStoreOptions): Promise<KvObjectStore> {
   const { blobs, name = DEFAULT_NAME } = options;
-  const meta = await openWitnessedStore(options.meta, options.witness, { name, remedy: REMEDY });
+  const hasRepairedFiles = (options.fileRepairCount ?? 0) > 0;
+  const meta = await openWitnessedStore(options.meta, options.witness, {
+    name,
+    remedy: REMEDY,
+    hasRepairedFiles,
+  });
   const journal = await recoverJournal(options.journal, { meta, blobs });
   const allocator = await IdAllocator.open(meta, blobs);
   const { compaction } = options;

@@ -11,6 +11,8 @@ import { readFile, stat, statfs } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { ignoreMissing } from "../../cluster/kv/level-manifest.ts";
 import {
   type LevelStore,
   type LevelStoreOptions,
@@ -45,6 +47,7 @@ const META_STORE_OPTIONS = {
   compression: false,
   writeBufferBytes: 32 << 20,
   tableBytes: 32 << 20,
+  verifyFiles: "indexes",
 } as const;
 
 /**
@@ -54,6 +57,10 @@ const META_STORE_OPTIONS = {
 const MAX_RESERVE_BYTES = 1 << 30;
 const MAX_RESERVE_SHARE = 0.25;
 
+/** Holds `ObjectStore.fileRepairCount` in decimal. It is created by the first repair. */
+const REPAIRS_FILE = "repairs";
+const MAX_OPEN_ATTEMPTS = 4;
+
 export interface StoreMemory {
   /** Size of the object cache. */
   readonly cacheBytes: number;
@@ -62,8 +69,14 @@ export interface StoreMemory {
 }
 
 export interface LevelObjectStoreOptions {
-  /** Created if missing. Only one process can open it at a time. */
+  /** Only one process can open it at a time. */
   readonly directory: string;
+  /** Creates the missing parts of the store. Only for a store that has never held data. */
+  readonly create?: boolean;
+  /** Verifies, and if necessary repairs, every table in full. */
+  readonly verifyAll?: boolean;
+  /** Called with a description of each damaged file before it is repaired. */
+  readonly onRepair?: ((problem: string) => void) | undefined;
   readonly memory?: StoreMemory;
   /** Must be the kind that the store was created with. "leveldb" by default. */
   readonly blobStore?: BlobStoreKind | undefined;
@@ -77,42 +90,119 @@ export interface LevelStores {
   readonly extents: LevelBlobStore;
   readonly segments: SegmentBlobStore | undefined;
   readonly journal: JournalFile;
+  readonly databases: readonly LevelStore[];
+  readonly fileRepairCount: number;
 }
 
 /** Opens the components of a store without recovering it, as fsck requires. */
-export async function openLevelStores(
+export function openLevelStores(
   directory: string,
-  { memory, blobStore }: Omit<LevelObjectStoreOptions, "directory"> = {},
+  options: Omit<LevelObjectStoreOptions, "directory"> = {},
 ): Promise<LevelStores> {
-  const metaBufferBytes = memory?.metaBufferBytes ?? META_STORE_OPTIONS.writeBufferBytes;
-  const open = (name: string, options: Omit<LevelStoreOptions, "directory">) =>
-    openLevelStore({ ...options, directory: join(directory, name) });
-  const opened: { close(): Promise<void> }[] = [];
-  const track = <T extends { close(): Promise<void> }>(store: T): T => {
-    opened.push(store);
-    return store;
-  };
-  try {
-    const metaOptions = { ...META_STORE_OPTIONS, writeBufferBytes: metaBufferBytes };
-    const meta = track(await open("meta", { ...metaOptions, verifyFiles: "indexes" }));
-    const witnessOptions = { ...META_STORE_OPTIONS, writeBufferBytes: metaBufferBytes / 4 };
-    const witness = track(await open("witness", { ...witnessOptions, verifyFiles: "indexes" }));
-    const extents = new LevelBlobStore(track(await open("extent", EXTENT_STORE_OPTIONS)));
-    const journal = track(await openJournalFile(join(directory, "journal")));
-    const segments =
-      blobStore === "files"
-        ? await SegmentBlobStore.open({
-            smallBlobs: extents,
-            index: track(await open("segment-index", SEGMENT_INDEX_OPTIONS)),
-            files: track(await SegmentDirectory.open(join(directory, "segments"))),
-            name: `the segment index in ${directory}`,
-          })
-        : undefined;
-    return { meta, witness, blobs: segments ?? extents, extents, segments, journal };
-  } catch (error) {
-    await Promise.all(opened.map((store) => store.close()));
-    throw error;
+  return openWith({ ...options, directory }, async (stores) => stores);
+}
+
+/** Starts again if opening runs into a damaged table, which the next attempt repairs. */
+async function openWith<T>(
+  options: LevelObjectStoreOptions,
+  finish: (stores: LevelStores) => Promise<T>,
+): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    const opener = new StoreOpener(options);
+    try {
+      return await finish(await opener.open());
+    } catch (error) {
+      await opener.close();
+      if (attempt === MAX_OPEN_ATTEMPTS || findTableFailure(opener) === undefined) throw error;
+    }
   }
+}
+
+function findTableFailure({ databases }: Pick<LevelStores, "databases">): ClusterError | undefined {
+  return databases.find(({ tableFailure }) => tableFailure !== undefined)?.tableFailure;
+}
+
+/** Keeps track of the components that it has opened, to close them after a failure. */
+class StoreOpener {
+  readonly databases: LevelStore[] = [];
+  readonly #options: LevelObjectStoreOptions;
+  readonly #others: { close(): Promise<void> }[] = [];
+  readonly #repairedDatabases = new Set<string>();
+
+  constructor(options: LevelObjectStoreOptions) {
+    this.#options = options;
+  }
+
+  async open(): Promise<LevelStores> {
+    const { directory, memory, blobStore, create = false } = this.#options;
+    const writeBufferBytes = memory?.metaBufferBytes ?? META_STORE_OPTIONS.writeBufferBytes;
+    const hasWitness = (await ignoreMissing(stat(join(directory, "witness")))) !== undefined;
+    const meta = await this.#openDatabase("meta", {
+      ...META_STORE_OPTIONS,
+      writeBufferBytes,
+      // Without witnesses, the records that a repair drops would look deleted.
+      ...(!hasWitness && !create && { beforeRepair: undefined }),
+    });
+    const witness = await this.#openDatabase("witness", {
+      ...META_STORE_OPTIONS,
+      writeBufferBytes: writeBufferBytes / 4,
+      // An older store has none. `meta/` records whether it must exist (witnessed-store.ts).
+      create: true,
+    });
+    const extents = new LevelBlobStore(await this.#openDatabase("extent", EXTENT_STORE_OPTIONS));
+    const journal = this.#track(await openJournalFile(join(directory, "journal"), { create }));
+    const segments = blobStore === "files" ? await this.#openSegments(extents) : undefined;
+    const { databases } = this;
+    const fileRepairCount = await readRepairCount(directory);
+    const blobs = segments ?? extents;
+    return { meta, witness, blobs, extents, segments, journal, databases, fileRepairCount };
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#others, ...this.databases].map((each) => each.close()));
+  }
+
+  async #openSegments(smallBlobs: BlobStore): Promise<SegmentBlobStore> {
+    const { directory, create = false } = this.#options;
+    const files = this.#track(await SegmentDirectory.open(join(directory, "segments"), { create }));
+    const index = await this.#openDatabase("segment-index", SEGMENT_INDEX_OPTIONS);
+    const isIndexRepaired = this.#repairedDatabases.has("segment-index");
+    const name = `the segment index in ${directory}`;
+    return this.#track(
+      await SegmentBlobStore.open({ smallBlobs, index, isIndexRepaired, files, name }),
+    );
+  }
+
+  async #openDatabase(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
+    const { directory, create, verifyAll, onRepair } = this.#options;
+    const beforeRepair = async (problem: string): Promise<void> => {
+      const count = (await readRepairCount(directory)) + 1;
+      await writeDurableFile(join(directory, REPAIRS_FILE), `${count}\n`);
+      this.#repairedDatabases.add(name);
+      onRepair?.(`${name} ${problem}`);
+    };
+    const database = await openLevelStore({
+      directory: join(directory, name),
+      create,
+      beforeRepair,
+      ...options,
+      ...(verifyAll && { verifyFiles: "all" }),
+    });
+    this.databases.push(database);
+    return database;
+  }
+
+  #track<T extends { close(): Promise<void> }>(component: T): T {
+    this.#others.push(component);
+    return component;
+  }
+}
+
+/** A damaged counter still proves that there has been a repair. */
+async function readRepairCount(directory: string): Promise<number> {
+  const text = await ignoreMissing(readFile(join(directory, REPAIRS_FILE), "latin1"));
+  if (text === undefined) return 0;
+  return /^\d{1,9}\n$/.test(text) ? Number(text) : 1;
 }
 
 export async function closeLevelStores(stores: LevelStores): Promise<void> {
@@ -120,25 +210,22 @@ export async function closeLevelStores(stores: LevelStores): Promise<void> {
   await Promise.all([meta, witness, blobs, journal].map((store) => store.close()));
 }
 
-export async function openLevelObjectStore(
-  options: LevelObjectStoreOptions,
-): Promise<KvObjectStore> {
+export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<KvObjectStore> {
   const { directory, memory } = options;
-  const stores = await openLevelStores(directory, options);
-  const name = `the store in ${directory}`;
-  try {
+  return openWith(options, async (stores) => {
     const diskId = await identifyDisk(directory);
     return await openObjectStore({
       ...stores,
       ...(memory !== undefined && { cacheBytes: memory.cacheBytes }),
-      name,
-      space: async () => ({ diskId, ...(await measureSpace(directory, stores)) }),
+      name: `the store in ${directory}`,
+      async space() {
+        const failure = findTableFailure(stores);
+        if (failure !== undefined) throw failure;
+        return { diskId, ...(await measureSpace(directory, stores)) };
+      },
       compaction: { ...stores, freeBytes: async () => (await diskUsage(directory)).freeBytes },
     });
-  } catch (error) {
-    await closeLevelStores(stores);
-    throw error;
-  }
+  });
 }
 
 /** Identifies the file system by device number and kernel boot ID, which containers share. */

@@ -187,7 +187,10 @@ export interface ObjectStore {
   /** Scans the committed key-value pairs that were written through `Transaction.rows`. */
   scanRows(range: KeyRange): AsyncIterableIterator<KeyValue>;
 
-  /** Reports the space of the underlying disk, including what other programs use. */
+  /**
+   * Reports the space of the underlying disk, including what other programs use. Rejects if the
+   * store must be reopened to repair a file.
+   */
   space(): Promise<StoreSpace>;
   /** Returns the space of deleted data to the file system. One call at a time. */
   reclaim(options: ReclaimOptions): Promise<void>;

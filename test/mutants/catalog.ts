@@ -6,6 +6,7 @@ import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
+import { DISK_MUTANTS } from "./catalog/disk.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
@@ -46,6 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...OBJECT_LOCK_MUTANTS,
   ...CONTROLLER_MUTANTS,
   ...CREDENTIAL_MUTANTS,
+  ...DISK_MUTANTS,
   ...ENCRYPTION_MUTANTS,
   ...FEATURE_MUTANTS,
   ...INPUT_MUTANTS,

@@ -37,6 +37,8 @@ describe.runIf(KELP_LONG === "1")("an OSD under load", () => {
     ["extent", "object records"],
     ["extent", "index"],
     ["meta", "object records"],
+    ["meta", "OSD metadata"],
+    ["meta", "index"],
     ["segments", "object records"],
   ])(
     "repairs its %s store after corruption of a file's %s",
@@ -53,19 +55,6 @@ describe.runIf(KELP_LONG === "1")("an OSD under load", () => {
           await deepScrub(fixture.client, fixture.load.pool);
         },
       ),
-  );
-
-  test.each<Corruption["part"]>(["OSD metadata", "index"])(
-    "prints replacement instructions after corruption of its meta store (%s)",
-    { timeout: TIMEOUT_MS },
-    (part) =>
-      underLoad({ osds: 4 }, async (fixture) => {
-        await corruptWhileDown(fixture, { store: "meta", part });
-        const osd = fixture.cluster.osd(1);
-        await expect(osd.start()).rejects.toThrow(/kelp\s+osd\s+destroy\s+1/);
-        await osd.wipe();
-        await osd.start();
-      }),
   );
 });
 

@@ -1,7 +1,8 @@
 /** Helpers for corrupting the LevelDB files of a stopped daemon. */
-import { open, readdir, stat } from "node:fs/promises";
+import { open, readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { assertDefined } from "../../cluster/base/assert.ts";
+import { xxh64 } from "../../cluster/wire/checksum.ts";
 
 export async function largestFile(
   directory: string,
@@ -26,4 +27,24 @@ export async function flipBit(path: string, offset: number): Promise<void> {
   } finally {
     await file.close();
   }
+}
+
+export async function overwriteBytes(
+  path: string,
+  offset: number,
+  bytes: Uint8Array,
+): Promise<void> {
+  const file = await open(path, "r+");
+  await file.write(bytes, 0, bytes.byteLength, offset).finally(() => file.close());
+}
+
+/** Returns a checksum for each file below a directory, and 0 for each subdirectory. */
+export async function hashFiles(directory: string, ignored?: RegExp): Promise<Map<string, bigint>> {
+  const hashes = new Map<string, bigint>();
+  for (const name of await readdir(directory, { recursive: true })) {
+    if (ignored?.test(name)) continue;
+    const path = join(directory, name);
+    hashes.set(name, (await stat(path)).isFile() ? xxh64(await readFile(path)) : 0n);
+  }
+  return hashes;
 }

@@ -11,13 +11,9 @@ import {
   removeIdentity,
   storeDirectory,
 } from "../../../osd/daemon/data-directory.ts";
-import { type FsckProgress, fsck } from "../../../osd/store/fsck.ts";
-import {
-  closeLevelStores,
-  measureStores,
-  openLevelObjectStore,
-  openLevelStores,
-} from "../../../osd/store/level-object-store.ts";
+import type { FsckProgress } from "../../../osd/store/fsck.ts";
+import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
+import { fsckDirectory } from "../../../osd/store/offline-store.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
@@ -71,7 +67,7 @@ export function registerOsdDirectory(osd: Command): void {
         "Nothing is modified without --repair.",
     )
     .requiredOption("--dir <path>", "OSD data directory")
-    .option("--repair", "delete orphaned data, unless a corrupt record may reference it")
+    .option("--repair", "repair damaged tables, and delete data that no record can reference")
     .option("--json", "print one JSON line per finding, then a summary line")
     .action(runFsck);
   osd
@@ -131,7 +127,11 @@ async function createOsd(
     const { json = "{}" } = await controller.execute({ type: "osdNew", uuid: identity.uuid, osd });
     const id = osdId(JSON.parse(json).osd);
     const { blobStore } = identity;
-    const store = await openLevelObjectStore({ directory: storeDirectory(dir), blobStore });
+    const store = await openLevelObjectStore({
+      directory: storeDirectory(dir),
+      blobStore,
+      create: true,
+    });
     await store.close();
     await recordOsd(dir, identity, id);
     return id;
@@ -148,13 +148,12 @@ async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promi
   const { osd, blobStore } = (await readIdentity(dir)) ?? {};
   if (osd === undefined)
     throw new CommandError(EXIT_CODE.failure, `${dir} is not an OSD data directory`);
-  const stores = await openLevelStores(storeDirectory(dir), { blobStore });
+  const store = { directory: storeDirectory(dir), blobStore };
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {
-    const total = await measureStores(stores);
     let totals: FsckProgress = { objects: 0, bytes: 0 };
     let shownAtMs = Number.NEGATIVE_INFINITY;
-    const onProgress = (now: FsckProgress): void => {
+    const onProgress = (now: FsckProgress, total: number): void => {
       totals = now;
       if (process.stderr.isTTY !== true || performance.now() - shownAtMs < PROGRESS_INTERVAL_MS)
         return;
@@ -163,7 +162,7 @@ async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promi
       progress.show({ done: Math.min(now.bytes, total), total, label });
     };
     let count = 0;
-    for await (const finding of fsck({ ...stores, shouldRepair: repairs, onProgress })) {
+    for await (const finding of fsckDirectory({ ...store, shouldRepair: repairs, onProgress })) {
       if (!finding.isRepaired) count += 1;
       progress.clear();
       if (json === true) await printJson(finding);
@@ -176,7 +175,6 @@ async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promi
     if (json !== true) await writeOut(process.stdout, [`${summary}; no errors found\n`]);
   } finally {
     progress.clear();
-    await closeLevelStores(stores);
   }
 }
 

@@ -69,7 +69,7 @@ describe("batch markers", () => {
 
 describe("group commit", () => {
   test("concurrent durable batches share a sync and a batch marker", async () => {
-    const level = await openLevelStore({ directory: temporaryDirectory() });
+    const level = await openLevelStore({ create: true, directory: temporaryDirectory() });
     store = await openChecksummedStore(level, OPTIONS);
     const writers = Array.from({ length: 64 }, async (_, writer) => {
       for (let number = 0; number < 5; number++) {

@@ -9,7 +9,7 @@ const MAX_BATCHES = 20_000;
 
 const [directory = "", from = "0"] = process.argv.slice(2);
 /** A small buffer forces frequent log switches, flushes and compactions. */
-const store = await openLevelStore({ directory, writeBufferBytes: 64 << 10 });
+const store = await openLevelStore({ create: true, directory, writeBufferBytes: 64 << 10 });
 await Promise.all(Array.from({ length: STREAMS }, (_, stream) => write(stream, Number(from))));
 await store.close();
 

@@ -5,8 +5,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } fr
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
-import { checkFiles, listLiveTables, verifyLog } from "../../../cluster/kv/level-check.ts";
+import { checkFiles, verifyLog } from "../../../cluster/kv/level-check.ts";
 import { readLogRecords } from "../../../cluster/kv/level-log.ts";
+import { parseManifest, readDatabaseFiles } from "../../../cluster/kv/level-manifest.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { expectRejection } from "../../support/expect-rejection.ts";
 import { LevelFiles, logFragment } from "./level-files.ts";
@@ -27,39 +28,42 @@ describe.each(["all", "indexes"] as const)("checkFiles with depth %s", (depth) =
     files = await LevelFiles.create(200);
   });
   afterEach(() => files.remove());
+  const check = async () =>
+    checkFiles(files.directory, await readDatabaseFiles(files.directory), depth);
 
   test("accepts an intact store", async () => {
-    await expect(checkFiles(files.directory, depth)).resolves.toBeUndefined();
+    await expect(check()).resolves.toBeUndefined();
   });
 
   test("names a corrupt table", async () => {
     const name = await corruptTable();
-    const result = checkFiles(files.directory, depth);
+    const result = check();
     await expectRejection(result, "STORE_CORRUPT", `table ${name} is corrupt`);
   });
 
   test("runs before LevelDB opens the store", async () => {
     await corruptTable();
     const { directory } = files;
-    await expectRejection(openLevelStore({ directory, verifyFiles: depth }), "STORE_CORRUPT");
+    await expectRejection(
+      openLevelStore({ create: true, directory, verifyFiles: depth }),
+      "STORE_CORRUPT",
+    );
   });
 
   test("ignores a partial table that is not in the manifest", async () => {
     await writeFile(files.path("000999.ldb"), "half");
-    await expect(checkFiles(files.directory, depth)).resolves.toBeUndefined();
+    await expect(check()).resolves.toBeUndefined();
   });
 
-  test("leaves missing files for LevelDB to report", async () => {
+  test("rejects a missing table", async () => {
     await rm(files.path(assertDefined((await files.tables())[0], "a table")));
-    await expect(checkFiles(files.directory, depth)).resolves.toBeUndefined();
-    await rm(files.path("CURRENT"));
-    await expect(checkFiles(files.directory, depth)).resolves.toBeUndefined();
+    await expectRejection(check(), "STORE_CORRUPT");
   });
 
   test("rejects a truncated table", async () => {
     const name = assertDefined((await files.tables())[0], "a table");
     await truncate(files.path(name), 20);
-    await expectRejection(checkFiles(files.directory, depth), "STORE_CORRUPT");
+    await expectRejection(check(), "STORE_CORRUPT");
   });
 });
 
@@ -74,7 +78,7 @@ describe("verifyLog", () => {
   /** Writes durable batches with one non-durable batch among them. */
   beforeAll(async () => {
     directory = await mkdtemp(join(tmpdir(), "kelp-checksummed-log-"));
-    const store = await openChecksummedStore(await openLevelStore({ directory }), {
+    const store = await openChecksummedStore(await openLevelStore({ create: true, directory }), {
       name: "the store",
       remedy: "restore it",
     });
@@ -146,24 +150,24 @@ beforeAll(async () => {
 });
 afterAll(() => manifestFiles.remove());
 
-test("listLiveTables lists the tables that LevelDB keeps", async () => {
-  const tableNumbers = (await manifestFiles.tables()).map((name) => Number.parseInt(name, 10));
-  expect(tableNumbers.length).toBeGreaterThan(1);
-  expect([...(listLiveTables(manifest) ?? [])].sort()).toEqual(tableNumbers.sort());
+test("parseManifest lists the tables that LevelDB keeps", async () => {
+  const tables = await manifestFiles.tables();
+  expect(tables.length).toBeGreaterThan(1);
+  expect([...(parseManifest(manifest)?.tables.keys() ?? [])].sort()).toEqual(tables.sort());
 });
 
-test("listLiveTables ignores a torn last record", () => {
+test("parseManifest ignores a torn last record", () => {
   const truncated = manifest.subarray(0, manifest.byteLength - 3);
-  expect(listLiveTables(truncated)).toBeDefined();
+  expect(parseManifest(truncated)).toBeDefined();
 });
 
-test("listLiveTables returns undefined for a manifest that is corrupt before its end", () => {
+test("parseManifest returns undefined for a manifest that is corrupt before its end", () => {
   const flipped = Uint8Array.from(manifest);
   flipped[10] = (flipped[10] ?? 0) ^ 0x40;
-  expect(listLiveTables(flipped)).toBeUndefined();
+  expect(parseManifest(flipped)).toBeUndefined();
 });
 
-test("listLiveTables reassembles a record that spans two blocks", () => {
+test("parseManifest reassembles a record that spans two blocks", () => {
   // The comparator's name fills the first 32 KiB block and continues in the second.
   const record = Buffer.concat([
     Buffer.of(1, 0x90, 0x80, 0x02),
@@ -175,5 +179,5 @@ test("listLiveTables reassembles a record that spans two blocks", () => {
     logFragment("first", record.subarray(0, first)),
     logFragment("last", record.subarray(first)),
   ]);
-  expect(listLiveTables(log)).toEqual(new Set([5]));
+  expect(parseManifest(log)?.tables.has("000005.ldb")).toBe(true);
 });

@@ -18,7 +18,7 @@ export class LevelFiles {
   static async create(count: number, options: { compression?: boolean } = {}): Promise<LevelFiles> {
     const files = new LevelFiles(await mkdtemp(join(tmpdir(), "kelp-level-files-")));
     for (let round = 0; round < 3; round++) {
-      const store = await openLevelStore({ directory: files.directory, ...options });
+      const store = await openLevelStore({ create: true, directory: files.directory, ...options });
       for (let index = 0; index < count; index++) {
         const key = utf8(`key-${(index * 7919) % count}`);
         const value = utf8(`${round}`.padEnd(20 + (index % 50), "abcdefg"));

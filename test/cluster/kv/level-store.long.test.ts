@@ -17,7 +17,7 @@ const DURABLE = { durable: true };
 const SMALL_BUFFERS = { writeBufferBytes: 64 << 10, cacheBytes: 64 << 10, compression: false };
 
 const openChecksummed = async (directory: string) =>
-  openChecksummedStore(await openLevelStore({ directory }), OPTIONS);
+  openChecksummedStore(await openLevelStore({ create: true, directory }), OPTIONS);
 
 function suiteOnDisk(name: string, open: (directory: string) => Promise<KvStore>): void {
   kvStoreSuite(name, () => {
@@ -26,9 +26,11 @@ function suiteOnDisk(name: string, open: (directory: string) => Promise<KvStore>
   });
 }
 
-suiteOnDisk("LevelStore with default options", (directory) => openLevelStore({ directory }));
+suiteOnDisk("LevelStore with default options", (directory) =>
+  openLevelStore({ create: true, directory }),
+);
 suiteOnDisk("LevelStore with small buffers", (directory) =>
-  openLevelStore({ directory, ...SMALL_BUFFERS }),
+  openLevelStore({ create: true, directory, ...SMALL_BUFFERS }),
 );
 suiteOnDisk("ChecksummedStore on LevelDB", openChecksummed);
 
@@ -41,7 +43,7 @@ kvStoreSuite("ChecksummedStore on a simulated disk", () => {
 test("detects a compaction backlog from the statistics of a real database", async () => {
   const directory = temporaryDirectory();
   const write = async (count: number) => {
-    const store = await openLevelStore({ directory });
+    const store = await openLevelStore({ create: true, directory });
     for (let index = 0; index < count; index++) {
       await store.batch([put("key", "x".repeat(100_000))], { durable: false });
     }
@@ -53,7 +55,7 @@ test("detects a compaction backlog from the statistics of a real database", asyn
   // The first write is now in a table. Truncating it makes compaction fail, so the backlog stays.
   await truncate((await largestFile(directory, ".ldb")).path);
   // With a small buffer, recovery turns each of the other writes into a level-0 table.
-  const store = await openLevelStore({ directory, ...SMALL_BUFFERS });
+  const store = await openLevelStore({ create: true, directory, ...SMALL_BUFFERS });
   expect(store.isBacklogged).toBe(true);
   await store.close();
 });
@@ -81,7 +83,7 @@ describe("a corrupt LevelDB log", () => {
   ])("is detected after a bit flip %s", async (_, offsetOf) => {
     const { directory, log } = await writeBatches();
     await flipBit(log.path, offsetOf(log.size));
-    const level = await openLevelStore({ directory });
+    const level = await openLevelStore({ create: true, directory });
     await expect(openChecksummedStore(level, OPTIONS)).rejects.toMatchObject({
       code: "STORE_CORRUPT",
       message: expect.stringMatching(/missing.*; restore it$/),

@@ -35,7 +35,7 @@ beforeEach(() => {
 
 describe("group commit on LevelDB", () => {
   test("flushes the drive cache after each durable batch on macOS only", async () => {
-    const store = await openLevelStore({ directory });
+    const store = await openLevelStore({ create: true, directory });
     const isWritten = async () => (await store.get(utf8("a"))) !== undefined;
     const syncs = (platform: NodeJS.Platform, options: typeof DURABLE) =>
       syncsOnPlatform(platform, () => store.batch([put("a", "x")], options), isWritten);
@@ -47,7 +47,7 @@ describe("group commit on LevelDB", () => {
   });
 
   test("concurrent durable batches share a few writes", async () => {
-    const store = await openLevelStore({ directory });
+    const store = await openLevelStore({ create: true, directory });
     const writers = Array.from({ length: 64 }, async (_, writer) => {
       for (let number = 0; number < 5; number++) {
         await store.batch([put(`${writer} ${number}`, "x")], DURABLE);
@@ -61,7 +61,7 @@ describe("group commit on LevelDB", () => {
   });
 
   test("passes sync to LevelDB only for groups with a durable batch", async () => {
-    const store = await openLevelStore({ directory });
+    const store = await openLevelStore({ create: true, directory });
     const syncFlags: (boolean | undefined)[] = [];
     // Spy on the call to the native binding, which must still see the inherited option.
     const binding = Level.prototype as unknown as { _batch: NativeBatch };
@@ -94,12 +94,11 @@ type NativeBatch = (operations: unknown, options: { sync?: boolean }) => Promise
 
 describe("opening LevelDB", () => {
   test("a directory in use fails with STORE_LOCKED", async () => {
-    const store = await openLevelStore({ directory });
-    const second = openLevelStore({ directory });
+    const store = await openLevelStore({ create: true, directory });
+    const second = openLevelStore({ create: true, directory });
     await expect(second).rejects.toMatchObject({
       code: "STORE_LOCKED",
       message: expect.stringContaining(directory),
-      cause: expect.any(Error),
     });
     await store.batch([put("a", "1")], DURABLE);
     await store.close();
@@ -109,13 +108,13 @@ describe("opening LevelDB", () => {
     await fillAndClose(directory);
     const manifest = await findFile(directory, /^MANIFEST/);
     await writeFile(manifest, "not a manifest");
-    await expectRejection(openLevelStore({ directory }), "STORE_CORRUPT", directory);
+    await expectRejection(openLevelStore({ create: true, directory }), "STORE_CORRUPT", directory);
   });
 
   test("a missing table fails with STORE_CORRUPT", async () => {
     await fillAndClose(directory);
     await rm(await findFile(directory, /\.ldb$/));
-    await expectRejection(openLevelStore({ directory }), "STORE_CORRUPT");
+    await expectRejection(openLevelStore({ create: true, directory }), "STORE_CORRUPT");
   });
 
   test("a corrupt table fails reads and complete scans with STORE_CORRUPT", async () => {
@@ -124,7 +123,7 @@ describe("opening LevelDB", () => {
       const file = join(directory, name);
       if (name.endsWith(".ldb")) await writeFile(file, randomBytes((await stat(file)).size));
     }
-    const store = await openLevelStore({ directory });
+    const store = await openLevelStore({ create: true, directory });
     await expectRejection(store.get(utf8("1")), "STORE_CORRUPT");
     await expectRejection(store.getMany([utf8("1")]), "STORE_CORRUPT");
     for (const reverse of [false, true]) {
@@ -139,7 +138,7 @@ describe("opening LevelDB", () => {
 
   test("a file in place of the directory fails with STORE_FAILED", async () => {
     await writeFile(join(directory, "file"), "");
-    const opened = openLevelStore({ directory: join(directory, "file") });
+    const opened = openLevelStore({ create: true, directory: join(directory, "file") });
     await expectRejection(opened, "STORE_FAILED", "EEXIST");
   });
 });
@@ -149,7 +148,7 @@ describe("a full disk", () => {
     const disk = await mountSmallDisk(DISK_BYTES);
     if (disk === undefined) return context.skip("needs permission to mount a tmpfs");
     try {
-      const options = { ...SMALL_BUFFERS, directory: join(disk, "store") };
+      const options = { ...SMALL_BUFFERS, create: true, directory: join(disk, "store") };
       const filler = join(disk, "filler");
       await writeFile(filler, new Uint8Array(DISK_BYTES * 0.75));
       const full = await openLevelStore(options);
@@ -243,7 +242,7 @@ async function unmount(directory: string): Promise<void> {
 
 /** Writes enough to produce table files. */
 async function fillAndClose(directory: string): Promise<void> {
-  const store = await openLevelStore({ directory, writeBufferBytes: 64 << 10 });
+  const store = await openLevelStore({ create: true, directory, writeBufferBytes: 64 << 10 });
   for (let number = 0; number < 40; number++) {
     const value = randomBytes(10_000);
     await store.batch([{ type: "put", key: utf8(String(number)), value }], NOT_DURABLE);

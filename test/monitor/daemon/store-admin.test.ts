@@ -54,14 +54,14 @@ beforeEach(() => {
 });
 
 test("setting a store aside renames its directory and keeps all its data", async () => {
-  const store = await openLevelStore({ directory });
+  const store = await openLevelStore({ create: true, directory });
   const put = { type: "put", key: Uint8Array.of(1), value: Uint8Array.of(2) } as const;
   await store.batch([put], { durable: true });
   await store.close();
   const newPath = await setStoreAside(`${directory}/`);
   expect(newPath).toBe(`${directory}.set-aside-1`);
   expect(await readdir(parent)).toEqual(["kelp.set-aside-1"]);
-  const reopened = await openLevelStore({ directory: `${directory}.set-aside-1` });
+  const reopened = await openLevelStore({ create: true, directory: `${directory}.set-aside-1` });
   expect([...((await reopened.get(Uint8Array.of(1))) ?? [])]).toEqual([2]);
   await reopened.close();
 });
@@ -78,7 +78,7 @@ test("setting aside a missing store does nothing", async () => {
 });
 
 test("a store in use is not set aside", async () => {
-  const store = await openLevelStore({ directory });
+  const store = await openLevelStore({ create: true, directory });
   await expect(setStoreAside(directory)).rejects.toMatchObject({ code: "STORE_LOCKED" });
   await store.close();
   expect(await readdir(parent)).toEqual(["kelp"]);

@@ -100,19 +100,11 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     },
   },
   {
-    name: "journal/created-without-dsync",
-    invariant: "Writes to a new journal file are synchronous.",
-    file: "osd/store/journal-file.ts",
-    find: "return open(path, constants.O_RDWR | constants.O_DSYNC)",
-    replace: "return open(path, constants.O_RDWR)",
-    killedBy: { test: "test/osd/store/journal-file.test.ts", title: "new journal are synchronous" },
-  },
-  {
     name: "journal/reopened-without-dsync",
     invariant: "Writes to a reopened journal file are synchronous.",
     file: "osd/store/journal-file.ts",
-    find: "await open(path, constants.O_RDWR | constants.O_DSYNC)",
-    replace: "await open(path, constants.O_RDWR)",
+    find: "open(path, constants.O_RDWR | constants.O_DSYNC)",
+    replace: "open(path, constants.O_RDWR)",
     killedBy: {
       test: "test/osd/store/journal-file.test.ts",
       title: "reopened journal are synchronous",

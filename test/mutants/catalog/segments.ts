@@ -5,6 +5,25 @@ const TEST = "test/osd/blob/segment-blob-store.test.ts";
 
 export const SEGMENT_MUTANTS: readonly Mutant[] = [
   {
+    name: "segments/name-not-synced",
+    invariant: "R7: a new segment's directory entry is durable before any record refers to it.",
+    file: "osd/blob/segment-files.ts",
+    find: "await syncDirectory(this.#directory);",
+    replace: "",
+    killedBy: {
+      test: "test/osd/blob/segment-files.long.test.ts",
+      title: "syncs the directory entry",
+    },
+  },
+  {
+    name: "segments/trusts-member-records",
+    invariant: "R9: a lost index record does not make the cleaner delete a live blob.",
+    file: "osd/blob/segment-blob-store.ts",
+    find: "!this.#index.isKnownEmpty(segment)",
+    replace: "false",
+    killedBy: { test: TEST, title: "without the records" },
+  },
+  {
     name: "segments/indexes-before-sync",
     invariant: "R7: segment bytes are durable before any record refers to them.",
     file: "osd/blob/segment-log.ts",

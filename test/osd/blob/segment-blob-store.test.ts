@@ -180,3 +180,19 @@ describe("a power failure (invariant R7)", () => {
     expect(segmentsLeft).toEqual(new Set(["1", "1 2", "2"]));
   });
 });
+
+test.each(["s", "u", "su", "csu"])(
+  "the cleaner keeps live blobs without the records %s",
+  async (kinds) => {
+    const { disk, index, store } = await openInMemory();
+    await store.write(blobsOf(1, 2, 3));
+    expect(await describeBlobs(store)).toBe("1 2 3");
+    for (const [key] of await index.getRange({})) {
+      if (utf8(kinds).includes(key[0] ?? 0)) await index.batch([{ type: "delete", key }], DURABLE);
+    }
+    const { store: reopened } = await openInMemory(new MemoryStore(disk));
+    await reopened.delete([2], DURABLE);
+    for (const { segment } of reopened.usage()) await reopened.clean(segment);
+    expect(await describeBlobs(reopened)).toBe("1 3");
+  },
+);

@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
 import { MAX_OPEN_SEGMENTS, SegmentDirectory } from "../../../osd/blob/segment-files.ts";
+import { inodeOf, recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
 import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
@@ -52,4 +53,13 @@ test.runIf(canMountTmpfs())("an append that only partly fits fails with STORE_FU
   const parts = [new Uint8Array(700_000), new Uint8Array(700_000)];
   const appending = writeSegment(await openDirectory(disk.directory), 1, parts);
   await expect(appending).rejects.toMatchObject({ code: "STORE_FULL" });
+});
+
+test("syncs the directory entry of a new segment", async () => {
+  const directory = temporaryDirectory();
+  const files = await openDirectory(directory);
+  const record = await recordSyncs(async () => (await files.list()).has(1));
+  const writer = await files.create(1).finally(record.stop);
+  expect(record.syncs).toEqual([{ inode: await inodeOf(directory), observed: true }]);
+  await writer.close();
 });

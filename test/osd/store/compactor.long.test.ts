@@ -32,7 +32,7 @@ async function fillStore(
   const directory = await mkdtemp(join(tmpdir(), "kelp-compactor-"));
   const disk = { freeBytes: 1 << 30 };
   const open = async (compacts: boolean) => {
-    const levels = await openLevelStores(directory, { blobStore });
+    const levels = await openLevelStores(directory, { blobStore, create: true });
     const compaction = { ...levels, freeBytes: async () => disk.freeBytes };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });
     const store = await openObjectStore({ ...levels, space, ...(compacts && { compaction }) });

@@ -1,10 +1,12 @@
 import { constants } from "node:fs";
-import { appendFile, readdir, readFile, readlink, realpath, truncate } from "node:fs/promises";
+import { readdir, readFile, readlink, realpath, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { BLOCK_BYTES, openJournalFile } from "../../../osd/store/journal-file.ts";
 import { inodeOf, syncsOnPlatform } from "../../cluster/kv/recorded-syncs.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+const CREATE = { create: true };
 
 let directory: string;
 let path: string;
@@ -14,12 +16,12 @@ beforeEach(() => {
 });
 
 test("the ID, size and contents survive reopening", async () => {
-  const created = await openJournalFile(path);
+  const created = await openJournalFile(path, CREATE);
   const bytes = new Uint8Array(3 * BLOCK_BYTES + 5).fill(7);
   await created.write(0, bytes);
   await created.write(created.size - BLOCK_BYTES, bytes.subarray(0, BLOCK_BYTES));
   await created.close();
-  const again = await openJournalFile(path);
+  const again = await openJournalFile(path, CREATE);
   expect([again.id, again.size]).toEqual([created.id, created.size]);
   const found = await again.read();
   await again.close();
@@ -44,16 +46,16 @@ async function openFlagsOf(file: string): Promise<number[]> {
 test.runIf(process.platform === "linux").each(["new", "reopened"])(
   "writes to a %s journal are synchronous",
   async (kind) => {
-    if (kind === "reopened") await (await openJournalFile(path)).close();
-    const file = await openJournalFile(path);
+    if (kind === "reopened") await (await openJournalFile(path, CREATE)).close();
+    const file = await openJournalFile(path, CREATE);
     const flags = await openFlagsOf(path);
     await file.close();
-    expect(flags.map((each) => each & constants.O_DSYNC)).toEqual([constants.O_DSYNC]);
+    expect(flags.map((each) => each & constants.O_DSYNC)).toContain(constants.O_DSYNC);
   },
 );
 
 test("flushes the drive cache after each write on macOS only", async () => {
-  const file = await openJournalFile(path);
+  const file = await openJournalFile(path, CREATE);
   const write = () => file.write(0, Uint8Array.of(7));
   const firstByte = async () => (await file.read())[0];
   const darwin = await syncsOnPlatform("darwin", write, firstByte);
@@ -66,34 +68,31 @@ test("flushes the drive cache after each write on macOS only", async () => {
 });
 
 test("each file gets its own ID", async () => {
-  const files = [await openJournalFile(path), await openJournalFile(`${path}-2`)];
+  const files = [await openJournalFile(path, CREATE), await openJournalFile(`${path}-2`, CREATE)];
   expect(files[0]?.id).not.toBe(files[1]?.id);
   await Promise.all(files.map((file) => file.close()));
 });
 
-test("ignores a partial file left by a crash during creation", async () => {
-  await appendFile(`${path}.new`, "half");
-  const file = await openJournalFile(path);
-  expect(file.size % BLOCK_BYTES).toBe(0);
-  await file.close();
-});
-
 test("rejects a truncated file", async () => {
-  const created = await openJournalFile(path);
+  const created = await openJournalFile(path, CREATE);
   await created.close();
   await truncate(path, created.size / 2);
-  await expect(openJournalFile(path)).rejects.toThrow("file size does not match its header");
+  await expect(openJournalFile(path, CREATE)).rejects.toThrow(
+    "file size does not match its header",
+  );
 });
 
 test("errors include the file's path", async () => {
-  await expect(openJournalFile(join(path, "journal"))).rejects.toMatchObject({
+  await expect(openJournalFile(join(path, "journal"), CREATE)).rejects.toMatchObject({
     code: "STORE_FAILED",
     message: expect.stringContaining(`cannot open the journal ${join(path, "journal")}`),
   });
-  const file = await openJournalFile(path);
+  const file = await openJournalFile(path, CREATE);
   await truncate(path, BLOCK_BYTES);
-  await expect(file.read()).rejects.toMatchObject({ code: "STORE_FAILED" });
+  await expect(file.read()).rejects.toMatchObject({ code: "STORE_CORRUPT" });
   await file.close();
   await truncate(path, 0);
-  await expect(openJournalFile(path)).rejects.toThrow("file size does not match its header");
+  await expect(openJournalFile(path, CREATE)).rejects.toThrow(
+    "file size does not match its header",
+  );
 });

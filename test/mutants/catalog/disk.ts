@@ -1,0 +1,63 @@
+import type { Mutant } from "../mutant.ts";
+
+const LEVEL_TEST = "test/cluster/kv/level-repair.test.ts";
+const STORE_TEST = "test/osd/store/damaged-files.long.test.ts";
+
+export const DISK_MUTANTS: readonly Mutant[] = [
+  {
+    name: "disk/creates-missing-database",
+    invariant: "R8: an OSD that has an ID creates no part of its store.",
+    file: "osd/daemon/osd-disk.ts",
+    find: "create: osd === undefined",
+    replace: "create: true",
+    killedBy: { test: STORE_TEST, title: "does not create a missing extent" },
+  },
+  {
+    name: "disk/opens-without-log",
+    invariant: "R8: the log that the manifest names must exist.",
+    file: "cluster/kv/level-manifest.ts",
+    find: "!names.has(log)",
+    replace: "false",
+    killedBy: { test: LEVEL_TEST, title: "is refused without" },
+  },
+  {
+    name: "disk/repairs-truncated-manifest",
+    invariant: "R8: tables that a truncated manifest omits are not deleted.",
+    file: "cluster/kv/level-repair.ts",
+    find: "!hasUnlisted || isExplained",
+    replace: "true",
+    killedBy: { test: LEVEL_TEST, title: "has lost any number of records" },
+  },
+  {
+    name: "disk/fsck-opens-original",
+    invariant: "R8: fsck changes nothing.",
+    file: "osd/store/offline-store.ts",
+    find: "copy ?? options",
+    replace: "options",
+    killedBy: { test: STORE_TEST, title: "change no byte" },
+  },
+  {
+    name: "disk/repairs-without-counting",
+    invariant: "R9: a repair is recorded before it drops records.",
+    file: "cluster/kv/level-store.ts",
+    find: "await beforeRepair?.(problem);",
+    replace: "beforeRepair?.(problem).catch(() => {});",
+    killedBy: { test: LEVEL_TEST, title: "cannot be recorded" },
+  },
+  {
+    name: "disk/repairs-without-witnesses",
+    invariant: "R9: metadata is dropped only if witnesses reveal the loss.",
+    file: "osd/store/level-object-store.ts",
+    find: "!hasWitness && !create",
+    replace: "false",
+    killedBy: { test: STORE_TEST, title: "without witnesses" },
+  },
+  {
+    name: "disk/ignores-commit-mark",
+    invariant: "R9: a damaged committed entry is not taken for a torn one.",
+    file: "osd/store/journal.ts",
+    find: "file.commitMark ?? 0",
+    replace: "0",
+    killedBy: { test: STORE_TEST, title: "not taken for a torn write" },
+  },
+];

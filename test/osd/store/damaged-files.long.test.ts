@@ -1,0 +1,173 @@
+/** Missing and damaged files of an on-disk store. */
+import { spawnSync } from "node:child_process";
+import { cp, readFile, rm, truncate } from "node:fs/promises";
+import { join } from "node:path";
+import { beforeEach, describe, expect, test, vi } from "vitest";
+import { osdId } from "../../../cluster/base/ids.ts";
+import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import type { Finding } from "../../../osd/store/fsck.ts";
+import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
+import type { ObjectStore } from "../../../osd/store/object-store.ts";
+import { fsckDirectory, openStoreCopy } from "../../../osd/store/offline-store.ts";
+import { keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
+import { flipBit, hashFiles, largestFile, overwriteBytes } from "../../support/corrupt-file.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+const blobStore = "files";
+/** The last object is in a segment, and the others are in the extent database. */
+const SIZES = [8_000, 8_001, 8_002, 20_000];
+const LEVEL_STORE = new URL("../../../dist/cluster/kv/level-store.js", import.meta.url);
+
+let directory: string;
+const open = () => openLevelObjectStore({ directory, blobStore });
+const tableOf = (database: string) => largestFile(join(directory, database), ".ldb");
+
+beforeEach(async () => {
+  directory = join(temporaryDirectory(), "store");
+  const store = await openLevelObjectStore({ directory, blobStore, create: true });
+  for (const size of SIZES) await write(store, size);
+  await store.close();
+  // Reopening turns the logs into tables.
+  await (await open()).close();
+});
+
+async function write(store: ObjectStore, size: number): Promise<void> {
+  await writeFull(store, await store.open(keyOf(`${size}`)), patternOf(size, size));
+}
+
+/** Fails unless each object is either intact or reported as corrupt. */
+async function countIntact(store: ObjectStore): Promise<number> {
+  let count = 0;
+  for (const size of SIZES) {
+    const bytes = await store.read(await store.open(keyOf(`${size}`)), 0, size);
+    if (bytes === "corrupt") continue;
+    expect(Buffer.compare(bytes, patternOf(size, size))).toBe(0);
+    count += 1;
+  }
+  return count;
+}
+
+async function expectAfterStart(intact: number, repairs: number): Promise<void> {
+  const store = await open();
+  expect([await countIntact(store), store.fileRepairCount]).toEqual([intact, repairs]);
+  await store.close();
+}
+
+async function runFsck(shouldRepair = false): Promise<Finding["kind"][]> {
+  const kinds: Finding["kind"][] = [];
+  for await (const { kind } of fsckDirectory({ directory, blobStore, shouldRepair }))
+    kinds.push(kind);
+  return kinds;
+}
+
+/** Returns the offset of the newest entry. The journal has not wrapped around. */
+async function findNewestEntry(): Promise<number> {
+  const journal = await readFile(join(directory, "journal"));
+  const at = journal.lastIndexOf(journal.subarray(0, 8).toReversed());
+  return at - (at % BLOCK_BYTES);
+}
+
+test.each(["meta", "extent", "segment-index", "segments", "journal"])(
+  "an OSD does not create a missing %s",
+  async (name) => {
+    await rm(join(directory, name), { recursive: true });
+    const identity = { cluster: "c", uuid: "u", osd: osdId(3), blobStore } as const;
+    const opening = directoryDisk(join(directory, "..")).open(identity);
+    await expectRejection(opening, "STORE_CORRUPT", "kelp osd destroy 3");
+    expect(await runFsck()).toEqual(["store"]);
+  },
+);
+
+describe("offline readers", () => {
+  test("change no byte of a crashed and damaged store", async () => {
+    const running = await open();
+    await write(running, 30_000);
+    await expectRejection(runFsck(), "STORE_LOCKED", directory);
+    await cp(directory, `${directory}-crashed`, { recursive: true });
+    await running.close();
+    directory += "-crashed";
+    await rm(join(directory, "extent", "CURRENT"));
+    await truncate((await tableOf("extent")).path, 20_000);
+    const before = await hashFiles(directory);
+    expect(await runFsck()).toEqual(["store", "object"]);
+    const copy = await openStoreCopy({ directory, blobStore });
+    expect(await countIntact(copy.store)).toBe(3);
+    await copy.close();
+    expect(await hashFiles(directory)).toEqual(before);
+  });
+
+  test("fsck repairs a table on request", async () => {
+    await flipBit((await tableOf("extent")).path, 100);
+    expect([await runFsck(true), await runFsck()]).toEqual([["store"], []]);
+    await expectAfterStart(4, 1);
+  });
+});
+
+describe("a damaged table", () => {
+  test.each(["meta", "witness", "extent", "segment-index"])("of %s is rebuilt", async (name) => {
+    const { path, size } = await tableOf(name);
+    await truncate(path, size - 60);
+    await expectAfterStart(4, 1);
+    await expectAfterStart(4, 1);
+  });
+
+  test("of meta is not repaired without witnesses", async () => {
+    await rm(join(directory, "witness"), { recursive: true });
+    const { path } = await tableOf("meta");
+    await truncate(path, 100);
+    await expectRejection(open(), "STORE_CORRUPT");
+    expect(await readFile(path)).toHaveLength(100);
+  });
+
+  test("may take the batch markers with it", async () => {
+    await rm((await tableOf("segment-index")).path);
+    await expectAfterStart(4, 1);
+  });
+
+  test("that a read runs into makes the store ask for a restart", async () => {
+    const store = await open();
+    await overwriteBytes((await tableOf("extent")).path, 0, Buffer.alloc(16, 0xff));
+    expect(await countIntact(store)).toBe(3);
+    await vi.waitFor(() => expectRejection(store.space(), "STORE_FAILED"), 10_000);
+    await store.close();
+    await expectAfterStart(3, 1);
+  });
+
+  test("that recovery runs into is repaired by the same start", async () => {
+    await overwriteBytes((await tableOf("segment-index")).path, 0, Buffer.alloc(16, 0xff));
+    await expectAfterStart(4, 1);
+  });
+
+  test("that aborts a compaction is repaired by the next start", async () => {
+    // The first key becomes the greatest.
+    await flipBit((await tableOf("extent")).path, 4);
+    const script = `
+      const { openLevelStore, END_KEY } = await import(${JSON.stringify(LEVEL_STORE)});
+      const store = await openLevelStore({ directory: process.argv[1] });
+      await store.compact(Uint8Array.of(0), END_KEY, []);`;
+    const args = ["--input-type=module", "-e", script, join(directory, "extent")];
+    expect(spawnSync(process.execPath, args, { cwd: directory }).signal).toBe("SIGABRT");
+    await expectAfterStart(4, 1);
+  });
+});
+
+describe("damage in the newest journal entry", () => {
+  test("is harmless once the entry has been applied", async () => {
+    await overwriteBytes(join(directory, "journal"), await findNewestEntry(), Buffer.alloc(64));
+    await expectAfterStart(4, 0);
+    await expectAfterStart(4, 0);
+  });
+
+  test("is not taken for a torn write if the entry was committed", async () => {
+    const old = `${directory}-old`;
+    await cp(directory, old, { recursive: true });
+    const store = await open();
+    await write(store, 100);
+    await store.close();
+    await flipBit(join(directory, "journal"), (await findNewestEntry()) + 30);
+    await cp(join(directory, "journal"), join(old, "journal"));
+    await expectRejection(openLevelObjectStore({ directory: old, blobStore }), "STORE_CORRUPT");
+  });
+});
