@@ -7,7 +7,6 @@ import {
   checkSize,
   DEFAULT_OBJECT_SIZE,
   hasPendingWork,
-  listAttachments,
   type VolumeRecord,
 } from "../../block/volume/record.ts";
 import type { Volumes } from "../../block/volume/volumes.ts";
@@ -162,11 +161,11 @@ export class VolumeService {
   }
 
   async #readContext(): Promise<VolumeContext> {
-    return { map: await this.#connection.client.ready(), wallMs: Date.now() };
+    return { map: await this.#connection.client.ready() };
   }
 
   #toEntry(volume: VolumeRecord, context: VolumeContext): VolumeEntry {
-    const labels = listAttachments(volume, context.wallMs).map(({ label }) => label);
+    const labels = volume.attachments.map(({ label }) => label);
     const isPaused = hasPendingWork(volume) && volume.lock === undefined && !this.#work.has(volume);
     return {
       ...summarizeVolume(volume, context),

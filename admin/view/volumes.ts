@@ -1,7 +1,7 @@
 /** A volume as `kelp volume` and the admin API show it. */
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { type Progress, progressOf } from "../../block/volume/maintenance.ts";
-import { formatSpec, listAttachments, type VolumeRecord } from "../../block/volume/record.ts";
+import { formatSpec, type VolumeRecord } from "../../block/volume/record.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 
 export interface VolumeSummary {
@@ -42,7 +42,6 @@ export interface VolumeDetails extends VolumeSummary {
 
 export interface VolumeContext {
   readonly map: Pick<OsdMap, "poolSettings">;
-  readonly wallMs: number;
 }
 
 export function summarizeVolume(volume: VolumeRecord, context: VolumeContext): VolumeSummary {
@@ -54,7 +53,7 @@ export function summarizeVolume(volume: VolumeRecord, context: VolumeContext): V
     createdMs,
     parent: parent && formatSpec(parent),
     snapshotCount: snapshots.length,
-    state: stateOf(volume, context.wallMs),
+    state: stateOf(volume),
     pendingWork: progressOf(volume),
   };
 }
@@ -77,7 +76,7 @@ export async function describeVolume(
     snapshots: snapshots.map(({ name, size, createdMs, layer }) => {
       return { name, size, createdMs, clones: clones.get(layer) ?? [] };
     }),
-    attachments: listAttachments(volume, context.wallMs).map(({ label, snapshot }) => {
+    attachments: volume.attachments.map(({ label, snapshot }) => {
       return { label, snapshot };
     }),
     lockHolder: lock && { label: lock.holder.label, client: lock.holder.client },
@@ -85,9 +84,9 @@ export async function describeVolume(
   };
 }
 
-function stateOf(volume: VolumeRecord, wallMs: number): VolumeSummary["state"] {
+function stateOf(volume: VolumeRecord): VolumeSummary["state"] {
   if (volume.isRemoving) return "removing";
   if (volume.transfer !== undefined) return "importing";
-  const isAttached = listAttachments(volume, wallMs).some(({ snapshot }) => snapshot === undefined);
+  const isAttached = volume.attachments.some(({ snapshot }) => snapshot === undefined);
   return isAttached ? "attached" : "available";
 }

@@ -1,8 +1,12 @@
 /** Connects the volume library to a cluster. */
+
+import type { Checker } from "../../cluster/client/damage.ts";
+import { createDamageReporter } from "../../cluster/client/damage-reports.ts";
 import {
   type ConnectionOptions,
   ServiceConnection,
 } from "../../cluster/client/service-connection.ts";
+import { VolumeChecker } from "../check/checker.ts";
 import { BLOCK_SERVICE } from "../volume/environment.ts";
 import { Volumes } from "../volume/volumes.ts";
 import { ZnodeWakeups } from "./wakeups.ts";
@@ -13,9 +17,19 @@ export class BlockConnection extends ServiceConnection {
   readonly #wakeups: ZnodeWakeups;
 
   constructor(options: ConnectionOptions) {
-    super(BLOCK_SERVICE, options);
-    this.#wakeups = new ZnodeWakeups(options.zookeeper, options.log);
+    const { zookeeper, log } = options;
+    const reportDamage = createDamageReporter({ client: zookeeper, role: "nbd", log });
+    super(BLOCK_SERVICE, { reportDamage, ...options });
+    this.#wakeups = new ZnodeWakeups(zookeeper, log);
     this.volumes = new Volumes({ ...this.fencing, wakeups: this.#wakeups });
+  }
+
+  createChecker(): Checker {
+    const listPools = () =>
+      [...(this.client.map?.poolSettings ?? [])]
+        .filter(([, { application }]) => application === BLOCK_SERVICE.application)
+        .map(([id]) => id);
+    return new VolumeChecker({ ...this.fencing, wakeups: this.#wakeups }, listPools);
   }
 
   /** Close all attachments first. */

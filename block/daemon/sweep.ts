@@ -1,15 +1,20 @@
 /**
- * Resumes flattening and garbage collection that a crashed or cancelled command has left undone.
+ * Resumes flattening and garbage collection that a crashed or cancelled command has left undone. Also
+ * removes the attachments of crashed processes, and upgrades the volumes of earlier builds.
  *
  * Every new holder of a volume's lock continues that work, so the sweep skips a volume whose lock
  * or saved progress has changed since the previous sweep. It interrupts only a stalled holder.
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import { isVolumeError } from "../volume/errors.ts";
 import { hasPendingWork, type VolumeRecord, type VolumeRef } from "../volume/record.ts";
 import type { Volumes } from "../volume/volumes.ts";
 
 export const SWEEP_INTERVAL_MS = 60_000;
+const MAX_CONCURRENT_PROBES = 64;
 
 export interface SweepOptions {
   readonly volumes: Volumes;
@@ -23,7 +28,7 @@ export class PendingWorkSweep {
   /** The activity of each volume that had pending work in the previous sweep, by ID. */
   #previous: ReadonlyMap<string, string> = new Map();
   #timer: Timer;
-  #working: Promise<void> | undefined;
+  #working: Promise<unknown> | undefined;
 
   constructor(options: SweepOptions) {
     this.#options = options;
@@ -47,8 +52,10 @@ export class PendingWorkSweep {
 
   async #sweep(): Promise<void> {
     const { catalog } = this.#options.volumes;
+    await this.#expireAttachments();
     const current = new Map<string, string>();
     for await (const volume of catalog.list()) {
+      if (volume.pages === undefined) await this.#upgrade(volume);
       if (!hasPendingWork(volume)) continue;
       const { name, id } = volume;
       const activity = activityOf(volume);
@@ -62,6 +69,28 @@ export class PendingWorkSweep {
       await this.#working;
     }
     this.#previous = current;
+  }
+
+  #expireAttachments(): Promise<void> {
+    const { volumes } = this.#options;
+    const { signal } = this.#end;
+    const slots = new Semaphore(MAX_CONCURRENT_PROBES);
+    return forEachConcurrently(volumes.catalog.list(), slots, async (volume) => {
+      if (volume.attachments.length === 0) return;
+      await volumes.expireAttachments(volume, signal).catch((error: unknown) => {
+        if (!isVolumeError(error, "NOT_FOUND")) throw error;
+      });
+    });
+  }
+
+  /** Acquiring the lock upgrades the volume. The parent of a clone may never be locked otherwise. */
+  async #upgrade({ name }: VolumeRef): Promise<void> {
+    const { signal } = this.#end;
+    signal.throwIfAborted();
+    this.#working = this.#options.volumes
+      .changeLocked({ name, signal }, (volume) => (volume.pages ? volume : { ...volume }))
+      .catch((error: unknown) => this.#report(`upgrade volume ${name}`, error));
+    await this.#working;
   }
 
   async #finish(volume: VolumeRef): Promise<void> {

@@ -1,6 +1,7 @@
 /** Reads a snapshot or an unattached volume, as a whole or as the changes since a snapshot. */
 import type { Attachment } from "../volume/attachment.ts";
 import { VolumeError } from "../volume/errors.ts";
+import { checkDetached } from "../volume/liveness.ts";
 import type { VolumeReader } from "../volume/reader.ts";
 import { checkComplete, type VolumeRecord, type VolumeSpec } from "../volume/record.ts";
 import type { ResolvedPage } from "../volume/resolver.ts";
@@ -8,7 +9,7 @@ import type { Volumes } from "../volume/volumes.ts";
 import { findNonZero } from "../volume/writer.ts";
 import { type Change, listChanges, type PagedView, readAhead } from "./changes.ts";
 import { encodeDiff } from "./diff-format.ts";
-import { type Extent, requireUnattached, type TransferOptions } from "./transfer.ts";
+import type { Extent, TransferOptions } from "./transfer.ts";
 
 /** Attaches the volume or snapshot while `body` runs, which keeps it from being removed. */
 export async function withExport<T>(
@@ -19,10 +20,11 @@ export async function withExport<T>(
 ): Promise<T> {
   const prepare = (volume: VolumeRecord): VolumeRecord => {
     checkComplete(volume);
-    if (spec.snapshot !== undefined) return volume;
-    return requireUnattached(volume, options.clock, "take a snapshot and export that");
+    if (spec.snapshot === undefined)
+      checkDetached(volume, { advice: "take a snapshot and export that" });
+    return volume;
   };
-  const attachment = await volumes.attach(spec, { prepare });
+  const attachment = await volumes.attach(spec, { prepare, signal: options.signal });
   try {
     return await body(new ExportSource(attachment, options));
   } finally {

@@ -2,6 +2,7 @@
 
 import { splitRange } from "../../cluster/client/striping.ts";
 import { VolumeError } from "../volume/errors.ts";
+import { checkDetached } from "../volume/liveness.ts";
 import type { VolumeLock } from "../volume/lock.ts";
 import { checkComplete, checkSize, requireSnapshot, type VolumeRecord } from "../volume/record.ts";
 import { PageCache, Resolver } from "../volume/resolver.ts";
@@ -10,12 +11,7 @@ import { findNonZero } from "../volume/writer.ts";
 import { listChanges, type PagedView } from "./changes.ts";
 import { type DiffHeader, DiffReader } from "./diff-format.ts";
 import { type ImportContext, ImportRun, type ImportStep, identifySource } from "./import-run.ts";
-import {
-  type Input,
-  requireUnattached,
-  roundUpToSector,
-  type TransferOptions,
-} from "./transfer.ts";
+import { type Input, roundUpToSector, type TransferOptions } from "./transfer.ts";
 
 /** Resumes the import if the volume has an unfinished one from the same file. */
 export async function importDiff(
@@ -46,7 +42,7 @@ export async function importDiff(
 
 /** Checks the volume and marks it, without releasing the lock in between. */
 function start(
-  { volumes, clock, signal }: ImportContext,
+  { volumes, signal }: ImportContext,
   name: string,
   { from, to }: DiffHeader,
   source: string,
@@ -61,8 +57,8 @@ function start(
         `the diff starts at snapshot ${from}, which volume ${name} does not have; ` +
           "import the earlier diffs first",
       );
-    const transfer = { source, offset: 0, owner: volume.revision };
-    return { ...requireUnattached(volume, clock, "disconnect its clients first"), transfer };
+    checkDetached(volume);
+    return { ...volume, transfer: { source, offset: 0, owner: volume.revision } };
   };
   return volumes.changeLocked({ name, signal }, mark, async (lock, volume) => {
     if (await isUnchanged(lock, volume, from)) return;

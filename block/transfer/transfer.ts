@@ -1,8 +1,7 @@
 /** Definitions that imports and exports share. */
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { ByteRange } from "../../cluster/client/striping.ts";
-import { VolumeError } from "../volume/errors.ts";
-import { listAttachments, SECTOR_SIZE, type VolumeRecord } from "../volume/record.ts";
+import { SECTOR_SIZE } from "../volume/record.ts";
 
 /** Maximum reads or writes in flight. Each holds at most one object in memory. */
 export const MAX_IN_FLIGHT = 16;
@@ -32,16 +31,4 @@ export interface TransferOptions {
 
 export function roundUpToSector(size: number): number {
   return Math.ceil(size / SECTOR_SIZE) * SECTOR_SIZE;
-}
-
-/** Throws if the volume itself is attached. Otherwise, ends the attachments that have expired. */
-export function requireUnattached(
-  volume: VolumeRecord,
-  clock: Clock,
-  advice: string,
-): VolumeRecord {
-  const attachments = listAttachments(volume, clock.wallMs());
-  const entry = attachments.find(({ snapshot }) => snapshot === undefined);
-  if (entry === undefined) return { ...volume, attachments };
-  throw new VolumeError("BUSY", `volume ${volume.name} is attached by ${entry.label}; ${advice}`);
 }

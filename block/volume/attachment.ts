@@ -10,8 +10,9 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import type { ByteRange } from "../../cluster/client/striping.ts";
-import type { BlockEnvironment } from "./environment.ts";
+import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
 import { isVolumeError, VolumeError } from "./errors.ts";
+import { ATTACHMENT_POLL_MS, AttachedError, answerProbe } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
 import { runMaintenance } from "./maintenance.ts";
 import { type ReadPart, VolumeReader } from "./reader.ts";
@@ -19,7 +20,6 @@ import {
   checkComplete,
   checkNotRemoving,
   formatSpec,
-  listAttachments,
   MAX_ATTACHMENTS,
   requireSnapshot,
   sizeOf,
@@ -28,12 +28,12 @@ import {
 } from "./record.ts";
 import { VolumeWriter, type WriteContext } from "./writer.ts";
 
-const RENEW_MS = 5_000;
-const EXPIRY_MS = 30_000;
 /** Minimum time between acquiring and releasing the lock, so that competing servers make progress. */
 const MIN_HOLD_MS = 20;
 
 export interface AttachOptions {
+  /** Cancels the wait for other attachments that do not respond. */
+  readonly signal?: AbortSignal | undefined;
   /**
    * Checks the record, and may change it, in the transaction that attaches. By default, a volume
    * that is being imported is refused.
@@ -84,20 +84,21 @@ export class Attachment {
     spec: VolumeSpec,
     options: AttachOptions,
   ): Promise<Attachment> {
-    const { clock, label } = environment;
+    const { label } = environment;
     const id = environment.newId();
     const volume = await context.catalog.update({ name: spec.name }, (current) => {
       if (options.prepare === undefined) checkComplete(current);
       else checkNotRemoving(current);
       if (spec.snapshot !== undefined) requireSnapshot(current, spec.snapshot);
       const prepared = options.prepare?.(current) ?? current;
-      const others = listAttachments(prepared, clock.wallMs());
+      const others = prepared.attachments;
       if (others.length >= MAX_ATTACHMENTS)
-        throw new VolumeError(
-          "BUSY",
+        throw new AttachedError(
+          current,
+          others,
           `volume ${spec.name} already has ${MAX_ATTACHMENTS} attachments`,
         );
-      const entry = { id, label, snapshot: spec.snapshot, expiresAtMs: expiryOf(environment) };
+      const entry = { id, label, snapshot: spec.snapshot, renewals: 0 };
       return { ...prepared, attachments: [...others, entry] };
     });
     return new Attachment(environment, context, { spec, id, volume, options });
@@ -129,7 +130,7 @@ export class Attachment {
     }
     this.#poller = new Poller(environment.clock, {
       listen: (wake) => environment.wakeups.listen(volume.name, wake),
-      intervalMs: RENEW_MS,
+      intervalMs: ATTACHMENT_POLL_MS,
       poll: () => this.refresh(),
       onFailure: (error) => this.#detach(error),
     });
@@ -149,18 +150,11 @@ export class Attachment {
     return this.spec.snapshot !== undefined;
   }
 
-  /** Rereads the record, and extends this attachment's entry if that is due. */
+  /** Rereads the record, and answers a probe of this attachment. */
   async refresh(): Promise<void> {
-    const volume = await this.#context.catalog.update(this.#volume, (current) => {
-      const expiresAtMs = expiryOf(this.#environment);
-      const entry = current.attachments.find(({ id }) => id === this.#id);
-      if (entry === undefined || Math.abs(expiresAtMs - entry.expiresAtMs) < RENEW_MS)
-        return current;
-      const attachments = current.attachments.map((each) =>
-        each === entry ? { ...each, expiresAtMs } : each,
-      );
-      return { ...current, attachments };
-    });
+    const volume = await this.#context.catalog.update(this.#volume, (current) =>
+      answerProbe(current, this.#id),
+    );
     this.#observe(volume);
   }
 
@@ -262,6 +256,7 @@ export class Attachment {
     try {
       return await body();
     } catch (error) {
+      reportIfMissing(this.#environment, this.spec.name, error);
       if (isClusterError(error) || isVolumeError(error, "NOT_FOUND")) throw this.#detach(error);
       throw error;
     } finally {
@@ -281,11 +276,7 @@ export class Attachment {
       const { lock, volume } = await VolumeLock.acquire(this.#environment, this.#volume, options);
       try {
         this.#observe(volume);
-        const context = { ...this.#context, client: lock.client, catalog: lock.catalog };
-        await this.#serve({
-          lock,
-          writer: new VolumeWriter(context, volume),
-        });
+        await this.#serve({ lock, writer: new VolumeWriter(this.#context, lock, volume) });
         lock.throwIfEnded();
       } finally {
         await lock.release();
@@ -308,9 +299,10 @@ export class Attachment {
       cache: this.#context.cache,
       shouldStop,
       ...tenure,
-    }).catch((error: unknown) =>
-      log.warn(`cannot finish the pending work of volume ${this.spec.name}`, { error }),
-    );
+    }).catch((error: unknown) => {
+      reportIfMissing(this.#environment, this.spec.name, error);
+      log.warn(`cannot finish the pending work of volume ${this.spec.name}`, { error });
+    });
     await Promise.all([sleep(clock, MIN_HOLD_MS), tenure.lock.requested.released]);
     this.#tenure = undefined;
     this.#idle = new Latch();
@@ -348,8 +340,4 @@ export class Attachment {
     this.#tenure?.lock.requested.release();
     this.#changed.wakeAll();
   }
-}
-
-function expiryOf({ clock }: BlockEnvironment): number {
-  return Math.floor(clock.wallMs()) + EXPIRY_MS;
 }

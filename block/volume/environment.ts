@@ -2,7 +2,7 @@
 import type { FencingEnvironment } from "../../cluster/client/fencing.ts";
 import { createChecks, type Service } from "../../cluster/client/service.ts";
 import { BLOCK_APPLICATION, BLOCK_POOL_NAME } from "../../cluster/map/pool-info.ts";
-import { VolumeError } from "./errors.ts";
+import { MissingObjectError, VolumeError } from "./errors.ts";
 
 export type { LockClient, ObjectClient } from "../../cluster/client/fencing.ts";
 
@@ -25,4 +25,13 @@ export interface Wakeups {
 
 export interface BlockEnvironment extends FencingEnvironment {
   readonly wakeups: Wakeups;
+}
+
+/** Raises a health check if the error means that one of the volume's objects is lost. */
+export function reportIfMissing(
+  { reportDamage }: BlockEnvironment,
+  name: string,
+  error: unknown,
+): void {
+  if (error instanceof MissingObjectError) reportDamage?.({ kind: "volume", name }, error.problem);
 }

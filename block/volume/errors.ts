@@ -1,3 +1,5 @@
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+
 export type VolumeErrorCode =
   | "INVALID"
   | "NOT_FOUND"
@@ -24,4 +26,15 @@ export class VolumeError extends Error {
 
 export function isVolumeError(error: unknown, code?: VolumeErrorCode): error is VolumeError {
   return error instanceof VolumeError && (code === undefined || error.code === code);
+}
+
+/** A data object or a page of the object map is lost (invariant B8). */
+export class MissingObjectError extends VolumeError {
+  readonly problem: string;
+
+  constructor({ pool, object }: ObjectAddress) {
+    const problem = `object ${object} is missing from pool ${pool}`;
+    super("IO", `${problem}; run kelp check`);
+    this.problem = problem;
+  }
 }

@@ -11,7 +11,8 @@ import type { Branch, VolumeRecord } from "./record.ts";
 
 /** Holds the objects that flattening copies from the parent. It lies beneath every other layer. */
 export const BASE_LAYER = 0;
-export const FIRST_LAYER = 1;
+/** Layers that a restore of the catalog skips, because they may have been issued without a trace. */
+export const RESTORED_LAYER_GAP = 65_536;
 
 export interface Version {
   readonly layer: number;
@@ -70,13 +71,15 @@ export function findGarbage(
 
 /**
  * Returns the branches that are still needed after a complete garbage collection. A layer that no
- * view sees is empty by then, so a branch that skips only such layers has no effect.
+ * view sees is empty by then, so a branch that skips only such layers has no effect. The branch
+ * of a restore stays, or a later repair would suspect lost objects in every skipped layer.
  */
 export function pruneBranches(volume: VolumeRecord): Branch[] {
   const views = listViews(volume);
   const isLive = (first: number, last: number) => views.some((view) => seesAny(view, first, last));
   return volume.branches.filter(
-    ({ layer, base }) => isLive(layer, layer) && isLive(base + 1, layer - 1),
+    ({ layer, base }) =>
+      isLive(layer, layer) && (layer - base > RESTORED_LAYER_GAP || isLive(base + 1, layer - 1)),
   );
 }
 

@@ -17,12 +17,13 @@ import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
 import type { LockOwner, VolumeRecord, VolumeRef } from "./record.ts";
+import { WritableMap } from "./writable-map.ts";
 
 const RENEW_MS = 2_000;
 /** How long a holder may start requests after it last asked whether it still holds the lock. */
 const LEASE_MS = 6_000;
 /** How long a waiter must see no heartbeat before it evicts the holder. Exceeds LEASE_MS. */
-const EVICT_MS = 8_000;
+export const EVICT_MS = 8_000;
 /** A waiter logs that the holder is silent after this long. Exceeds RENEW_MS. */
 const NOTICE_MS = 2_500;
 const MIN_POLL_MS = 5;
@@ -140,7 +141,7 @@ export class VolumeLock {
       poll: () => this.#renewLease(),
       onFailure: (error) => this.#end(error),
     });
-    return volume;
+    return volume.pages === undefined ? await new WritableMap(this, volume).upgrade() : volume;
   }
 
   async #waitForLock(signal: AbortSignal | undefined): Promise<VolumeRecord> {

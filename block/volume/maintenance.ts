@@ -11,7 +11,7 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Transaction } from "./catalog.ts";
 import { BASE_LAYER, findGarbage, findVisible, pruneBranches } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
-import { type MapPage, type ObjectId, PAGE_OBJECTS, pageOf } from "./object-map.ts";
+import { CONCURRENCY, type MapPage, type ObjectId, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { VolumeReader } from "./reader.ts";
 import type { VolumeRecord } from "./record.ts";
 import type { PageCache } from "./resolver.ts";
@@ -63,6 +63,7 @@ export async function runMaintenance(options: MaintenanceOptions): Promise<void>
     });
   if (collectFrom !== undefined) {
     if (!(await runSteps(options, "collect", collect(writer, collectFrom)))) return;
+    if (isRemoving) await writer.map.deletePages();
     await finish(async (transaction, volume) => {
       if (isRemoving) {
         await releaseParent(transaction, volume);
@@ -105,15 +106,15 @@ async function* collect(writer: VolumeWriter, from: number): AsyncGenerator<numb
   if (from >= volume.objectSpan) return;
   for await (const page of map.scan(from, volume.objectSpan)) {
     // An intent may belong to a write in progress, which holds the object's lock.
-    for (const object of page.intents)
-      await reader.locks.run(object.index, () => writer.deleteOrphan(object));
+    await forEachConcurrently(page.intents, new Semaphore(CONCURRENCY), (object) =>
+      reader.locks.run(object.index, () => map.settleOrphan(object)),
+    );
     const garbage = listGarbage(writer, page);
     for (let start = 0; start < garbage.length; start += DELETE_BATCH) {
       const removed = garbage.slice(start, start + DELETE_BATCH);
-      await map.deleteData(await map.commit(page.number, { removed }));
+      await map.settle(await map.commit(page.number, { removed }));
       yield (removed[0] as ObjectId).index;
     }
-    if (volume.isRemoving && page.exists) await map.deletePage(page.number);
     yield (page.number + 1) * PAGE_OBJECTS;
   }
 }
@@ -167,7 +168,10 @@ async function* flatten(
 
 async function releaseParent(transaction: Transaction, { parent }: VolumeRecord): Promise<void> {
   if (parent === undefined) return;
-  transaction.put(countClones(await transaction.require(parent), parent.layer, -1));
+  // A restored catalog may lack the parent.
+  const origin = await transaction.read(parent.name);
+  if (origin?.id === parent.id && !origin.isRemoving)
+    transaction.put(countClones(origin, parent.layer, -1));
 }
 
 export function countClones(volume: VolumeRecord, layer: number, change: 1 | -1): VolumeRecord {

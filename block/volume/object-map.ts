@@ -5,28 +5,40 @@
  * An intent marks a data object that may exist but that no reader uses, because it is being created
  * or deleted. Every data object has either a version entry or an intent, so a crash leaks nothing
  * (invariant B5).
+ *
+ * The volume's record lists the pages that exist (invariant B8). Two kinds of redundancy serve only
+ * repairs: a whiteout has an empty data object, and a page has copies of the record (invariant B9).
  */
 import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
-import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { Semaphore } from "../../cluster/base/waiters.ts";
 import { ALLOW_WHEN_FULL } from "../../cluster/client/class/space.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import { isMissing, REQUIRE_OBJECT, restoreObject } from "../../cluster/client/required-object.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
+import { decode, encode } from "../../cluster/wire/codec.ts";
 import { checkResult, type ObjectClient, rowsOf } from "./environment.ts";
+import { MissingObjectError } from "./errors.ts";
 import type { Version } from "./layers.ts";
-import type { VolumeRecord } from "./record.ts";
+import { MAX_OBJECTS, type VolumeRecord, volumeRecord } from "./record.ts";
 
 export const PAGE_OBJECTS = 1_024;
+export const MAX_PAGES = MAX_OBJECTS / PAGE_OBJECTS;
 /** Concurrency of one request or background task that covers many objects or pages. */
 export const CONCURRENCY = 16;
+const SAVE_RECORD_TIMEOUT_MS = 1_000;
 
 /** A key is one of these tags, the object index and the layer. */
-const VERSION_TAG = 0;
-const INTENT_TAG = 1;
+export const VERSION_TAG = 0;
+export const INTENT_TAG = 1;
 const KEY_SIZE = 9;
 const DATA_VALUE = Uint8Array.of(1);
 const WHITEOUT_VALUE = Uint8Array.of(0);
+/** The record under which the page was last changed. */
+const WRITER_RECORD_KEY = Uint8Array.of(2);
+/** The record after a command. It is written without the lock, so it needs a key of its own. */
+const COMMAND_RECORD_KEY = Uint8Array.of(3);
+
+const OBJECT_NAME = /^(?:map\.([a-z0-9]+)\.(\d{1,5})|data\.([a-z0-9]+)\.(\d{1,8})\.(\d{1,9}))$/;
 
 export interface ObjectId {
   readonly index: number;
@@ -35,30 +47,58 @@ export interface ObjectId {
 
 export interface MapPage {
   readonly number: number;
-  /** Whether the page's object exists. It may still be empty. */
-  readonly exists: boolean;
   /** By object index. Indexes and layers are in ascending order. */
   readonly versions: ReadonlyMap<number, readonly Version[]>;
   readonly intents: readonly ObjectId[];
-}
-
-/** An atomic change to one page. */
-export interface PageChange {
-  /** Replaces the version of the same layer. If it has data, it also replaces the intent. */
-  readonly added?: (ObjectId & Version) | undefined;
-  readonly removed: readonly (ObjectId & Version)[];
 }
 
 export function pageOf(index: number): number {
   return Math.floor(index / PAGE_OBJECTS);
 }
 
+export function listWhiteouts(versions: MapPage["versions"]): ObjectId[] {
+  return [...versions].flatMap(([index, candidates]) =>
+    candidates.flatMap(({ layer, hasData }) => (hasData ? [] : { index, layer })),
+  );
+}
+
+/** Returns the numbers of all pages that the volume can have. */
+export function listPageNumbers({ objectSpan }: VolumeRecord): number[] {
+  return Array.from({ length: pageOf(objectSpan - 1) + 1 }, (_, number) => number);
+}
+
+/** Adds pages to the bitmap in a volume's record. */
+export function withPages(volume: VolumeRecord, numbers: readonly number[]): VolumeRecord {
+  const { pages: old = EMPTY_BYTES } = volume;
+  const pages = new Uint8Array(Math.max(old.byteLength, ...numbers.map((each) => (each >> 3) + 1)));
+  pages.set(old);
+  for (const each of numbers) pages[each >> 3] = (pages[each >> 3] as number) | (1 << (each & 7));
+  return { ...volume, pages };
+}
+
+/** Parses the name of a page, or of a data object, for which it also returns `data`. */
+export function parseObjectName(
+  name: string,
+): { id: string; page: number; data?: ObjectId } | undefined {
+  const [, pageOwner, page, dataOwner, index, layer] = OBJECT_NAME.exec(name) ?? [];
+  if (pageOwner !== undefined && Number(page) < MAX_PAGES)
+    return { id: pageOwner, page: Number(page) };
+  if (dataOwner === undefined || Number(index) >= MAX_OBJECTS) return undefined;
+  const data = { index: Number(index), layer: Number(layer) };
+  return { id: dataOwner, page: pageOf(data.index), data };
+}
+
 export class ObjectMap {
-  readonly #client: ObjectClient;
+  protected readonly client: ObjectClient;
+  protected pages: VolumeRecord["pages"];
   readonly #volume: Pick<VolumeRecord, "pool" | "id">;
 
-  constructor(client: ObjectClient, { pool, id }: Pick<VolumeRecord, "pool" | "id">) {
-    this.#client = client;
+  constructor(
+    client: ObjectClient,
+    { pool, id, pages }: Pick<VolumeRecord, "pool" | "id" | "pages">,
+  ) {
+    this.client = client;
+    this.pages = pages;
     this.#volume = { pool, id };
   }
 
@@ -67,14 +107,22 @@ export class ObjectMap {
     return { pool, object: `data.${id}.${index}.${layer}` };
   }
 
+  pageAddress(number: number): ObjectAddress {
+    const { pool, id } = this.#volume;
+    return { pool, object: `map.${id}.${number}` };
+  }
+
+  /** Whether a page can have entries. Any page can, if the record has no bitmap yet. */
+  usesPage(number: number): boolean {
+    return this.pages === undefined || ((this.pages[number >> 3] ?? 0) & (1 << (number & 7))) !== 0;
+  }
+
   async readPage(number: number): Promise<MapPage> {
     const versions = new Map<number, Version[]>();
     const intents: ObjectId[] = [];
     for (let from = EMPTY_BYTES; ; ) {
-      const step = { type: "getRange", from, until: undefined, limit: MAX_OMAP_ENTRIES } as const;
-      const result = await this.#operate(number, [step]);
-      if (!checkResult(result, "NOT_FOUND")) return { number, exists: false, versions, intents };
-      const { rows, isComplete } = rowsOf(result);
+      const range = { from, until: WRITER_RECORD_KEY, limit: MAX_OMAP_ENTRIES };
+      const { rows, isComplete } = await this.query(number, { type: "getRange", ...range });
       for (const row of rows) {
         const { index, layer, hasData } = decodeEntry(row);
         if (row.key[0] === INTENT_TAG) intents.push({ index, layer });
@@ -82,8 +130,7 @@ export class ObjectMap {
         else versions.set(index, [{ layer, hasData }]);
       }
       const last = rows.at(-1);
-      if (isComplete || last === undefined)
-        return { number, exists: result.type === "done", versions, intents };
+      if (isComplete || last === undefined) return { number, versions, intents };
       from = successorOf(last.key);
     }
   }
@@ -97,65 +144,60 @@ export class ObjectMap {
       for (const numbers of batchPages(from, until))
         yield* await Promise.all(numbers.map((number) => this.readPage(number)));
     } catch (error) {
-      if (!isClusterError(error, "POOL_MISSING")) throw error;
+      ignoreDeletedPool(error);
     }
   }
 
   async readVersions(index: number): Promise<Version[]> {
-    const result = await this.#operate(pageOf(index), [versionsStep(index)]);
-    return checkResult(result, "NOT_FOUND") ? rowsOf(result).rows.map(decodeEntry) : [];
+    return (await this.query(pageOf(index), versionsStep(index))).rows.map(decodeEntry);
   }
 
-  /** Records the intent to create an object, and returns the existing versions at its index. */
-  async addIntent(object: ObjectId): Promise<Version[]> {
-    const steps = [setIntentsStep([object]), versionsStep(object.index)];
-    return rowsOf(await this.#operate(pageOf(object.index), steps)).rows.map(decodeEntry);
+  /** Returns a page's copies of the volume's record, or undefined if the page is missing. */
+  async readRecords(number: number): Promise<VolumeRecord[] | undefined> {
+    const keys = [WRITER_RECORD_KEY, COMMAND_RECORD_KEY];
+    const result = await this.operate(number, [{ type: "getRows", keys }]);
+    if (isMissing(result)) return undefined;
+    return rowsOf(result).rows.map(({ value }) => decode(volumeRecord, value));
   }
 
-  async hasIntent(object: ObjectId): Promise<boolean> {
-    const step = { type: "getRows", keys: [encodeKey(INTENT_TAG, object)] } as const;
-    const result = await this.#operate(pageOf(object.index), [step]);
-    return checkResult(result, "NOT_FOUND") !== undefined && rowsOf(result).rows.length > 0;
+  /** Copies a committed record to the volume's first page, if it has one. */
+  async saveRecord(volume: VolumeRecord): Promise<void> {
+    const number = listPageNumbers(volume).find((each) => this.usesPage(each));
+    if (number === undefined) return;
+    const rows = [{ ...encodeRecord(volume), key: COMMAND_RECORD_KEY }];
+    const steps = [...REQUIRE_OBJECT, { type: "setRows", rows }, ALLOW_WHEN_FULL] as const;
+    const options = { timeoutMs: SAVE_RECORD_TIMEOUT_MS };
+    checkResult(await this.client.operate(this.pageAddress(number), steps, options));
   }
 
-  /** Returns the data objects of the removed versions. They now have intents; see `deleteData`. */
-  async commit(page: number, { added, removed }: PageChange): Promise<ObjectId[]> {
-    const unused = removed.filter(({ hasData }) => hasData);
-    const keys = removed.map((version) => encodeKey(VERSION_TAG, version));
-    if (added?.hasData) keys.push(encodeKey(INTENT_TAG, added));
-    const steps: ObjectStep[] = [
-      ALLOW_WHEN_FULL,
-      setIntentsStep(unused),
-      { type: "removeRows", keys },
-    ];
-    if (added !== undefined) {
-      const value = added.hasData ? DATA_VALUE : WHITEOUT_VALUE;
-      steps.push({ type: "setRows", rows: [{ key: encodeKey(VERSION_TAG, added), value }] });
+  /** Recreates a page with these data objects, unless it is no longer missing. */
+  async restorePage(
+    number: number,
+    volume: VolumeRecord,
+    objects: readonly ObjectId[],
+  ): Promise<void> {
+    const rows = objects.map((object) => encodeVersion({ hasData: true, ...object }));
+    const operate = (steps: readonly ObjectStep[]) =>
+      this.client.operate(this.pageAddress(number), steps);
+    checkResult(await restoreObject(operate, [...rows, encodeRecord(volume)]), "MISMATCH");
+  }
+
+  protected async query(number: number, step: ObjectStep) {
+    if (this.usesPage(number)) {
+      const result = await this.operate(number, [step]);
+      if (!isMissing(result)) return rowsOf(result);
+      if (this.pages !== undefined) throw new MissingObjectError(this.pageAddress(number));
     }
-    checkResult(await this.#operate(page, steps));
-    return unused;
+    return { rows: [], isComplete: true };
   }
 
-  /** Deletes data objects of one page that have intents, and then the intents. */
-  async deleteData(objects: readonly ObjectId[]): Promise<void> {
-    const [first] = objects;
-    if (first === undefined) return;
-    await forEachConcurrently(objects, new Semaphore(CONCURRENCY), async (object) => {
-      const address = this.dataAddress(object);
-      checkResult(await this.#client.operate(address, [{ type: "remove" }]), "NOT_FOUND");
-    });
-    const keys = objects.map((object) => encodeKey(INTENT_TAG, object));
-    checkResult(await this.#operate(pageOf(first.index), [{ type: "removeRows", keys }]));
+  protected operate(number: number, steps: readonly ObjectStep[]) {
+    return this.client.operate(this.pageAddress(number), [...REQUIRE_OBJECT, ...steps]);
   }
+}
 
-  async deletePage(number: number): Promise<void> {
-    checkResult(await this.#operate(number, [{ type: "remove" }]), "NOT_FOUND");
-  }
-
-  #operate(page: number, steps: readonly ObjectStep[]): ReturnType<ObjectClient["operate"]> {
-    const { pool, id } = this.#volume;
-    return this.#client.operate({ pool, object: `map.${id}.${page}` }, steps);
-  }
+export function ignoreDeletedPool(error: unknown): void {
+  if (!isClusterError(error, "POOL_MISSING")) throw error;
 }
 
 /** Yields the numbers of the pages that cover a range of objects, in groups to read together. */
@@ -165,21 +207,26 @@ export function* batchPages(from: number, until: number): Generator<number[]> {
     yield Array.from({ length: Math.min(CONCURRENCY, end - first) }, (_, step) => first + step);
 }
 
-function versionsStep(index: number): ObjectStep {
+export function versionsStep(index: number): ObjectStep {
   const from = encodeKey(VERSION_TAG, { index, layer: 0 });
   const until = encodeKey(VERSION_TAG, { index: index + 1, layer: 0 });
   return { type: "getRange", from, until, limit: MAX_OMAP_ENTRIES };
 }
 
-function setIntentsStep(objects: readonly ObjectId[]): ObjectStep {
-  const rows = objects.map((object) => ({
-    key: encodeKey(INTENT_TAG, object),
-    value: EMPTY_BYTES,
-  }));
-  return { type: "setRows", rows };
+/** Omits the large fields that a repair does not use. */
+export function encodeRecord(volume: VolumeRecord): OmapEntry {
+  const copy = { ...volume, attachments: [], grants: new Map(), pages: undefined };
+  return { key: WRITER_RECORD_KEY, value: encode(volumeRecord, copy) };
 }
 
-function encodeKey(tag: number, { index, layer }: ObjectId): Uint8Array {
+export function encodeVersion(version: ObjectId & Version): OmapEntry {
+  return {
+    key: encodeKey(VERSION_TAG, version),
+    value: version.hasData ? DATA_VALUE : WHITEOUT_VALUE,
+  };
+}
+
+export function encodeKey(tag: number, { index, layer }: ObjectId): Uint8Array {
   const key = Buffer.allocUnsafe(KEY_SIZE);
   key[0] = tag;
   key.writeUInt32BE(index, 1);
@@ -187,7 +234,7 @@ function encodeKey(tag: number, { index, layer }: ObjectId): Uint8Array {
   return key;
 }
 
-function decodeEntry({ key, value }: OmapEntry): ObjectId & Version {
+export function decodeEntry({ key, value }: OmapEntry): ObjectId & Version {
   const fields = new DataView(key.buffer, key.byteOffset, key.byteLength);
   const hasData = value[0] === DATA_VALUE[0];
   return { index: fields.getUint32(1), layer: fields.getUint32(5), hasData };

@@ -5,7 +5,7 @@ import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import { type ByteRange, type ObjectRange, splitRange } from "../../cluster/client/striping.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
-import { VolumeError } from "./errors.ts";
+import { MissingObjectError } from "./errors.ts";
 import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { type ReadContext, Resolver, type ViewRef } from "./resolver.ts";
 
@@ -104,7 +104,8 @@ export class VolumeReader {
   async readLocked(range: ObjectRange): Promise<Uint8Array> {
     for (let missing: string | undefined; ; ) {
       const address = (await this.resolver.page(pageOf(range.index))).addressOf(range.index);
-      if (address !== undefined && address.object === missing) throw missingObjectError(address);
+      if (address !== undefined && address.object === missing)
+        throw new MissingObjectError(address);
       const data = await this.#readAt(address, range);
       if (data !== undefined) return data;
       missing = address?.object;
@@ -125,8 +126,4 @@ export class VolumeReader {
     const result = await this.#client.operate(address, [{ type: "read", offset, length }]);
     return checkResult(result, "NOT_FOUND")?.data;
   }
-}
-
-export function missingObjectError({ pool, object }: ObjectAddress): VolumeError {
-  return new VolumeError("IO", `object ${object} is missing from pool ${pool}`);
 }

@@ -1,11 +1,13 @@
 /** A volume's entry in the catalog, and the limits on its fields. */
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
-import { parsePeerName } from "../../cluster/base/ids.ts";
+import { epoch, parsePeerName } from "../../cluster/base/ids.ts";
 import { createChecks } from "../../cluster/client/service.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {
   bool,
+  bytes,
   checked,
   list,
   map,
@@ -17,7 +19,7 @@ import {
   u32,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import { BLOCK_SERVICE } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
 
@@ -27,6 +29,7 @@ const MIN_OBJECT_SIZE = 4 << 10;
 const MAX_OBJECT_SIZE = 4 << 20;
 export const MAX_VOLUME_SIZE = 2 ** 44;
 export const MAX_OBJECTS = 2 ** 24;
+export const FIRST_LAYER = 1;
 export const MAX_SNAPSHOTS = 256;
 export const MAX_BRANCHES = 1_024;
 export const MAX_ATTACHMENTS = 128;
@@ -61,14 +64,13 @@ const attachmentEntry = record({
   label: str,
   /** Undefined if the volume itself is attached. */
   snapshot: optional(str),
-  /** Wall-clock time. It decides only whether other commands treat the volume as attached. */
-  expiresAtMs: u53,
+  /** A counter that is odd while a probe is unanswered. See liveness.ts. */
+  renewals: u53,
 });
 export type AttachmentEntry = TypeOf<typeof attachmentEntry>;
 
-export const volumeRecord = versioned(
-  1,
-  record({
+export const volumeRecord = extendedRecord(
+  {
     name: str,
     /** Prefixes the names of the volume's objects. A new volume never reuses one. */
     id: str,
@@ -110,7 +112,14 @@ export const volumeRecord = versioned(
      * revision at which the importing process claimed the volume, unless that process created it.
      */
     transfer: optional(record({ source: str, offset: u53, owner: optional(u53) })),
-  }),
+  },
+  {
+    /**
+     * A bitmap of the object map's pages, of at most 2 KiB (invariant B8). A volume from an earlier
+     * build gets it from its next lock holder.
+     */
+    pages: optional(bytes),
+  },
 );
 export type VolumeRecord = TypeOf<typeof volumeRecord>;
 export type VolumeRef = Pick<VolumeRecord, "name" | "id">;
@@ -165,8 +174,35 @@ export function sizeOf(volume: VolumeRecord, snapshot: string | undefined): numb
   return (snapshot === undefined ? volume : requireSnapshot(volume, snapshot)).size;
 }
 
-export function listAttachments(volume: VolumeRecord, wallMs: number): AttachmentEntry[] {
-  return volume.attachments.filter(({ expiresAtMs }) => wallMs < expiresAtMs);
+/** Returns the record of an empty volume. */
+export function createRecord(
+  fields: Pick<VolumeRecord, "name" | "id" | "pool" | "objectSize" | "size" | "transfer">,
+  wallMs: number,
+): VolumeRecord {
+  return {
+    ...fields,
+    revision: 0,
+    createdMs: Math.floor(wallMs),
+    objectSpan: Math.ceil(fields.size / fields.objectSize),
+    layer: FIRST_LAYER,
+    branches: [],
+    snapshots: [],
+    lockSequence: 0,
+    fenceEpoch: epoch(0),
+    attachments: [],
+    grants: new Map(),
+    isRemoving: false,
+    pages: EMPTY_BYTES,
+  };
+}
+
+export function restartPendingWork(volume: VolumeRecord): VolumeRecord {
+  const restart = (from: number | undefined) => (from === undefined ? undefined : 0);
+  return {
+    ...volume,
+    collectFrom: restart(volume.collectFrom),
+    flattenFrom: restart(volume.flattenFrom),
+  };
 }
 
 export function hasPendingWork({ collectFrom, flattenFrom }: VolumeRecord): boolean {

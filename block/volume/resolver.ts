@@ -7,24 +7,25 @@
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { Catalog } from "./catalog.ts";
 import type { ObjectClient } from "./environment.ts";
-import { VolumeError } from "./errors.ts";
+import { MissingObjectError, VolumeError } from "./errors.ts";
 import { findVisible, type Version, type View, viewOf } from "./layers.ts";
-import { type MapPage, ObjectMap, PAGE_OBJECTS, pageOf } from "./object-map.ts";
+import { MAX_PAGES, type MapPage, ObjectMap, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { MAX_LINEAGE, MAX_OBJECTS, type VolumeRecord, type VolumeRef } from "./record.ts";
 
 /** A cached page takes about 5 KiB and, with the default object size, covers 1 GiB. */
 const MAX_CACHED_PAGES = 8_192;
-const MAX_PAGES = MAX_OBJECTS / PAGE_OBJECTS;
 const HOLE = 0;
 const OWN_DEPTH = 1;
 
 /** A snapshot, or the volume itself if `layer` is undefined. Reading the volume needs its lock. */
 export interface ViewRef extends VolumeRef {
   readonly layer: number | undefined;
+  /** The writer's object map, which knows the pages that are newer than the record. */
+  readonly map?: ObjectMap;
 }
 
 /** The view's own volume, followed by the parent snapshot of each clone. */
-type Lineage = readonly { readonly map: ObjectMap; readonly view: View }[];
+export type Lineage = readonly { readonly map: ObjectMap; readonly view: View }[];
 
 export class ResolvedPage {
   readonly #lineage: Lineage;
@@ -134,37 +135,44 @@ export class Resolver {
    */
   async #load(number: number): Promise<ResolvedPage> {
     for (;;) {
-      const lineage = this.#lineage ?? (await this.#readLineage());
-      const pages = await Promise.all(lineage.map(({ map }) => map.readPage(number)));
+      const lineage = this.#lineage ?? (await readLineage(this.#context, this.#ref));
+      const pages = Promise.all(lineage.map(({ map }) => map.readPage(number)));
+      // A missing page is an error only if its volume is still part of the lineage.
+      await pages.catch((error: unknown) => {
+        if (!(error instanceof MissingObjectError)) throw error;
+      });
       const isProtectedByLock = this.#ref.layer === undefined && lineage.length === 1;
-      this.#lineage = isProtectedByLock ? lineage : await this.#readLineage();
-      if (this.#lineage.length === lineage.length) return new ResolvedPage(lineage, pages);
+      this.#lineage = isProtectedByLock ? lineage : await readLineage(this.#context, this.#ref);
+      if (this.#lineage.length === lineage.length) return new ResolvedPage(lineage, await pages);
     }
   }
+}
 
-  async #readLineage(): Promise<Lineage> {
-    const { client, catalog } = this.#context;
-    const lineage: Lineage[number][] = [];
-    let child: ViewRef | undefined;
-    for (let ref: ViewRef | undefined = this.#ref; ref !== undefined; ) {
-      const volume: VolumeRecord | undefined = await catalog.read(ref.name);
-      const view = volume && findView(volume, ref);
-      if (volume === undefined || view === undefined) {
-        if (child === undefined)
-          throw new VolumeError("NOT_FOUND", `volume ${ref.name} or its snapshot was removed`);
-        // The child was flattened or removed since it was read, unless the catalog is damaged.
-        if ((await catalog.read(child.name))?.parent?.id !== ref.id)
-          return await this.#readLineage();
-        throw new VolumeError("IO", `the parent snapshot of volume ${child.name} is missing`);
-      }
-      if (lineage.length === MAX_LINEAGE)
-        throw new VolumeError("IO", `volume ${this.#ref.name} has too many ancestors`);
-      await client.waitForEpoch(volume.fenceEpoch);
-      lineage.push({ map: new ObjectMap(client, volume), view });
-      [child, ref] = [ref, volume.parent];
+export async function readLineage(
+  context: Omit<ReadContext, "cache">,
+  top: ViewRef,
+): Promise<Lineage> {
+  const { client, catalog } = context;
+  const lineage: Lineage[number][] = [];
+  let child: ViewRef | undefined;
+  for (let ref: ViewRef | undefined = top; ref !== undefined; ) {
+    const volume: VolumeRecord | undefined = await catalog.read(ref.name);
+    const view = volume && findView(volume, ref);
+    if (volume === undefined || view === undefined) {
+      if (child === undefined)
+        throw new VolumeError("NOT_FOUND", `volume ${ref.name} or its snapshot was removed`);
+      // The child was flattened or removed since it was read, unless the catalog is damaged.
+      if ((await catalog.read(child.name))?.parent?.id !== ref.id)
+        return await readLineage(context, top);
+      throw new VolumeError("IO", `the parent snapshot of volume ${child.name} is missing`);
     }
-    return lineage;
+    if (lineage.length === MAX_LINEAGE)
+      throw new VolumeError("IO", `volume ${top.name} has too many ancestors`);
+    await client.waitForEpoch(volume.fenceEpoch);
+    lineage.push({ map: ref.map ?? new ObjectMap(client, volume), view });
+    [child, ref] = [ref, volume.parent];
   }
+  return lineage;
 }
 
 function findView(volume: VolumeRecord, { id, layer }: ViewRef): View | undefined {

@@ -8,24 +8,23 @@
  */
 import { sleep } from "../../cluster/base/clock.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
-import { epoch, type PoolId } from "../../cluster/base/ids.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type Transaction } from "./catalog.ts";
-import type { BlockEnvironment } from "./environment.ts";
-import { isVolumeError, VolumeError } from "./errors.ts";
-import { FIRST_LAYER } from "./layers.ts";
+import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
+import { isVolumeError, MissingObjectError, VolumeError } from "./errors.ts";
+import { AttachedError, checkDetached, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
 import { countClones, type Progress, progressOf, runMaintenance } from "./maintenance.ts";
+import { ObjectMap } from "./object-map.ts";
 import {
-  type AttachmentEntry,
   checkComplete,
   checkName,
   checkNotRemoving,
   checkSize,
+  createRecord,
   DEFAULT_OBJECT_SIZE,
-  formatSpec,
-  listAttachments,
   MAX_BRANCHES,
   MAX_GRANTS,
   MAX_LINEAGE,
@@ -80,7 +79,13 @@ export class Volumes {
   }
 
   attach(spec: VolumeSpec, options: AttachOptions = {}): Promise<Attachment> {
-    return Attachment.open(this.#environment, this.#context, spec, options);
+    const open = () => Attachment.open(this.#environment, this.#context, spec, options);
+    return this.#retryAfterProbe(open, options.signal);
+  }
+
+  /** Removes the attachments of crashed processes. It takes several seconds. */
+  expireAttachments(volume: VolumeRecord, signal?: AbortSignal): Promise<void> {
+    return expireAttachments(this.#environment, volume, volume.attachments, { signal });
   }
 
   create(name: string, options: CreateOptions): Promise<VolumeRecord> {
@@ -137,10 +142,10 @@ export class Volumes {
       checkComplete(volume);
       const removed = requireSnapshot(volume, snapshot);
       checkNoClones(name, removed);
-      const attachments = this.#requireDetached(volume, (entry) => entry.snapshot === snapshot);
+      checkDetached(volume, { matches: (entry) => entry.snapshot === snapshot });
       confirm?.(volume);
       const snapshots = volume.snapshots.filter((each) => each !== removed);
-      return { ...volume, attachments, snapshots, collectFrom: 0 };
+      return { ...volume, snapshots, collectFrom: 0 };
     });
   }
 
@@ -155,7 +160,7 @@ export class Volumes {
       // A rollback is also how the user undoes an interrupted import.
       checkNotRemoving(volume);
       const { layer: base, size } = requireSnapshot(volume, snapshot);
-      const attachments = this.#requireDetached(volume, isVolumeItself);
+      checkDetached(volume);
       if (volume.branches.length >= MAX_BRANCHES)
         throw new VolumeError(
           "INVALID",
@@ -164,7 +169,7 @@ export class Volumes {
       confirm?.(volume);
       const layer = volume.layer + 1;
       const branches = [...volume.branches, { layer, base }];
-      return { ...volume, attachments, size, layer, branches, collectFrom: 0, transfer: undefined };
+      return { ...volume, size, layer, branches, collectFrom: 0, transfer: undefined };
     });
   }
 
@@ -180,19 +185,15 @@ export class Volumes {
       check(volume);
       const objectSpan = Math.max(volume.objectSpan, Math.ceil(size / volume.objectSize));
       if (size >= volume.size) return { ...volume, size, objectSpan };
-      return {
-        ...volume,
-        size,
-        attachments: this.#requireDetached(volume, isVolumeItself),
-        collectFrom: 0,
-      };
+      checkDetached(volume);
+      return { ...volume, size, collectFrom: 0 };
     };
     // After a shrink, a snapshot or the parent may still have data where the volume now grows.
     return this.changeLocked({ name, signal }, change, async (lock, volume) => {
       const { objectSize, objectSpan, size: offset } = volume;
       const end = Math.min(objectSpan, Math.ceil(size / objectSize)) * objectSize;
       if (size <= offset || end <= offset) return;
-      await this.#openWriter(lock, { ...volume, size: end }).clear(
+      await new VolumeWriter(this.#context, lock, volume, end).clear(
         { offset, length: end - offset },
         "zero",
       );
@@ -215,9 +216,9 @@ export class Volumes {
     return await this.changeLocked({ name, signal }, (volume) => {
       if (volume.isRemoving) return volume;
       for (const snapshot of volume.snapshots) checkNoClones(name, snapshot);
-      const attachments = this.#requireDetached(volume, () => true);
+      checkDetached(volume, { matches: () => true });
       confirm?.(volume);
-      return { ...volume, attachments, isRemoving: true, collectFrom: 0, flattenFrom: undefined };
+      return { ...volume, isRemoving: true, collectFrom: 0, flattenFrom: undefined };
     });
   }
 
@@ -242,8 +243,18 @@ export class Volumes {
     return changed;
   }
 
-  measure(volume: VolumeRecord, onProgress?: (fraction: number) => void): Promise<Usage> {
-    return measureUsage(this.#environment.client, volume, onProgress);
+  async measure(volume: VolumeRecord, onProgress?: (fraction: number) => void): Promise<Usage> {
+    try {
+      return await measureUsage(this.#environment.client, volume, onProgress);
+    } catch (error) {
+      if (!(error instanceof MissingObjectError)) throw error;
+      // A concurrent removal deletes the pages.
+      const latest = await this.catalog.read(volume.name);
+      if (latest?.id !== volume.id || latest.pages?.byteLength === 0)
+        return { totalBytes: 0, views: [] };
+      reportIfMissing(this.#environment, volume.name, error);
+      throw error;
+    }
   }
 
   /**
@@ -281,18 +292,43 @@ export class Volumes {
     change: (volume: VolumeRecord) => VolumeRecord,
     before?: (lock: VolumeLock, volume: VolumeRecord) => Promise<void>,
   ): Promise<VolumeRecord> {
-    const current = await this.catalog.require({ name });
-    if (change(current) === current) return current;
+    const { current, isChanged } = await this.#retryAfterProbe(async () => {
+      const record = await this.catalog.require({ name });
+      return { current: record, isChanged: change(record) !== record };
+    }, signal);
+    if (!isChanged) return current;
     const { lock, volume } = await VolumeLock.acquire(this.#environment, current, { signal });
+    let changed: VolumeRecord;
     try {
       change(volume);
       await before?.(lock, volume);
-      return await lock.update((latest) => {
+      changed = await lock.update((latest) => {
         signal?.throwIfAborted();
         return change(latest);
       });
     } finally {
       await lock.release();
+    }
+    // The change is committed. Its copy only helps a restore from an older backup of the catalog.
+    const { client, log } = this.#environment;
+    await new ObjectMap(client, changed).saveRecord(changed).catch((error: unknown) => {
+      log.debug("cannot copy the record to the object map", { volume: name, error });
+    });
+    return changed;
+  }
+
+  /** If attachments prevent `attempt`, removes those of crashed processes and tries once more. */
+  async #retryAfterProbe<T>(
+    attempt: () => Promise<T>,
+    signal: AbortSignal | undefined,
+  ): Promise<T> {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!(error instanceof AttachedError)) throw error;
+      const options = { signal, isUrgent: true };
+      await expireAttachments(this.#environment, error.volume, error.entries, options);
+      return await attempt();
     }
   }
 
@@ -309,17 +345,16 @@ export class Volumes {
         clock: this.#environment.clock,
         cache: this.#context.cache,
         lock,
-        writer: this.#openWriter(lock, volume),
+        writer: new VolumeWriter(this.#context, lock, volume),
         shouldStop: () => lock.requested.isReleased || signal?.aborted === true,
         onProgress,
       });
+    } catch (error) {
+      reportIfMissing(this.#environment, ref.name, error);
+      throw error;
     } finally {
       await lock.release();
     }
-  }
-
-  #openWriter({ client, catalog }: VolumeLock, volume: VolumeRecord): VolumeWriter {
-    return new VolumeWriter({ ...this.#context, client, catalog }, volume);
   }
 
   async #newRecord(
@@ -339,42 +374,7 @@ export class Volumes {
     if (existing !== undefined) checkNotRemoving(existing);
     if (existing !== undefined) throw new VolumeError("EXISTS", `volume ${name} already exists`);
     const { clock, newId } = this.#environment;
-    return {
-      name,
-      id: newId(),
-      revision: 0,
-      createdMs: Math.floor(clock.wallMs()),
-      pool,
-      objectSize,
-      size,
-      objectSpan: Math.ceil(size / objectSize),
-      layer: FIRST_LAYER,
-      branches: [],
-      snapshots: [],
-      lockSequence: 0,
-      fenceEpoch: epoch(0),
-      attachments: [],
-      grants: new Map(),
-      isRemoving: false,
-      transfer,
-    };
-  }
-
-  /** Throws if a matching attachment is live. Returns the attachments without the expired ones. */
-  #requireDetached(
-    volume: VolumeRecord,
-    matches: (entry: AttachmentEntry) => boolean,
-  ): AttachmentEntry[] {
-    const wallMs = this.#environment.clock.wallMs();
-    const live = listAttachments(volume, wallMs);
-    const entry = live.find(matches);
-    if (entry === undefined) return live;
-    const spec = formatSpec({ name: volume.name, snapshot: entry.snapshot });
-    const seconds = Math.ceil((entry.expiresAtMs - wallMs) / 1_000);
-    throw new VolumeError(
-      "BUSY",
-      `${spec} is attached by ${entry.label}; disconnect its clients, or wait ${seconds} s if that process has crashed`,
-    );
+    return createRecord({ name, id: newId(), pool, objectSize, size, transfer }, clock.wallMs());
   }
 
   /** Throws an error that names the clones of one or all snapshots, if there are any. */
@@ -406,10 +406,6 @@ export function addSnapshot(volume: VolumeRecord, name: string, wallMs: number):
     );
   const snapshot = { name, layer, size, createdMs: Math.floor(wallMs), cloneCount: 0 };
   return { ...volume, layer: layer + 1, snapshots: [...snapshots, snapshot] };
-}
-
-function isVolumeItself({ snapshot }: AttachmentEntry): boolean {
-  return snapshot === undefined;
 }
 
 function checkNoClones(

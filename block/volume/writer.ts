@@ -12,15 +12,18 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import { type ByteRange, splitRange } from "../../cluster/client/striping.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
-import { isVolumeError } from "./errors.ts";
+import { isVolumeError, MissingObjectError } from "./errors.ts";
 import { findGarbage, listViews, type Version, type View } from "./layers.ts";
-import { CONCURRENCY, type ObjectId, ObjectMap, pageOf } from "./object-map.ts";
-import { mapRanges, missingObjectError, VolumeReader } from "./reader.ts";
+import type { VolumeLock } from "./lock.ts";
+import { CONCURRENCY, type ObjectId, pageOf } from "./object-map.ts";
+import { mapRanges, VolumeReader } from "./reader.ts";
 import type { VolumeRecord } from "./record.ts";
 import type { ReadContext } from "./resolver.ts";
+import { WritableMap } from "./writable-map.ts";
 
 /** Runs of zeros are left as holes if they cover a whole block of this size. */
 const ZERO_BLOCK = new Uint8Array(64 << 10);
+const ASSERT_NOT_EMPTY: ObjectStep = { type: "assertMinSize", size: 1 };
 
 /** A `write` or `zero` step with its payload. */
 interface Edit {
@@ -51,18 +54,26 @@ export class VolumeWriter {
   readonly volume: VolumeRecord;
   readonly views: readonly View[];
   readonly reader: VolumeReader;
-  readonly map: ObjectMap;
+  readonly map: WritableMap;
   readonly #client: ObjectClient;
   readonly #copySlots: Semaphore;
 
-  constructor(context: WriteContext, volume: VolumeRecord) {
+  /** `size` is given by a resize, which writes before it commits the new size. */
+  constructor(
+    { cache, copySlots }: WriteContext,
+    lock: VolumeLock,
+    volume: VolumeRecord,
+    size = volume.size,
+  ) {
     const { name, id, objectSize } = volume;
-    this.volume = volume;
-    this.views = listViews(volume);
-    this.reader = new VolumeReader(context, { name, id, layer: undefined }, objectSize);
-    this.map = new ObjectMap(context.client, volume);
-    this.#client = context.client;
-    this.#copySlots = context.copySlots;
+    const { client, catalog } = lock;
+    this.volume = { ...volume, size };
+    this.views = listViews(this.volume);
+    this.map = new WritableMap(lock, volume);
+    const ref = { name, id, layer: undefined, map: this.map };
+    this.reader = new VolumeReader({ client, catalog, cache }, ref, objectSize);
+    this.#client = client;
+    this.#copySlots = copySlots;
   }
 
   /** Resolves once the data and its object map entries are durable. */
@@ -78,15 +89,13 @@ export class VolumeWriter {
 
   /** Deletes the objects that the range covers entirely. `edges` applies to the rest of it. */
   clear(range: ByteRange, edges: "zero" | "keep"): Promise<void> {
-    const { objectSize, size } = this.volume;
     const allocated = this.reader.listAllocated(range);
     return forEachConcurrently(
       allocated,
       new Semaphore(CONCURRENCY),
       async ({ index, offset, length }) => {
-        const isWhole =
-          offset === 0 && (length === objectSize || index * objectSize + length === size);
-        if (isWhole) await this.reader.locks.run(index, () => this.#delete(index));
+        if (this.#isWhole(index, { offset, length }))
+          await this.reader.locks.run(index, () => this.#delete(index));
         else if (edges === "zero")
           await this.#edit(index, { step: { type: "zero", offset, length }, data: EMPTY_BYTES });
       },
@@ -114,15 +123,15 @@ export class VolumeWriter {
       const data = edits.map((each) => each.data);
       checkResult(await this.#client.operate(this.map.dataAddress(object), steps, { data }));
     } catch (error) {
-      if (isVolumeError(error)) await this.deleteOrphan(object);
+      if (isVolumeError(error)) await this.map.settleOrphan(object);
       throw error;
     }
     await this.#commit({ hasData: true, ...object }, versions);
   }
 
-  /** Deletes a data object if it has an intent. The caller must hold the object's lock. */
-  async deleteOrphan(object: ObjectId): Promise<void> {
-    if (await this.map.hasIntent(object)) await this.map.deleteData([object]);
+  #isWhole(index: number, { offset, length }: ByteRange): boolean {
+    const { objectSize, size } = this.volume;
+    return offset === 0 && (length === objectSize || index * objectSize + length === size);
   }
 
   async #edit(index: number, edit: Edit): Promise<void> {
@@ -131,27 +140,33 @@ export class VolumeWriter {
       const page = await resolver.page(pageOf(index));
       const released = locks.untilReleased(index);
       if (released !== undefined) await released;
-      else if (page.isInLayer(index, this.volume.layer) && (await this.#editInPlace(index, edit)))
+      else if (page.isInLayer(index, this.volume.layer) && (await this.#editUnlocked(index, edit)))
         return;
       else return await locks.run(index, () => this.#editLocked(index, edit));
     }
   }
 
-  /** Returns false if the object does not exist, because a concurrent request has deleted it. */
-  async #editInPlace(index: number, { step, data }: Edit): Promise<boolean> {
+  /** Returns false if the object is missing or empty, as it is after a concurrent discard. */
+  async #editUnlocked(index: number, { step, data }: Edit): Promise<boolean> {
     const address = this.map.dataAddress({ index, layer: this.volume.layer });
-    const result = await this.#client.operate(address, [{ type: "assertExists" }, step], { data });
+    const result = await this.#client.operate(address, [ASSERT_NOT_EMPTY, step], { data });
+    if (result.type === "failed" && result.failure.code === "MISMATCH") return false;
     return checkResult(result, "NOT_FOUND") !== undefined;
   }
 
   async #editLocked(index: number, edit: Edit): Promise<void> {
     const { layer, objectSize } = this.volume;
+    const { step, data } = edit;
+    const isWhole = this.#isWhole(index, step);
     const page = await this.reader.resolver.page(pageOf(index));
     if (page.isInLayer(index, layer)) {
-      if (await this.#editInPlace(index, edit)) return;
-      throw missingObjectError(this.map.dataAddress({ index, layer }));
+      // Only a write of the whole object may replace a lost one (invariant B8).
+      const steps: ObjectStep[] = isWhole ? [step] : [{ type: "assertExists" }, step];
+      const address = this.map.dataAddress({ index, layer });
+      if (checkResult(await this.#client.operate(address, steps, { data }), "NOT_FOUND")) return;
+      throw new MissingObjectError(address);
     }
-    if (edit.step.length === objectSize || !page.hasData(index))
+    if (isWhole || !page.hasData(index))
       return await this.createVersion({ index, layer }, Promise.resolve(EMPTY_BYTES), edit);
     await this.#copySlots.acquire();
     try {
@@ -173,14 +188,13 @@ export class VolumeWriter {
     const others = existing.filter((version) => version.layer !== layer);
     const versions = [...others, added].sort((left, right) => left.layer - right.layer);
     const garbage = findGarbage(this.views, index, versions).filter((each) => each !== added);
-    const removed = existing.filter((each) => each.layer === layer || garbage.includes(each));
     const hidesNothing =
       !hasData && garbage.length === others.length && this.volume.parent === undefined;
-    const unused = await this.map.commit(pageOf(index), {
+    const intents = await this.map.commit(pageOf(index), {
       added: hidesNothing ? undefined : added,
-      removed: removed.map((version) => ({ ...version, index })),
+      removed: (hidesNothing ? existing : garbage).map((each) => ({ index, layer: each.layer })),
     });
     if (layer === this.volume.layer) await this.reader.resolver.update(index, added);
-    await this.map.deleteData(unused);
+    await this.map.settle(intents);
   }
 }

@@ -3,7 +3,6 @@ import { BlockConnection } from "../../../block/connect/connect.ts";
 import type { VolumeRef } from "../../../block/volume/record.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { author } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
@@ -32,10 +31,7 @@ export function withVolumes<T>(
       volumes: connection.volumes,
       cluster,
       progress,
-      viewContext: async () => ({
-        map: await connection.client.ready(),
-        wallMs: realClock.wallMs(),
-      }),
+      viewContext: async () => ({ map: await connection.client.ready() }),
       preparePool: (name) => connection.ensurePools(author(), name),
     }),
   );

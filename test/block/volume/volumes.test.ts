@@ -1,6 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { parseSpec, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
+import { DATA_POOL } from "../../gateway/store/fake-cluster.ts";
 import { joinParts, MemoryCluster } from "./memory-cluster.ts";
 
 const OBJECT = 4096;
@@ -44,6 +45,15 @@ test("a snapshot of an attached volume survives writes, and its clone outlives i
   await volumes.finishPendingWork(await volumes.remove("b"));
   expect(cluster.listObjects()).toEqual([]);
   expect(cluster.blocklist.size).toBe(0);
+});
+
+test("a new version keeps none of a crashed writer's bytes", async () => {
+  const { cluster, volumes } = await setUp();
+  const disk = await attach(volumes, "a");
+  const address = { pool: DATA_POOL, object: `data.${disk.volume.id}.0.1` };
+  await cluster.objects.operate(address, [{ type: "writeFull", length: 5 }], Buffer.from("stale"));
+  await disk.write(100, Buffer.from("new"));
+  expect(await readAll(volumes, "a")).toBe("new");
 });
 
 test("a volume that grows after a shrink reads as zeros there", async () => {

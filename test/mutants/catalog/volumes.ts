@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const inMemory = (title: string) => ({ test: "test/sim/invariants/volumes.test.ts", title });
+const afterLoss = (title: string) => ({ test: "test/block/check/checker.test.ts", title });
 
 export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
@@ -118,9 +119,65 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "volumes/deleted-without-intent",
     invariant: "B5: An intent replaces the version entry of an object that is being deleted.",
-    file: "block/volume/object-map.ts",
-    find: "setIntentsStep(unused),",
+    file: "block/volume/writable-map.ts",
+    find: "setIntentsStep(intents),",
     replace: "",
     killedBy: inMemory("interrupts a discard"),
+  },
+  {
+    name: "volumes/crashed-writers-bytes-kept",
+    invariant: "B5: A new version replaces the data of an unsettled intent.",
+    file: "block/volume/writer.ts",
+    find: '{ type: "writeFull", length: 0 } as const',
+    replace: '{ type: "create", isExclusive: false } as const',
+    killedBy: { test: "test/block/volume/volumes.test.ts", title: "a crashed writer" },
+  },
+  {
+    name: "volumes/lost-catalog-recreated",
+    invariant: "B8: No write recreates a catalog or a page.",
+    file: "cluster/client/required-object.ts",
+    find: '{ type: "assertExists" },',
+    replace: "",
+    killedBy: { test: "test/cluster/client/record-catalog.test.ts", title: "a lost catalog" },
+  },
+  {
+    name: "volumes/lost-page-read-as-empty",
+    invariant: "B8: A recorded page that is missing is an error.",
+    file: "block/volume/object-map.ts",
+    find: "if (this.pages !== undefined) throw",
+    replace: "if (this.pages === EMPTY_BYTES) throw",
+    killedBy: afterLoss("fails reads and exports"),
+  },
+  {
+    name: "volumes/lost-object-partly-recreated",
+    invariant: "B8: Only a write of a whole object replaces a lost one.",
+    file: "block/volume/writer.ts",
+    find: '[{ type: "assertExists" }, step]',
+    replace: "[step]",
+    killedBy: afterLoss("until its whole object"),
+  },
+  {
+    name: "volumes/rebuild-ignores-lost-names",
+    invariant: "B9: A name in a lost PG counts as a lost version.",
+    file: "block/check/rebuild.ts",
+    find: "[...objects, ...lost]",
+    replace: "[...objects, ...lost.slice(0, 0)]",
+    killedBy: afterLoss("does not reveal zeros"),
+  },
+  {
+    name: "volumes/whiteout-without-object",
+    invariant: "B9: A whiteout has an empty data object.",
+    file: "block/volume/writable-map.ts",
+    find: "{ isWhiteout: true, ...added }",
+    replace: "added",
+    killedBy: afterLoss("with its whiteouts"),
+  },
+  {
+    name: "volumes/live-attachment-expired",
+    invariant: "B10: An attachment that answers a probe stays.",
+    file: "block/volume/liveness.ts",
+    find: "renewals === probes.get(id)",
+    replace: "renewals >= (probes.get(id) ?? 0)",
+    killedBy: inMemory("spares a volume in use"),
   },
 ];

@@ -1,6 +1,8 @@
 /** Directed tests of the volume invariants, on the in-memory cluster. The model checks all reads. */
 import { describe, expect, test } from "vitest";
+import { PendingWorkSweep, SWEEP_INTERVAL_MS } from "../../../block/daemon/sweep.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { MAX_SIZE, OBJECT_SIZE } from "../volumes/actor.ts";
 import type { MemoryBackend, Request } from "../volumes/memory-backend.ts";
 import { runInMemory, type Stage } from "../volumes/script.ts";
@@ -204,6 +206,68 @@ describe("B5: every data object has a version entry or an intent", () => {
       await disk.discard(FIRST);
       await disk.close();
       await other.finish(await other.removeSnapshot("a", snapshot));
+    }));
+});
+
+test("B9: a delayed write does not land in the empty object of a whiteout", () =>
+  runInMemory(async (stage) => {
+    const { other, disk } = await setUp(stage);
+    await other.snapshot("a");
+    await disk.write(FIRST);
+    const held = intercept(stage.backend, isData);
+    const writing = disk.write(SECTOR);
+    const request = await held;
+    await disk.discard(FIRST);
+    request.deliver();
+    await writing;
+    expect(await disk.read(SECTOR)).not.toEqual([0]);
+  }));
+
+describe("B10: attachments do not depend on wall clocks", () => {
+  const MONTH_MS = 30 * 86_400_000;
+  const BUSY = { code: "BUSY" };
+
+  test.each([40_000, MONTH_MS])("a command that is %d ms ahead spares a volume in use", (skewMs) =>
+    runInMemory(async (stage) => {
+      const { node: server, volume, disk } = await setUp(stage);
+      const { actor, node } = await stage.start("client.skewed");
+      const snapshot = await actor.snapshot("a");
+      node.jumpWallClock(skewMs);
+      await expect(actor.rollback(volume, snapshot)).rejects.toMatchObject(BUSY);
+      await expect(actor.resize(volume, 512)).rejects.toMatchObject(BUSY);
+      server.stop();
+      void stage.sleep(15_000).then(() => server.resume());
+      await expect(actor.remove("a")).rejects.toMatchObject(BUSY);
+      await disk.write(SECTOR);
+    }),
+  );
+
+  test("a server that crashes while its clock is ahead delays a removal by under 30 s", () =>
+    runInMemory(async (stage) => {
+      const { node, other } = await setUp(stage);
+      node.jumpWallClock(MONTH_MS);
+      await stage.sleep(6_000);
+      node.crash("silence");
+      node.start();
+      expect(await Promise.race([other.remove("a"), stage.sleep(30_000)])).toBeDefined();
+    }));
+
+  test("the sweep removes only the attachments of crashed processes", () =>
+    runInMemory(async (stage) => {
+      const { other, volume } = await setUp(stage);
+      const { actor, node } = await stage.start("client.crashes");
+      await actor.attach("a");
+      node.crash("silence");
+      node.start();
+      const { volumes, env } = other;
+      const clock = new FakeClock();
+      const sweep = new PendingWorkSweep({ volumes, clock, log: env.log });
+      clock.advance(SWEEP_INTERVAL_MS);
+      await stage.sleep(22_000);
+      await sweep.stop();
+      expect((await volumes.catalog.require(volume)).attachments).toMatchObject([
+        { label: "client.server" },
+      ]);
     }));
 });
 

@@ -1,13 +1,9 @@
 /** The final checks, for which no other process may use the cluster. */
 
-import { ObjectMap } from "../../../block/volume/object-map.ts";
+import { listWhiteouts, ObjectMap } from "../../../block/volume/object-map.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
 import { CATALOG_OBJECT } from "../../../cluster/client/record-catalog.ts";
-import type { SimNode } from "../engine/process.ts";
 import type { Actor } from "./actor.ts";
-
-/** Exceeds every wall clock jump, so that the attachments of crashed processes have expired. */
-const CLOCK_JUMP_MS = 3 * 3_600_000;
 
 /** Takes each volume's lock, which evicts a dead holder, and finishes the pending work. */
 export async function recoverVolumes(actor: Actor): Promise<void> {
@@ -39,22 +35,25 @@ export async function readAllViews(actor: Actor): Promise<Set<string>> {
 }
 
 /** Checks all data, checks that nothing has leaked, and removes every volume. */
-export async function audit(actor: Actor, node: SimNode): Promise<void> {
+export async function audit(actor: Actor): Promise<void> {
   const { reportViolation } = actor.world;
-  node.jumpWallClock(CLOCK_JUMP_MS);
   await recoverVolumes(actor);
+  for (const volume of await actor.listVolumes())
+    await actor.volumes.catalog.update(volume, (current) => ({ ...current, attachments: [] }));
   const used = await readAllViews(actor);
   const volumes = await actor.listVolumes();
+  for (const volume of volumes) {
+    const map = new ObjectMap(actor.connection.client, volume);
+    for await (const { intents, versions } of map.scan(0, volume.objectSpan)) {
+      if (intents.length > 0) reportViolation(`${volume.name} has ${intents.length} intents left`);
+      for (const object of listWhiteouts(versions)) used.add(map.dataAddress(object).object);
+    }
+  }
   for (const name of await listObjects(actor)) {
     const isMapPage = volumes.some(({ id }) => name.startsWith(`map.${id}.`));
     if (!used.delete(name) && !isMapPage) reportViolation(`object ${name} has leaked`);
   }
   for (const name of used) reportViolation(`object ${name} is missing`);
-  for (const volume of volumes) {
-    const map = new ObjectMap(actor.connection.client, volume);
-    for await (const { intents } of map.scan(0, volume.objectSpan))
-      if (intents.length > 0) reportViolation(`${volume.name} has ${intents.length} intents left`);
-  }
   await removeAll(actor);
   for (const name of await listObjects(actor)) reportViolation(`object ${name} has no volume`);
 }

@@ -41,8 +41,8 @@ export async function runScript<B extends Backend>(
     let isDone = false;
     const run = async (): Promise<void> => {
       await script({ simulation, backend, start, sleep });
-      const { actor, node } = await start("client.audit");
-      await audit(actor, node);
+      const { actor } = await start("client.audit");
+      await audit(actor);
       isDone = true;
     };
     run().catch((error: unknown) => simulation.reportCrash(error));

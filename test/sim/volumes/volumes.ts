@@ -80,10 +80,10 @@ class VolumeWorkload implements Workload {
       simulation.repeatFault(CLIENT_FAULT_MS_MEAN, this.#injectClientFault);
     const boot = async (env: SimEnv<never>): Promise<void> => {
       while (this.#group.whyBusy() !== undefined) await sleep(env, AUDIT_POLL_MS);
-      await audit(await Actor.start(env, this.#world), node);
+      await audit(await Actor.start(env, this.#world));
       this.#isDone = true;
     };
-    const node: SimNode = simulation.process({ name: peerName("client.audit"), streams, boot });
+    simulation.process({ name: peerName("client.audit"), streams, boot });
   }
 
   finish(): void {

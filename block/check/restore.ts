@@ -1,0 +1,234 @@
+/**
+ * Restores a lost catalog (invariant B9). Each volume gets the newest record among the backup and
+ * the copies in its map pages, extended to cover all the objects that carry its ID.
+ */
+import { sleep } from "../../cluster/base/clock.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { CheckContext } from "../../cluster/client/damage.ts";
+import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
+import { decode } from "../../cluster/wire/codec.ts";
+import { Catalog } from "../volume/catalog.ts";
+import type { BlockEnvironment } from "../volume/environment.ts";
+import { RESTORED_LAYER_GAP } from "../volume/layers.ts";
+import { EVICT_MS } from "../volume/lock.ts";
+import { countClones } from "../volume/maintenance.ts";
+import {
+  CONCURRENCY,
+  listPageNumbers,
+  ObjectMap,
+  PAGE_OBJECTS,
+  withPages,
+} from "../volume/object-map.ts";
+import {
+  createRecord,
+  DEFAULT_OBJECT_SIZE,
+  FIRST_LAYER,
+  MAX_BRANCHES,
+  MAX_SNAPSHOTS,
+  restartPendingWork,
+  type VolumeRecord,
+  volumeRecord,
+} from "../volume/record.ts";
+import { listVolumeObjects, rebuildPages, SurvivorSearch } from "./rebuild.ts";
+
+/** A summary of the objects that carry one volume's ID. */
+interface Footprint {
+  readonly pool: PoolId;
+  /** The pages that exist or have data objects. */
+  readonly pages: Set<number>;
+  objectSpan: number;
+  maxLayer: number;
+  maxSize: number;
+}
+
+type Records = Map<string, VolumeRecord>;
+
+export async function restoreCatalog(
+  environment: BlockEnvironment,
+  context: CheckContext,
+  pools: readonly PoolId[],
+): Promise<void> {
+  const { clock, client } = environment;
+  const catalog = new Catalog(environment);
+  // The lock holders may be unknown, but they cannot renew their leases without the catalog.
+  await sleep(clock, EVICT_MS);
+  const footprints = await readFootprints(context, pools);
+  const backup = await context.readBackup({ pool: catalog.requirePool(), object: CATALOG_OBJECT });
+  const records: Records = new Map();
+  for (const { value } of backup?.rows ?? []) {
+    const volume = decode(volumeRecord, value);
+    if (footprints.has(volume.id) || !wasRemoved(context, volume)) records.set(volume.id, volume);
+  }
+  for (const [id, footprint] of footprints) {
+    const known = await findNewestRecord(context, id, footprint, records.get(id));
+    records.set(id, known ?? guessRecord(id, footprint, clock.wallMs()));
+  }
+  renameDuplicates(records, footprints);
+  relinkClones(records);
+  await forEachConcurrently([...records.values()], new Semaphore(CONCURRENCY), async (volume) => {
+    const footprint = footprints.get(volume.id);
+    const covered = footprint ? coverObjects(volume, footprint) : volume;
+    records.set(volume.id, await fence(environment, covered));
+  });
+
+  // Pages are rebuilt before the new top layers exist, in which nothing can have been lost.
+  const search = new SurvivorSearch();
+  for (const volume of records.values()) {
+    const lost = listLostPages(context, volume);
+    search.setMissingPages(volume, new Set(lost));
+    records.set(volume.id, withPages(volume, lost));
+  }
+  for (const volume of records.values())
+    await rebuildPages(
+      context,
+      new ObjectMap(client, volume),
+      volume,
+      await search.take(context, volume),
+    );
+  context.signal.throwIfAborted();
+  await catalog.restore([...records.values()].map(resetRecord));
+}
+
+async function readFootprints(context: CheckContext, pools: readonly PoolId[]) {
+  const footprints = new Map<string, Footprint>();
+  for (const pool of pools)
+    for await (const { id, page, data, size } of listVolumeObjects(context, pool)) {
+      const { index, layer } = data ?? { index: page * PAGE_OBJECTS, layer: FIRST_LAYER };
+      const found = footprints.get(id) ?? {
+        pool,
+        pages: new Set(),
+        objectSpan: 0,
+        maxLayer: 0,
+        maxSize: 0,
+      };
+      footprints.set(id, found);
+      found.pages.add(page);
+      found.objectSpan = Math.max(found.objectSpan, index + 1);
+      found.maxLayer = Math.max(found.maxLayer, layer);
+      found.maxSize = Math.max(found.maxSize, size);
+    }
+  return footprints;
+}
+
+/** A stale record may lack a page, so this includes the pages that it does not list. */
+function listLostPages({ client, isLost }: CheckContext, volume: VolumeRecord): number[] {
+  const map = new ObjectMap(client, volume);
+  return listPageNumbers(volume).filter((each) =>
+    isLost(volume.pool, map.pageAddress(each).object),
+  );
+}
+
+/** A volume without objects was removed after the backup if it had a page outside the lost PGs. */
+function wasRemoved(context: CheckContext, volume: VolumeRecord): boolean {
+  const map = new ObjectMap(context.client, withPages(volume, []));
+  const lost = new Set(listLostPages(context, volume));
+  return (
+    volume.isRemoving ||
+    listPageNumbers(volume).some((each) => map.usesPage(each) && !lost.has(each))
+  );
+}
+
+async function findNewestRecord(
+  { client }: CheckContext,
+  id: string,
+  { pool, pages }: Footprint,
+  backedUp: VolumeRecord | undefined,
+): Promise<VolumeRecord | undefined> {
+  const map = new ObjectMap(client, { pool, id });
+  let newest = backedUp;
+  await forEachConcurrently(pages, new Semaphore(CONCURRENCY), async (number) => {
+    for (const copy of (await map.readRecords(number)) ?? [])
+      if (copy.revision > (newest?.revision ?? 0)) newest = copy;
+  });
+  return newest && { ...newest, pages: newest.isRemoving ? undefined : backedUp?.pages };
+}
+
+/** Describes data objects for which neither a record nor a page has survived. */
+function guessRecord(id: string, { pool, objectSpan, maxSize }: Footprint, wallMs: number) {
+  const objectSize = Math.max(DEFAULT_OBJECT_SIZE, 2 ** Math.ceil(Math.log2(maxSize)));
+  const size = objectSpan * objectSize;
+  return createRecord({ name: recoveredName(id), id, pool, objectSize, size }, wallMs);
+}
+
+function recoveredName(id: string): string {
+  return `recovered-${id}`;
+}
+
+function coverObjects(
+  volume: VolumeRecord,
+  { pages, objectSpan, maxLayer }: Footprint,
+): VolumeRecord {
+  const covered = withPages({ ...volume, layer: Math.max(volume.layer, maxLayer) }, [...pages]);
+  if (objectSpan <= volume.objectSpan) return covered;
+  return { ...covered, objectSpan, size: objectSpan * volume.objectSize };
+}
+
+/** A name may have been reused since the backup. The volume that has objects keeps it. */
+function renameDuplicates(records: Records, footprints: ReadonlyMap<string, Footprint>): void {
+  const names = new Set<string>();
+  for (const id of new Set([...footprints.keys(), ...records.keys()])) {
+    const volume = records.get(id) as VolumeRecord;
+    if (names.has(volume.name)) records.set(id, { ...volume, name: recoveredName(id) });
+    names.add(volume.name);
+  }
+}
+
+/** The records of a clone and its parent can be of different ages, so clones are counted again. */
+function relinkClones(records: Records): void {
+  for (const [id, volume] of records) {
+    const snapshots = volume.snapshots.map((each) => ({ ...each, cloneCount: 0 }));
+    records.set(id, { ...volume, snapshots });
+  }
+  for (const [id, clone] of records) {
+    const { parent } = clone;
+    if (parent === undefined) continue;
+    const found = records.get(parent.id);
+    const origin = found && !found.isRemoving ? withSnapshot(found, parent, clone) : undefined;
+    if (origin !== undefined) {
+      records.set(origin.id, countClones(origin, parent.layer, 1));
+      records.set(id, { ...clone, parent: { ...parent, name: origin.name } });
+    } else if (clone.flattenFrom !== undefined)
+      // The snapshot could be removed only after the flatten had finished.
+      records.set(id, { ...clone, parent: undefined, flattenFrom: undefined });
+  }
+}
+
+/** Adds a clone's snapshot to a record that predates it. Returns undefined if it was removed. */
+function withSnapshot(
+  volume: VolumeRecord,
+  { snapshot, layer }: NonNullable<VolumeRecord["parent"]>,
+  { createdMs }: VolumeRecord,
+): VolumeRecord | undefined {
+  const { snapshots, size } = volume;
+  if (snapshots.some((each) => each.layer === layer)) return volume;
+  if (layer < volume.layer || snapshots.length === MAX_SNAPSHOTS) return undefined;
+  const name = snapshots.some((each) => each.name === snapshot)
+    ? recoveredName(`${layer}`)
+    : snapshot;
+  const added = { name, layer, size, createdMs, cloneCount: 0 };
+  return {
+    ...volume,
+    snapshots: [...snapshots, added].sort((left, right) => left.layer - right.layer),
+  };
+}
+
+async function fence({ blocklist }: BlockEnvironment, volume: VolumeRecord): Promise<VolumeRecord> {
+  if (volume.lock === undefined) return volume;
+  return { ...volume, lock: undefined, fenceEpoch: await blocklist(volume.lock.holder.client) };
+}
+
+/** Starts an unused layer and restarts pending work. Grants are dropped, as they may be revoked. */
+function resetRecord(volume: VolumeRecord): VolumeRecord {
+  const { branches, snapshots } = volume;
+  const layer = Math.max(volume.layer, snapshots.at(-1)?.layer ?? 0) + 1 + RESTORED_LAYER_GAP;
+  return {
+    ...restartPendingWork(volume),
+    layer,
+    // The skipped layers are empty, so the branch can be omitted if there is no room for it.
+    branches: [...branches, { layer, base: volume.layer }].slice(0, MAX_BRANCHES),
+    attachments: [],
+    grants: new Map(),
+  };
+}

@@ -1,0 +1,249 @@
+import { describe, expect, test, vi } from "vitest";
+import { withExport } from "../../../block/transfer/export.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import type { CheckContext } from "../../../cluster/client/damage.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { createCheckContext } from "../../support/check-context.ts";
+import { DamageFixture, OBJECT, SIZE, summarize } from "./fixture.ts";
+
+const IO = { code: "IO" };
+const INTACT = { a: "Ab..e.", "a@s": "abc.e.", b: ".Xc.e." };
+
+/** Creates volume a, and a clone b of its snapshot. Both have whiteouts. */
+async function setUp() {
+  const site = new DamageFixture();
+  const { volumes } = site;
+  const a = await site.create("a", "abc e");
+  await volumes.snapshot("a", "s");
+  const { id: b } = await volumes.clone("a", "s", "b");
+  await site.write("a", "A .");
+  await site.write("b", ".X");
+  return { site, volumes, a, b };
+}
+
+/** Runs `around` in place of the checker's requests for one object. */
+function intercept(
+  site: DamageFixture,
+  object: string,
+  around: <T>(send: () => Promise<T>) => Promise<T>,
+) {
+  const { client } = createCheckContext(site.client);
+  const operate: CheckContext["client"]["operate"] = (address, steps) => {
+    const send = () => client.operate(address, steps);
+    return address.object === object ? around(send) : send();
+  };
+  return { client: { ...client, operate } };
+}
+
+const unavailable = () => Promise.reject(new ClusterError("UNAVAILABLE", "the PG is down"));
+
+describe("a lost page", () => {
+  test("fails reads and exports, and is reported", async () => {
+    const { site, volumes, a } = await setUp();
+    await site.lose(`map.${a}.0`);
+    expect(await site.readAll()).toEqual({ a: "!!!!e.", "a@s": "!!!!e.", b: "!!!!e." });
+    expect(summarize(await site.check())).toEqual([
+      "damaged a 0+1024",
+      "damaged a@s 0+1024",
+      "damaged b 0+1024",
+    ]);
+    const exporting = withExport(volumes, { name: "a" }, { clock: realClock }, (source) =>
+      source.readImage().next(),
+    );
+    await expect(exporting).rejects.toMatchObject(IO);
+    await expect(
+      volumes.measure(await volumes.catalog.require({ name: "a" })),
+    ).rejects.toMatchObject(IO);
+    expect(site.cluster.damageReports).toContainEqual({ kind: "volume", name: "a" });
+  });
+
+  test("is not recreated by a server that has it cached, and is repaired under that server", async () => {
+    const { site, a } = await setUp();
+    await site.withDisk("a", async (disk) => {
+      await disk.read({ offset: 0, length: 1 });
+      await site.lose(`map.${a}.0`);
+      await expect(disk.write(3 * OBJECT, Buffer.from("D"))).rejects.toMatchObject(IO);
+      await expect(disk.discard({ offset: 0, length: OBJECT })).rejects.toMatchObject(IO);
+      expect(site.cluster.listObjects()).not.toContain(`map.${a}.0`);
+      await site.repair();
+      await disk.write(3 * OBJECT, Buffer.from("D"));
+    });
+    expect(await site.read("a")).toBe("Ab.De.");
+  });
+
+  test("stops flattening and removal until it is repaired", async () => {
+    const { site, volumes, a, b } = await setUp();
+    await site.lose(`map.${a}.1`);
+    await expect(site.finish(volumes.flatten("b"))).rejects.toMatchObject(IO);
+    await site.lose(`map.${b}.0`, `data.${b}.2.0`);
+    await site.repair();
+    await site.finish(volumes.flatten("b"));
+    await site.lose(`map.${a}.0`);
+    await expect(site.remove("a")).rejects.toMatchObject(IO);
+    await site.repair();
+    await site.remove("a");
+    expect(await site.readAll()).toEqual({ b: INTACT.b });
+    expect(await site.remove("b")).toEqual([]);
+  });
+
+  test("is rebuilt with its whiteouts, from one listing for all volumes", async () => {
+    const { site, a, b } = await setUp();
+    const list = vi.spyOn(site.client, "list");
+    await site.lose(`map.${a}.0`, `map.${a}.1`, `map.${b}.0`);
+    await site.repair();
+    expect(await site.readAll()).toEqual(INTACT);
+    expect(await site.check()).toEqual([]);
+    expect(list).toHaveBeenCalledTimes(1);
+  });
+
+  test("does not reveal zeros or older data where an object was lost with it", async () => {
+    const { site, a } = await setUp();
+    await site.lose(`map.${a}.0`, `data.${a}.0.2`, `data.${a}.1.1`, `data.${a}.2.2`);
+    await site.repair();
+    expect(await site.readAll()).toEqual({ a: "!!!.e.", "a@s": "a!c.e.", b: INTACT.b });
+    expect(summarize(await site.check())).toEqual(["damaged a 0+3", "damaged a@s 1+1"]);
+    expect(await site.remove("b", "a")).toEqual([]);
+  });
+
+  test("is detected and rebuilt in a volume from before pages were recorded", async () => {
+    const { site, volumes, a } = await setUp();
+    await site.operate(`data.${a}.2.2`, { type: "remove" });
+    const old = await volumes.catalog.update({ name: "a" }, (volume) => ({
+      ...volume,
+      pages: undefined,
+    }));
+    expect(await site.check()).toEqual([]);
+    expect(await site.readAll()).toEqual(INTACT);
+    await volumes.finishPendingWork(old);
+    await site.lose(`map.${a}.0`);
+    expect(await site.read("a")).toBe("!!!!e.");
+    await site.repair();
+    expect(await site.readAll()).toEqual(INTACT);
+  });
+});
+
+test("lost data fails until its whole object is overwritten", async () => {
+  const { site, a } = await setUp();
+  await site.lose(`data.${a}.0.2`, `data.${a}.1.1`, `data.${a}.1024.1`);
+  await site.withDisk("a", async (disk) => {
+    for (const offset of [0, OBJECT])
+      await expect(disk.write(offset, Buffer.from("x"))).rejects.toMatchObject(IO);
+  });
+  expect(await site.read("a")).toBe("!!..!.");
+  await site.write("a", "YZ  .");
+  expect(await site.readAll()).toEqual({ a: "YZ....", "a@s": "a!c.!.", b: ".Xc.!." });
+  expect(summarize(await site.check())).toEqual([
+    "damaged a@s 1+1",
+    "damaged a@s 1024+1",
+    "damaged b 1024+1",
+  ]);
+});
+
+describe("the check", () => {
+  test("names what depends on a PG, or is unavailable", async () => {
+    const { site, a, b } = await setUp();
+    const selected = ["catalog", `data.${a}.2.1`, `map.${b}.1`];
+    const findings = await site.check({
+      ...intercept(site, `map.${a}.1`, unavailable),
+      isSelected: (_, object) => selected.includes(object),
+    });
+    expect(summarize(findings)).toEqual([
+      "dependent a@s 2+1",
+      "dependent b 2+1",
+      "dependent volumes",
+      "unavailable a 1024+2",
+      "unavailable a@s 1024+2",
+      "unavailable b 1024+2",
+    ]);
+    expect(findings.filter(({ repair }) => repair)).toEqual([]);
+    expect(summarize(await site.check(intercept(site, "catalog", unavailable)))).toEqual([
+      "unavailable volumes",
+    ]);
+  });
+
+  test("ignores an object that is discarded and rewritten meanwhile", async () => {
+    const site = new DamageFixture();
+    const id = await site.create("a", "a");
+    let count = 0;
+    const racing = intercept(site, `data.${id}.0.1`, async (send) => {
+      if (count++ < 2) await site.write("a", ".");
+      return await send().finally(() => site.write("a", "b"));
+    });
+    expect(await site.check(racing)).toEqual([]);
+  });
+
+  test("ignores a parent that is removed meanwhile", async () => {
+    const { site, volumes, b } = await setUp();
+    const racing = intercept(site, `map.${b}.0`, async (send) => {
+      const result = await send();
+      if ((await volumes.catalog.read("a")) === undefined) return result;
+      await site.finish(volumes.flatten("b"));
+      await site.remove("a");
+      return result;
+    });
+    expect(await site.check(racing)).toEqual([]);
+  });
+});
+
+describe("a lost catalog", () => {
+  test("is restored without a backup, together with a page", async () => {
+    const { site, volumes, a } = await setUp();
+    await site.lose("catalog", `map.${a}.1`, `data.${a}.1024.1`);
+    expect(summarize(await site.check())).toEqual(["damaged volumes"]);
+    await expect(site.repair(intercept(site, `map.${a}.0`, unavailable))).rejects.toThrow();
+    await site.repair();
+    expect(await site.readAll()).toEqual({ a: "Ab..!.", "a@s": "abc.!.", b: ".Xc.!." });
+    await expect(volumes.removeSnapshot("a", "s")).rejects.toMatchObject({ code: "BUSY" });
+    expect(await site.remove("b", "a")).toEqual([]);
+  });
+
+  test("gets the changes that its backup lacks, and new layers and revisions", async () => {
+    const { site, volumes } = await setUp();
+    await site.create("reused", "old");
+    await volumes.create("empty", { size: SIZE });
+    await volumes.setGrant("a", "revoked", "write");
+    await site.backUp();
+    await volumes.setGrant("a", "revoked", undefined);
+    await site.remove("reused");
+    await site.create("reused", "new");
+    await volumes.snapshot("a", "t");
+    await site.finish(volumes.rollback("a", "s"));
+    await site.write("a", "   D");
+    await site.finish(volumes.flatten("b"));
+    await site.finish(volumes.removeSnapshot("a", "s"));
+    await volumes.snapshot("a", "u");
+    const views = await site.readAll();
+    const before = await volumes.catalog.require({ name: "a" });
+    await site.lose("catalog");
+    await site.repair();
+    const after = await volumes.catalog.require(before);
+    expect(after.layer).toBeGreaterThan(before.layer);
+    expect(after.revision).toBeGreaterThan(before.revision);
+    expect(after.grants.size).toBe(0);
+    expect(await site.readAll()).toEqual(views);
+    expect(await site.remove("a", "b", "reused")).toEqual([]);
+  });
+
+  test("ends the attachment of a server, and blocklists it", async () => {
+    const { site, volumes } = await setUp();
+    await site.withDisk("a", async (disk) => {
+      await disk.write(3 * OBJECT, Buffer.from("D"));
+      const { lock } = await volumes.catalog.require({ name: "a" });
+      await site.lose("catalog");
+      await site.repair();
+      expect(site.cluster.blocklist).toContain(lock?.holder.client);
+      await expect(disk.write(0, Buffer.from("x"))).rejects.toMatchObject({ code: "DETACHED" });
+    });
+    expect(await site.read("a")).toBe("Ab.De.");
+  });
+
+  test("gives a name to data that has lost all its metadata", async () => {
+    const site = new DamageFixture();
+    const { id } = await site.volumes.create("a", { size: 8 << 20 });
+    await site.write("a", "abc e");
+    await site.lose("catalog", `map.${id}.0`);
+    await site.repair();
+    expect(await site.readAll()).toEqual({ [`recovered-${id}`]: "abc.e." });
+    expect(await site.remove(`recovered-${id}`)).toEqual([]);
+  });
+});
