@@ -33,6 +33,8 @@ export interface FileSystemEnvironment extends FencingEnvironment {
   syncMap(): Promise<Epoch>;
   /** Creates the catalog's pool if necessary, and returns the data pool. */
   ensurePools(author: string, dataPoolName: string | undefined): Promise<PoolId>;
+  /** Returns the pools that are tagged for file systems. */
+  listPools(): PoolId[];
   isPoolDeleted(pool: PoolId): boolean;
   /** Whether the pool has reached its quota or has a full OSD. */
   isPoolFull(pool: PoolId): boolean;

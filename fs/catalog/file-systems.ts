@@ -23,10 +23,10 @@ import {
   type FileSystemRecord,
   LEASE_WAIT_MS,
   type RootAttributes,
+  SECRET_SIZE,
   type Settings,
 } from "./record.ts";
 
-const SECRET_SIZE = 32;
 const RELEASE_POLL_MS = 100;
 const MAX_CONCURRENT_DELETES = 32;
 

@@ -17,9 +17,10 @@ import {
   u32,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { extendedRecord } from "../../cluster/wire/versioned.ts";
+import { extended, extendedRecord } from "../../cluster/wire/versioned.ts";
 import { checkName, FileSystemError, FS_SERVICE } from "./environment.ts";
 
+export const SECRET_SIZE = 32;
 export const MAX_CLIENT_RANGES = 64;
 const MAX_RANGE_LENGTH = 49;
 const MAX_ID = 2 ** 32 - 1;
@@ -29,6 +30,13 @@ const MAX_MODE = 0o7777;
 export const LEASE_MS = 3_000;
 /** How long another process waits for that lease to expire. Allows for 10% of clock drift. */
 export const LEASE_WAIT_MS = 3_300;
+
+/** The `server` of an owner that is a repair. No real server has this name. */
+export const REPAIR_SERVER = "(repair)";
+/** A repair increments the record's revision at this interval. */
+export const REPAIR_RENEW_MS = 5_000;
+/** A server evicts a repair after it has seen the same revision for this long. */
+export const REPAIR_TIMEOUT_MS = 60_000;
 
 const settings = record({
   /** The group of NFS servers that exports the file system. */
@@ -67,31 +75,38 @@ const owner = record({
 });
 export type Owner = TypeOf<typeof owner>;
 
+const recordFields = {
+  name: str,
+  id: str,
+  revision: u53,
+  createdMs: u53,
+  metadataPool: poolIdCodec,
+  dataPool: poolIdCodec,
+  /** Authenticates file handles (invariant F5). Never show it to users. */
+  secret: bytes,
+  /** The initial attributes of the root directory. */
+  root: rootAttributes,
+  settings,
+  /** The last server, unless it has released the file system. It may have crashed. */
+  owner: optional(owner),
+  /** A map epoch that has the pools, and by which all evicted owners were blocklisted. */
+  fenceEpoch: epochCodec,
+  /** The objects are being deleted. The record is deleted last. */
+  isRemoving: bool,
+};
+/** Set before the first call is served. It distinguishes a lost journal from a new one. */
+const isInitialized = optional(bool);
+
 /** A record is also the file system's `Layout`. */
-export const fileSystemRecord = extendedRecord(
-  {
-    name: str,
-    id: str,
-    revision: u53,
-    createdMs: u53,
-    metadataPool: poolIdCodec,
-    dataPool: poolIdCodec,
-    /** Authenticates file handles (invariant F5). Never show it to users. */
-    secret: bytes,
-    /** The initial attributes of the root directory. */
-    root: rootAttributes,
-    settings,
-    /** The last server, unless it has released the file system. It may have crashed. */
-    owner: optional(owner),
-    /** A map epoch that has the pools, and by which all evicted owners were blocklisted. */
-    fenceEpoch: epochCodec,
-    /** The objects are being deleted. The record is deleted last. */
-    isRemoving: bool,
-  },
-  {
-    /** Set before the first call is served. It distinguishes a lost journal from a new one. */
-    isInitialized: optional(bool),
-  },
+export const fileSystemRecord = extended(
+  extendedRecord(recordFields, { isInitialized }),
+  record({
+    ...recordFields,
+    isInitialized,
+    /** Selects the range of inode and object numbers. Each reset of the journal raises it. */
+    generation: optional(u32),
+  }),
+  ({ generation }) => generation !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 

@@ -1,104 +1,159 @@
-/**
- * A read-only consistency check, which any process can run while the server is active. It holds all
- * metadata in memory. It does not read file data, whose checksums the OSDs verify in deep scrubs.
- */
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { readSavedReplies } from "../store/journal.ts";
-import { inodeTable, journalAddress, type Layout, shardOf } from "../store/schema.ts";
-import { checkMetadata } from "./metadata.ts";
-import { checkObjects } from "./objects.ts";
-import type { Problem } from "./problems.ts";
-import { isDamage, withSnapshot } from "./snapshot.ts";
+/** Reports the paths of a file system that are damaged or unavailable, or depend on a PG. */
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { CheckContext, Finding } from "../../cluster/client/damage.ts";
+import {
+  dataAddress,
+  entryTable,
+  inodeTable,
+  journalAddress,
+  OBJECT_SIZE,
+  shardAddress,
+  shardOf,
+} from "../store/schema.ts";
+import { type Inspection, inspect, type Target } from "./inspection.ts";
+import type { Metadata, Problem } from "./metadata.ts";
+import { confirmFaults, type FaultyExtent, findFaultyExtents } from "./objects.ts";
+import { classifyFault } from "./snapshot.ts";
 
-export interface CheckProgress {
-  readonly phase: "metadata" | "objects";
-  /** The rows or objects that this phase has examined. */
-  readonly count: number;
-}
+type Details = Omit<Finding, "subject" | "location">;
 
-export interface CheckOptions {
-  readonly client: Pick<ClusterClient, "operate" | "list">;
-  readonly layout: Layout;
-  /** Makes the check reject with the signal's reason. */
-  readonly signal?: AbortSignal | undefined;
-  readonly onProgress?: ((progress: CheckProgress) => void) | undefined;
-}
-
-export interface CheckReport {
-  readonly inodeCount: number;
-  /** The data objects that files use. */
-  readonly objectCount: number;
-  readonly usedBytes: number;
-  /** 0 if the file system is consistent. */
-  readonly problemCount: number;
-  /** The first 1,000 problems. */
-  readonly problems: readonly Problem[];
-}
-
-export async function checkFileSystem(options: CheckOptions): Promise<CheckReport> {
-  const { layout, signal } = options;
-  const client = signal ? makeAbortable(options.client, signal) : options.client;
-  try {
-    // A server cannot start unless the saved replies decode.
-    for await (const _ of readSavedReplies(client, layout));
-    const { counters, problems, uses } = await withSnapshot(client, layout, async (snapshot) => {
-      const onPage = trackProgress(options, "metadata");
-      // The rows of later shards come from the journal.
-      const lastShard = shardOf(inodeTable(snapshot.counters.nextIno - 1));
-      for (let shard = 0; shard <= lastShard; shard++) await snapshot.loadShard(shard, onPage);
-      const { counters, problems } = snapshot;
-      return { counters, problems, uses: checkMetadata(snapshot) };
-    });
-    const onPage = trackProgress(options, "objects");
-    const objectCount = await checkObjects({ client, layout, problems, counters, uses, onPage });
-    const { inodeCount, usedBytes } = counters;
-    return {
-      inodeCount,
-      objectCount,
-      usedBytes,
-      problemCount: problems.count,
-      problems: problems.listed,
-    };
-  } catch (error) {
-    if (!isDamage(error)) throw error;
-    // Without the journal, the shards are not expected to be consistent.
-    const message = `object ${journalAddress(layout).object}: ${error.message}`;
-    const problems = [{ kind: "unreadable", message } as const];
-    return { inodeCount: 0, objectCount: 0, usedBytes: 0, problemCount: 1, problems };
-  }
-}
-
-function trackProgress({ onProgress }: CheckOptions, phase: CheckProgress["phase"]) {
-  let count = 0;
-  return (added: number): void => {
-    count += added;
-    onProgress?.({ phase, count });
-  };
-}
-
-/** Returns a client that abandons its requests when the signal aborts. */
-function makeAbortable(
-  client: CheckOptions["client"],
-  signal: AbortSignal,
-): CheckOptions["client"] {
-  const pending = new Set<(reason: unknown) => void>();
-  const rejectAll = (): void => {
-    for (const reject of pending) reject(signal.reason);
-  };
-  const send = <T>(request: () => Promise<T>) =>
-    new Promise<T>((resolve, reject) => {
-      signal.throwIfAborted();
-      signal.addEventListener("abort", rejectAll);
-      pending.add(reject);
-      void request()
-        .then(resolve, reject)
-        .then(() => {
-          pending.delete(reject);
-          if (pending.size === 0) signal.removeEventListener("abort", rejectAll);
-        });
-    });
+function describeFault(object: string, fault: FaultyExtent["fault"]): Details {
+  const advice = fault === "unfound" ? "; see kelp health" : "";
   return {
-    operate: (...parameters) => send(() => client.operate(...parameters)),
-    list: (...parameters) => send(() => client.list(...parameters)),
+    state: fault === "unavailable" ? fault : "damaged",
+    message: `${object} is ${fault}${advice}`,
   };
+}
+
+export function checkFileSystem(target: Target, context: CheckContext): Promise<void> {
+  return new FileSystemCheck(target, context).run();
+}
+
+class FileSystemCheck {
+  readonly #target: Target;
+  readonly #context: CheckContext;
+  /** An inode gets at most one finding of each state. */
+  readonly #reported = new Set<`${Finding["state"]} ${number}`>();
+  #hasRepair = false;
+
+  constructor(target: Target, context: CheckContext) {
+    this.#target = target;
+    this.#context = context;
+  }
+
+  async run(): Promise<void> {
+    if (this.#isSelected(journalAddress(this.#target)))
+      this.#report({ state: "dependent", message: "the journal is in this PG" });
+    const inspection = await inspect(this.#context, this.#target).catch(classifyFault);
+    if (inspection === undefined) return;
+    if (typeof inspection === "string")
+      return this.#report(describeFault("the journal", inspection));
+    const { metadata, shards, listingError } = inspection;
+    if (this.#context.isSelected) this.#reportDependents(metadata);
+    // The contents of an unreadable shard would look lost.
+    const isComplete = [...shards.values()].every((fault) => (fault ?? "missing") === "missing");
+    if (isComplete) this.#reportProblems(inspection);
+    else if (inspection.journalProblem)
+      this.#report({ state: "damaged", message: inspection.journalProblem });
+    this.#reportShards(inspection, isComplete);
+    await this.#reportData(inspection);
+    if (listingError && this.#hasRepair)
+      this.#report({
+        state: "unavailable",
+        message: `cannot search for orphans: ${listingError.message}`,
+      });
+  }
+
+  #reportDependents(metadata: Metadata): void {
+    const { snapshot, extents } = metadata;
+    const report = (ino: number, what: string) =>
+      this.#reportInode(metadata, ino, { state: "dependent", message: `${what} is in this PG` });
+    const affected = new Set<number>();
+    for (const { ino } of snapshot.listInodes()) {
+      if (!this.#isSelected(shardAddress(this.#target, shardOf(inodeTable(ino))))) continue;
+      affected.add(ino);
+      report(ino, "the inode");
+    }
+    for (const { ino, object } of extents.values())
+      if (this.#isSelected(dataAddress(this.#target, object))) report(ino, "file data");
+    for (const ino of affected) {
+      report(ino, "a parent directory");
+      for (const [, entry] of snapshot.listRows(entryTable(ino))) affected.add(entry.ino);
+    }
+  }
+
+  #reportProblems({ metadata, shards, journalProblem, orphanObjects }: Inspection): void {
+    const state = "damaged";
+    const report = ({ ino, ...details }: Problem) =>
+      ino === undefined
+        ? this.#report({ state, ...details })
+        : this.#reportInode(metadata, ino, { state, ...details });
+    if (journalProblem !== undefined) {
+      const repair = "reset the journal, which loses the changes since the last checkpoint";
+      this.#report({ state, message: journalProblem, repair });
+    }
+    for (const loss of metadata.losses) if (loss.repair) report(loss);
+    // A loss causes mismatches in intact files, which its repair also corrects.
+    if (!this.#hasRepair && ![...shards.values()].includes("missing"))
+      for (const mismatch of metadata.mismatches) report(mismatch);
+    for (const loss of metadata.losses) if (!loss.repair) report(loss);
+    const details = {
+      state,
+      message: "the data belongs to no file",
+      repair: "move it to lost+found",
+    } as const;
+    for (const object of orphanObjects.keys()) this.#report(details, `<object ${object}>`);
+  }
+
+  #reportShards({ metadata, shards }: Inspection, isRepairable: boolean): void {
+    const faulty = new Map<number, Details>();
+    const repair = isRepairable && { repair: "recreate the shard" };
+    for (const [shard, fault] of shards)
+      if (fault) faulty.set(shard, { ...describeFault(`shard ${shard}`, fault), ...repair });
+    const unnamed = new Map(faulty);
+    for (const { ino } of metadata.snapshot.listInodes()) {
+      const shard = shardOf(inodeTable(ino));
+      const details = faulty.get(shard);
+      if (details !== undefined) this.#reportInode(metadata, ino, details);
+      unnamed.delete(shard);
+    }
+    for (const [shard, details] of unnamed) this.#report(details, `<shard ${shard}>`);
+  }
+
+  async #reportData({ metadata, unverified, journalProblem }: Inspection): Promise<void> {
+    const visible = [...unverified].filter(
+      ({ ino, index }) => index * OBJECT_SIZE < (metadata.snapshot.findInode(ino)?.size ?? 0),
+    );
+    const suspects = await findFaultyExtents(this.#context, this.#target, visible);
+    const faulty = journalProblem
+      ? suspects
+      : await confirmFaults(this.#context, this.#target, suspects);
+    for (const { ino, index, fault } of faulty.sort((a, b) => a.ino - b.ino || a.index - b.index))
+      this.#reportInode(
+        metadata,
+        ino,
+        describeFault(`the data at offset ${index * OBJECT_SIZE}`, fault),
+      );
+  }
+
+  #reportInode(metadata: Metadata, ino: number, details: Details): void {
+    const key = `${details.state} ${ino}` as const;
+    const isFirstRepair = details.repair !== undefined && !this.#hasRepair;
+    if (this.#reported.has(key) && !isFirstRepair) return;
+    this.#reported.add(key);
+    for (const path of metadata.listPaths(ino)) this.#report(details, path);
+  }
+
+  #report(details: Details, path?: string): void {
+    this.#hasRepair ||= details.repair !== undefined;
+    this.#context.report({
+      subject: { kind: "file-system", name: this.#target.name },
+      location: path === undefined ? { type: "all" } : { type: "path", path },
+      ...details,
+    });
+  }
+
+  #isSelected({ pool, object }: ObjectAddress): boolean {
+    return this.#context.isSelected?.(pool, object) === true;
+  }
 }

@@ -1,6 +1,12 @@
-/** Checks that the tables in a snapshot agree with each other. */
+/**
+ * Makes the tables of a snapshot agree with each other, and lists what it had to change. A check
+ * discards the changes and a repair commits them, so a preview shows what the repair will do.
+ */
 import { hashName, KEYS_PER_HASH } from "../core/directories.ts";
+import { buildInode } from "../core/inodes.ts";
+import type { FileSystemOptions } from "../core/types.ts";
 import {
+  type ByteString,
   type DirectoryEntry,
   type Extent,
   entryTable,
@@ -8,6 +14,7 @@ import {
   GARBAGE_TABLE,
   type Inode,
   inodeTable,
+  MARKER,
   OBJECT_SIZE,
   ownerOf,
   RESERVED_TABLE,
@@ -21,143 +28,257 @@ export interface FileExtent extends Extent {
   readonly index: number;
 }
 
-/** The use of each data object that may exist, by object number. */
-export type ObjectUses = Map<number, FileExtent | "reserved" | "garbage">;
-
-/** Adds its findings to the snapshot's problems. */
-export function checkMetadata(snapshot: Snapshot): ObjectUses {
-  const { problems, counters } = snapshot;
-  const entryCounts = checkEntries(snapshot);
-  const reachable = findReachable(snapshot);
-  let inodeCount = 0;
-  for (const table of snapshot.listTables<Inode>("inodes")) {
-    for (const [ino, inode] of snapshot.listRows(table)) {
-      inodeCount += 1;
-      if (findInode(snapshot, inode.ino) !== inode)
-        problems.add("unreadable", `inode ${inode.ino} is stored under the wrong key`);
-      if (ino >= counters.nextIno) problems.add("counter", `inode ${ino} was never allocated`);
-      if (!reachable.has(ino))
-        problems.add("unreachable", `inode ${ino} has no path from the root`);
-      const check = inode.type === "directory" ? checkDirectory : checkFile;
-      check(snapshot, inode, entryCounts.get(ino) ?? 0);
-    }
-  }
-  problems.compare("counter", "the inode count", counters.inodeCount, inodeCount);
-  return checkObjectUses(snapshot);
+export interface Problem {
+  /** Undefined if the problem concerns the whole file system. */
+  readonly ino: number | undefined;
+  readonly message: string;
+  readonly repair?: string;
 }
 
-/** Returns the number of directory entries that refer to each inode. */
-function checkEntries(snapshot: Snapshot): Map<number, number> {
-  const { problems } = snapshot;
-  const entryCounts = new Map<number, number>();
-  for (const table of snapshot.listTables<DirectoryEntry>("entries")) {
-    const directory = ownerOf(table);
-    const hasDirectory = findInode(snapshot, directory)?.type === "directory";
-    const names = new Set<string>();
-    for (const [key, { name, ino }] of snapshot.listRows(table)) {
-      const report = (problem: string) =>
-        problems.add("entry", `entry ${quoteName(name)} of inode ${directory} ${problem}`);
-      if (!hasDirectory) report("is not in a directory");
-      if (key - (key % KEYS_PER_HASH) !== hashName(name)) report(`has the wrong key ${key}`);
-      if (names.has(name)) report("occurs twice");
-      if (findInode(snapshot, ino) === undefined) report(`refers to the missing inode ${ino}`);
-      names.add(name);
-      entryCounts.set(ino, (entryCounts.get(ino) ?? 0) + 1);
-    }
-  }
-  return entryCounts;
+interface Link {
+  readonly directory: number;
+  readonly name: ByteString;
 }
 
-function findReachable(snapshot: Snapshot): Set<number> {
-  const { problems, counters } = snapshot;
-  const root = findInode(snapshot, ROOT_INO);
-  if (root?.type === "directory")
-    problems.compare("parent", "the parent of the root", root.parent, ROOT_INO);
-  // The first server of a file system creates its root.
-  else if (counters.nextIno > ROOT_INO)
-    problems.add("unreachable", "the root directory is missing");
-  const reachable = new Set([ROOT_INO]);
-  for (const directory of reachable)
-    for (const [, { ino }] of snapshot.listRows(entryTable(directory))) reachable.add(ino);
-  return reachable;
-}
+export class Metadata {
+  readonly snapshot: Snapshot;
+  /** The problems that make data or names inaccessible. */
+  readonly losses: Problem[] = [];
+  /** The problems that cost no data, such as a wrong link count. */
+  readonly mismatches: Problem[] = [];
+  /** The inodes that are in no directory. */
+  readonly orphans = new Set<number>();
+  /** By object number. */
+  readonly extents = new Map<number, FileExtent>();
+  /** The lowest counters that fit the tables. */
+  readonly counters = { nextIno: ROOT_INO, nextObject: 0, inodeCount: 0, usedBytes: 0 };
+  readonly #links = new Map<number, Link[]>();
 
-function checkDirectory(snapshot: Snapshot, { ino, size, nlink }: Inode, entryCount: number): void {
-  const { problems } = snapshot;
-  let childCount = 0;
-  let linkCount = 2;
-  for (const [, entry] of snapshot.listRows(entryTable(ino))) {
-    childCount += 1;
-    const child = findInode(snapshot, entry.ino);
-    if (child?.type !== "directory") continue;
-    linkCount += 1;
-    problems.compare("parent", `the parent of directory ${child.ino}`, child.parent, ino);
-  }
-  problems.compare("directory-size", `the size of directory ${ino}`, size, childCount);
-  problems.compare("link-count", `the link count of directory ${ino}`, nlink, linkCount);
-  if (entryCount > (ino === ROOT_INO ? 0 : 1))
-    problems.add("link-count", `directory ${ino} has more than one path`);
-}
-
-function checkFile(snapshot: Snapshot, inode: Inode, entryCount: number): void {
-  const { problems } = snapshot;
-  const { ino, size, isTrimming } = inode;
-  problems.compare("link-count", `the link count of inode ${ino}`, inode.nlink, entryCount);
-  let usedBytes = 0;
-  for (const [index, { length }] of snapshot.listRows(extentTable(ino))) {
-    usedBytes += length;
-    const start = index * OBJECT_SIZE;
-    const awaitsTrim = isTrimming && start >= size;
-    if (length === 0 || length > OBJECT_SIZE)
-      problems.add("extent", `extent ${index} of inode ${ino} has the invalid length ${length}`);
-    else if (start + length > size && !awaitsTrim)
-      problems.add("extent", `extent ${index} of inode ${ino} ends beyond the file size ${size}`);
-  }
-  problems.compare("extent", `the used byte count of inode ${ino}`, inode.usedBytes, usedBytes);
-  if (isTrimming && snapshot.get(TRIM_TABLE, ino) === undefined)
-    problems.add("extent", `the unfinished truncation of inode ${ino} is not queued`);
-}
-
-/** Checks that each data object has only one use (invariant F4). */
-function checkObjectUses(snapshot: Snapshot): ObjectUses {
-  const { problems, counters } = snapshot;
-  const uses: ObjectUses = new Map();
-  const addUse = (object: number, use: FileExtent | "reserved" | "garbage"): void => {
-    const other = uses.get(object);
-    if (other === undefined) uses.set(object, use);
-    else
-      problems.add(
-        "extent",
-        `data object ${object} is both ${describeUse(other)} and ${describeUse(use)}`,
+  constructor(snapshot: Snapshot, root: FileSystemOptions["root"]) {
+    this.snapshot = snapshot;
+    for (const { table, key } of snapshot.corruptRows)
+      this.#addLoss(
+        table === inodeTable(key) ? key : ownerOf(table) || undefined,
+        "a metadata row is corrupt",
+        "remove the row",
       );
-    if (object >= counters.nextObject)
-      problems.add("counter", `data object ${object} was never allocated`);
-  };
-  let usedBytes = 0;
-  for (const table of snapshot.listTables<Extent>("extents")) {
-    const ino = ownerOf(table);
-    const inode = findInode(snapshot, ino);
-    const hasOwner = inode ? inode.type === "file" : snapshot.get(TRIM_TABLE, ino) !== undefined;
-    for (const [index, { object, length }] of snapshot.listRows(table)) {
-      if (!hasOwner) problems.add("extent", `extent ${index} of inode ${ino} belongs to no file`);
-      addUse(object, { object, length, ino, index });
-      usedBytes += length;
+    this.#restoreInodes(root);
+    this.#connectTree();
+    this.#collectExtents();
+    for (const inode of snapshot.listInodes()) {
+      this.counters.inodeCount += 1;
+      this.counters.nextIno = Math.max(this.counters.nextIno, inode.ino + 1);
+      if (inode.type === "directory") this.#fixDirectory(inode);
+      else this.#fixFile(inode);
+    }
+    for (const name of ["inodeCount", "usedBytes"] as const)
+      this.#compare(undefined, name, snapshot.counters[name], this.counters[name]);
+  }
+
+  /** Returns a path for each hard link. Below an orphan, a path starts with an inode number. */
+  listPaths(ino: number): string[] {
+    const links = this.#links.get(ino);
+    if (links === undefined) return [ino === ROOT_INO ? "/" : `<inode ${ino}>`];
+    return links.map((last) => {
+      const links = [last, ...this.#listAncestors(last)].reverse();
+      const { directory } = links[0] as Link;
+      const names = [
+        directory === ROOT_INO ? "" : `<inode ${directory}>`,
+        ...links.map(({ name }) => name),
+      ];
+      return Buffer.from(names.join("/"), "latin1").toString();
+    });
+  }
+
+  *#listAncestors({ directory }: Link): Generator<Link> {
+    const linkOf = (ino: number) => this.#links.get(ino)?.[0];
+    for (let link = linkOf(directory); link; link = linkOf(link.directory)) yield link;
+  }
+
+  /** Recreates each inode that a row refers to. Only root may access any surviving contents. */
+  #restoreInodes(root: FileSystemOptions["root"]): void {
+    const { snapshot } = this;
+    const restore = (
+      ino: number,
+      fields: Partial<Inode> & Pick<Inode, "type" | "mode">,
+      repair: string,
+    ) => {
+      if (snapshot.findInode(ino) !== undefined) return;
+      snapshot.putInode({ ...buildInode(ino, { uid: 0, gid: 0, ...fields }, 0n), ...fields });
+      this.#addLoss(ino, "the inode is missing", repair);
+    };
+    restore(ROOT_INO, { type: "directory", ...root }, "recreate the root directory");
+    for (const table of snapshot.listTables("entries"))
+      restore(ownerOf(table), { type: "directory", mode: 0o700 }, "recreate the directory");
+    for (const table of snapshot.listTables("extents"))
+      if (snapshot.get(TRIM_TABLE, ownerOf(table)) === undefined)
+        restore(ownerOf(table), { type: "file", mode: 0o600 }, "recreate the file");
+    // The name stays, so that the loss does not look like a deletion, for example to a backup tool.
+    const placeholder = { type: "file", mode: 0o444, size: 1, hasLostExtents: true } as const;
+    for (const table of snapshot.listTables<DirectoryEntry>("entries")) {
+      for (const [key, { ino }] of snapshot.listRows(table)) {
+        // An interrupted checkpoint can leave the entry of a removed file.
+        if (snapshot.findInode(ino) === undefined && snapshot.get(TRIM_TABLE, ino))
+          snapshot.set(table, key, undefined);
+        else restore(ino, placeholder, "replace it with an unreadable file that can be removed");
+      }
     }
   }
-  for (const [object] of snapshot.listRows(RESERVED_TABLE)) addUse(object, "reserved");
-  for (const [object] of snapshot.listRows(GARBAGE_TABLE)) addUse(object, "garbage");
-  problems.compare("counter", "the used byte count", counters.usedBytes, usedBytes);
-  return uses;
-}
 
-function findInode(snapshot: Snapshot, ino: number): Inode | undefined {
-  return snapshot.get(inodeTable(ino), ino);
-}
+  #connectTree(): void {
+    const { snapshot } = this;
+    this.#visit(ROOT_INO);
+    const unreached = [...snapshot.listInodes()].filter(({ ino }) => !this.#isReached(ino));
+    const children = new Set<number>();
+    for (const { ino } of unreached)
+      for (const [, entry] of snapshot.listRows(entryTable(ino))) children.add(entry.ino);
+    const tops = unreached.filter(({ ino }) => !children.has(ino));
+    // Directories that no top reaches are in or below a cycle.
+    const directories = unreached.filter(({ type }) => type === "directory");
+    for (const { ino, type } of [...tops, ...directories, ...unreached]) {
+      if (this.#isReached(ino)) continue;
+      this.orphans.add(ino);
+      this.#addLoss(ino, `the ${type} has lost its name`, "move it to lost+found");
+      if (type === "directory") this.#visit(ino);
+    }
+  }
 
-function describeUse(use: FileExtent | string): string {
-  return typeof use === "string" ? use : `extent ${use.index} of inode ${use.ino}`;
-}
+  #isReached(ino: number): boolean {
+    return ino === ROOT_INO || this.#links.has(ino) || this.orphans.has(ino);
+  }
 
-function quoteName(name: string): string {
-  return JSON.stringify(Buffer.from(name, "latin1").toString());
+  /** Records the links below a directory, and removes the entries that a tree cannot have. */
+  #visit(top: number): void {
+    const { snapshot } = this;
+    const directories = [top];
+    for (const directory of directories) {
+      const names = new Set<ByteString>();
+      for (const [key, { name, ino }] of snapshot.listRows(entryTable(directory))) {
+        const isDirectory = snapshot.findInode(ino)?.type === "directory";
+        const isMisplaced = key - (key % KEYS_PER_HASH) !== hashName(name);
+        if (isMisplaced || names.has(name) || (isDirectory && this.#isReached(ino))) {
+          snapshot.set(entryTable(directory), key, undefined);
+          const message = `the entry for inode ${ino} is ${isMisplaced ? "misplaced" : "a duplicate"}`;
+          this.#addLoss(directory, message, "remove the entry");
+          continue;
+        }
+        names.add(name);
+        const links = this.#links.get(ino);
+        if (links === undefined) this.#links.set(ino, [{ directory, name }]);
+        else links.push({ directory, name });
+        if (isDirectory) directories.push(ino);
+      }
+    }
+  }
+
+  /** Gives each data object a single use (invariant F4). An extent wins over the other uses. */
+  #collectExtents(): void {
+    const { snapshot, extents, counters } = this;
+    for (const table of snapshot.listTables<Extent>("extents")) {
+      const ino = ownerOf(table);
+      const isFile = (snapshot.findInode(ino)?.type ?? "file") === "file";
+      for (const [index, { object, length }] of snapshot.listRows(table)) {
+        counters.nextObject = Math.max(counters.nextObject, object + 1);
+        if (isFile && length > 0 && length <= OBJECT_SIZE && !extents.has(object)) {
+          extents.set(object, { object, length, ino, index });
+          counters.usedBytes += length;
+          continue;
+        }
+        snapshot.set(table, index, undefined);
+        this.#addLoss(ino, `extent ${index} is invalid`, "remove the extent");
+      }
+    }
+    this.#fixUnusedObjects();
+  }
+
+  #fixUnusedObjects(): void {
+    const { snapshot, extents, counters } = this;
+    for (const table of [RESERVED_TABLE, GARBAGE_TABLE]) {
+      for (const [object] of snapshot.listRows(table)) {
+        counters.nextObject = Math.max(counters.nextObject, object + 1);
+        const ino = extents.get(object)?.ino;
+        if (ino === undefined) continue;
+        snapshot.set(table, object, undefined);
+        this.mismatches.push({
+          ino,
+          message: `data object ${object} is marked as unused`,
+          repair: "keep it",
+        });
+      }
+    }
+  }
+
+  #fixDirectory(inode: Inode): void {
+    const { ino } = inode;
+    let size = 0;
+    let nlink = 2;
+    for (const [, entry] of this.snapshot.listRows(entryTable(ino))) {
+      size += 1;
+      if (this.snapshot.findInode(entry.ino)?.type === "directory") nlink += 1;
+    }
+    if (size < inode.size)
+      this.#addLoss(
+        ino,
+        `${inode.size - size} of ${inode.size} entries are missing`,
+        "keep the others",
+      );
+    this.#correct(inode, { size, nlink, parent: this.#links.get(ino)?.[0]?.directory ?? ROOT_INO });
+  }
+
+  #fixFile(inode: Inode): void {
+    const { snapshot } = this;
+    const { ino, isTrimming } = inode;
+    let { size, hasLostExtents } = inode;
+    let usedBytes = 0;
+    let visibleBytes = 0;
+    for (const [index, { length }] of snapshot.listRows(extentTable(ino))) {
+      usedBytes += length;
+      if (isTrimming && index * OBJECT_SIZE >= inode.size) continue;
+      visibleBytes += length;
+      size = Math.max(size, index * OBJECT_SIZE + length);
+    }
+    if (visibleBytes < size && usedBytes !== inode.usedBytes) {
+      hasLostExtents = true;
+      this.#addLoss(ino, "extents are missing", "keep the others");
+    } else if (visibleBytes < size && hasLostExtents)
+      this.losses.push({ ino, message: "data was lost; remove or replace the file" });
+    if (isTrimming && snapshot.get(TRIM_TABLE, ino) === undefined) {
+      snapshot.set(TRIM_TABLE, ino, MARKER);
+      this.mismatches.push({ ino, message: "a truncation is unfinished", repair: "finish it" });
+    }
+    const nlink = this.#links.get(ino)?.length ?? 1;
+    this.#correct(hasLostExtents ? { ...inode, hasLostExtents } : inode, {
+      size,
+      usedBytes,
+      nlink,
+    });
+  }
+
+  #correct(
+    inode: Inode,
+    expected: Partial<Record<"size" | "usedBytes" | "nlink" | "parent", number>>,
+  ): void {
+    for (const [name, value] of Object.entries(expected))
+      if (!this.#compare(inode.ino, name, inode[name as keyof typeof expected], value))
+        this.snapshot.putInode({ ...inode, ...expected });
+  }
+
+  #compare(
+    ino: number | undefined,
+    name: string,
+    stored: number | undefined,
+    expected: number,
+  ): boolean {
+    if (stored === expected) return true;
+    this.mismatches.push({
+      ino,
+      message: `${name} is ${stored}, expected ${expected}`,
+      repair: "correct it",
+    });
+    return false;
+  }
+
+  #addLoss(ino: number | undefined, message: string, repair: string): void {
+    this.losses.push({ ino, message, repair });
+  }
 }

@@ -1,152 +1,87 @@
 /** Compares the objects in the pools with an earlier snapshot of the metadata (invariant F4). */
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import { readUsage } from "../store/journal.ts";
+import type { CheckContext } from "../../cluster/client/damage.ts";
+import type { ListCursor } from "../../cluster/client/list-page.ts";
 import { checkResult, type StoreClient } from "../store/objects.ts";
-import {
-  type Counters,
-  dataAddress,
-  extentTable,
-  inodeTable,
-  journalAddress,
-  type Layout,
-  shardAddress,
-  shardOf,
-} from "../store/schema.ts";
-import type { FileExtent, ObjectUses } from "./metadata.ts";
-import type { Problems } from "./problems.ts";
-import { type Snapshot, withSnapshot } from "./snapshot.ts";
+import { dataAddress, extentTable, type Layout, parseObjectName } from "../store/schema.ts";
+import type { FileExtent } from "./metadata.ts";
+import { classifyFault, type Fault, withSnapshot } from "./snapshot.ts";
 
 /** Few enough extents to check before the server trims the journal. */
 const EXTENTS_PER_SNAPSHOT = 256;
 const MAX_CONCURRENT_REQUESTS = 32;
 
-export interface ObjectCheck {
-  readonly client: Pick<ClusterClient, "operate" | "list">;
-  readonly layout: Layout;
-  readonly problems: Problems;
-  /** The counters of the snapshot that `uses` comes from. */
-  readonly counters: Counters;
-  readonly uses: ObjectUses;
-  readonly onPage: (objectCount: number) => void;
+export interface FaultyExtent extends FileExtent {
+  readonly fault: Fault | "too short";
 }
 
-/** Returns the number of data objects that files use. */
-export async function checkObjects(check: ObjectCheck): Promise<number> {
-  const { client, layout, problems, uses } = check;
-  const unverified = new Set([...uses.values()].filter((use) => typeof use !== "string"));
-  const extentCount = unverified.size;
-  const unknown: ObjectAddress[] = [];
-  for await (const { address, size } of listObjects(check)) {
-    const object = parseNumber(address, layout, dataAddress);
-    const use = object === undefined ? undefined : uses.get(object);
-    if (use === undefined) unknown.push(address);
-    else if (typeof use !== "string" && size >= use.length) unverified.delete(use);
-  }
-  const latest = await readUsage(client, layout);
-  for (const address of unknown)
-    if (hasLeaked(check, address, latest))
-      problems.add(
-        "leaked-object",
-        `object ${address.object} in pool ${address.pool} is not in use`,
-      );
-  for (const remaining = [...unverified]; remaining.length > 0; ) {
-    const batch = remaining.splice(-EXTENTS_PER_SNAPSHOT);
-    const damaged = await withSnapshot(client, layout, (snapshot) =>
-      findDamaged(check, snapshot, batch),
-    );
-    for (const extent of damaged) reportDamaged(check, extent);
-  }
-  return extentCount;
-}
-
-async function* listObjects({ client, layout, onPage }: ObjectCheck) {
-  for (const pool of new Set([layout.metadataPool, layout.dataPool])) {
-    for (
-      let page = await client.list(pool);
-      ;
-      page = await client.list(pool, { cursor: page.cursor })
-    ) {
-      const objects = page.objects.filter(({ name }) => name.startsWith(`${layout.id}.`));
-      for (const { name, size } of objects) yield { address: { pool, object: name }, size };
-      onPage(objects.length);
-      if (page.cursor === undefined) break;
+/** Yields the objects of all file systems in a pool. */
+export async function* listObjects({ client, onProgress, signal }: CheckContext, pool: PoolId) {
+  let cursor: ListCursor | undefined;
+  do {
+    signal.throwIfAborted();
+    const page = await client.list(pool, cursor && { cursor });
+    for (const { name, size } of page.objects) {
+      const parsed = parseObjectName(name);
+      if (parsed !== undefined) yield { size, ...parsed };
     }
-  }
+    onProgress(page.objects.length);
+    cursor = page.cursor;
+  } while (cursor !== undefined);
 }
 
-/** An object without a use must be metadata, or data that was reserved after the snapshot. */
-function hasLeaked(
-  { layout, counters }: ObjectCheck,
-  address: ObjectAddress,
-  latest: Counters,
-): boolean {
-  const object = parseNumber(address, layout, dataAddress);
-  if (object !== undefined) return object < counters.nextObject || object >= latest.nextObject;
-  const shard = parseNumber(address, layout, shardAddress);
-  if (shard !== undefined) return shard > shardOf(inodeTable(latest.nextIno - 1));
-  return !isSameAddress(address, journalAddress(layout));
-}
-
-interface MeasuredExtent extends FileExtent {
-  /** Undefined if the object is missing. */
-  readonly size: number | undefined;
+/** Returns the extents whose objects cannot supply their data. */
+export async function findFaultyExtents(
+  { client, onProgress }: CheckContext,
+  layout: Layout,
+  extents: Iterable<FileExtent>,
+): Promise<FaultyExtent[]> {
+  const faulty: FaultyExtent[] = [];
+  await forEachConcurrently(extents, new Semaphore(MAX_CONCURRENT_REQUESTS), async (extent) => {
+    const fault = await findFault(client, layout, extent).catch(classifyFault);
+    if (fault !== undefined) faulty.push({ ...extent, fault });
+    onProgress(1);
+  });
+  return faulty;
 }
 
 /**
- * A listing also misses data that was truncated or removed after the first snapshot. An object is
+ * Drops the extents that a server has truncated or removed since the first snapshot. An object is
  * damaged only if it is too short while its extent does not change.
  */
-async function findDamaged(
-  { client, layout }: ObjectCheck,
-  snapshot: Snapshot,
-  extents: readonly FileExtent[],
-): Promise<MeasuredExtent[]> {
-  const slots = new Semaphore(MAX_CONCURRENT_REQUESTS);
-  const findRow = ({ ino, index }: FileExtent) => snapshot.get(extentTable(ino), index);
-  await forEachConcurrently(extents, slots, ({ ino, index }) =>
-    snapshot.loadRow(extentTable(ino), index),
-  );
-  await snapshot.catchUp();
-  const suspects = new Map<MeasuredExtent, object>();
-  await forEachConcurrently(extents, slots, async (extent) => {
-    const row = findRow(extent);
-    if (row === undefined) return;
-    const size = await readSize(client, dataAddress(layout, row.object));
-    if ((size ?? 0) < row.length) suspects.set({ ...extent, ...row, size }, row);
-  });
-  await snapshot.catchUp();
-  return [...suspects.keys()].filter((extent) => findRow(extent) === suspects.get(extent));
-}
-
-function reportDamaged(
-  { layout, problems }: ObjectCheck,
-  { object, length, ino, index, size }: MeasuredExtent,
-): void {
-  const subject = `object ${dataAddress(layout, object).object} (extent ${index} of inode ${ino})`;
-  if (size === undefined) problems.add("missing-object", `${subject} is missing`);
-  else problems.add("short-object", `${subject} has ${size} bytes, expected ${length}`);
-}
-
-/** Returns undefined if the object is absent or unfound. */
-async function readSize(client: StoreClient, address: ObjectAddress): Promise<number | undefined> {
-  const result = await client.operate(address, [{ type: "stat" }]);
-  if (result.type === "failed" && result.failure.code === "UNFOUND") return undefined;
-  const stat = checkResult(result, "NOT_FOUND")?.results[0];
-  return stat?.type === "stat" ? stat.size : undefined;
-}
-
-/** Returns the number for which `addressOf` gives this address, if there is one. */
-function parseNumber(
-  address: ObjectAddress,
+export async function confirmFaults(
+  context: CheckContext,
   layout: Layout,
-  addressOf: typeof dataAddress,
-): number | undefined {
-  const number = Number(address.object.slice(address.object.lastIndexOf(".") + 1));
-  return number >= 0 && isSameAddress(address, addressOf(layout, number)) ? number : undefined;
+  suspects: readonly FaultyExtent[],
+): Promise<FaultyExtent[]> {
+  const confirmed = suspects.filter(({ fault }) => fault === "unavailable");
+  const remaining = suspects.filter(({ fault }) => fault !== "unavailable");
+  while (remaining.length > 0) {
+    const batch = remaining.splice(-EXTENTS_PER_SNAPSHOT);
+    await withSnapshot(context.client, layout, async (snapshot) => {
+      const findRow = ({ ino, index }: FileExtent) => snapshot.get(extentTable(ino), index);
+      await forEachConcurrently(batch, new Semaphore(MAX_CONCURRENT_REQUESTS), ({ ino, index }) =>
+        snapshot.loadRow(extentTable(ino), index),
+      );
+      await snapshot.catchUp();
+      const rows = new Set(batch.flatMap((extent) => findRow(extent) ?? []));
+      const current = batch.filter(findRow).map((extent) => ({ ...extent, ...findRow(extent) }));
+      const faulty = await findFaultyExtents(context, layout, current);
+      await snapshot.catchUp();
+      for (const extent of faulty) {
+        const row = findRow(extent);
+        if (row !== undefined && rows.has(row)) confirmed.push(extent);
+      }
+    });
+  }
+  return confirmed;
 }
 
-function isSameAddress(left: ObjectAddress, right: ObjectAddress): boolean {
-  return left.pool === right.pool && left.object === right.object;
+async function findFault(client: StoreClient, layout: Layout, { object, length }: FileExtent) {
+  const result = await client.operate(dataAddress(layout, object), [{ type: "stat" }]);
+  const stat = checkResult(result, "NOT_FOUND")?.results[0];
+  if (stat?.type !== "stat") return "missing";
+  return stat.size < length ? "too short" : undefined;
 }

@@ -5,19 +5,27 @@
  * it (invariant F1). The shards can therefore be read at any time, provided that all records since
  * that checkpoint are applied on top.
  */
-import { EMPTY_BYTES, successorOf, toHex } from "../../cluster/base/bytes.ts";
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { isUnavailable } from "../../cluster/client/damage.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
-import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { FileError } from "../store/errors.ts";
-import { type JournalHead, readHead, readRecords } from "../store/journal.ts";
+import {
+  type JournalHead,
+  journalDamage,
+  type RowChange,
+  readHead,
+  readRecords,
+} from "../store/journal.ts";
 import { readRange, type StoreClient } from "../store/objects.ts";
 import {
   type Counters,
   codecOf,
   decodeKey,
   encodeKey,
+  type Inode,
+  inodeTable,
   kindOf,
   type Layout,
   shardAddress,
@@ -25,11 +33,20 @@ import {
   type Table,
   type TableKind,
 } from "../store/schema.ts";
-import { Problems } from "./problems.ts";
 
 const MAX_ATTEMPTS = 10;
 const ROWS_PER_READ = 2_000;
 const KEY_SIZE = 16;
+
+/** Why an object cannot be read. An unfound object cannot be written either. */
+export type Fault = "missing" | "unfound" | "unavailable";
+
+/** Rethrows an error that does not concern the object that was read. */
+export function classifyFault(error: unknown): Fault {
+  if (isUnavailable(error)) return "unavailable";
+  if (error instanceof FileError) return "unfound";
+  throw error;
+}
 
 /** The server has trimmed journal records that the snapshot still needed. */
 class JournalGap extends Error {}
@@ -53,23 +70,18 @@ export async function withSnapshot<T>(
   );
 }
 
-/** Whether an error means that stored data is lost or corrupt, rather than that a request failed. */
-export function isDamage(error: unknown): error is Error {
-  return (
-    error instanceof FileError ||
-    isClusterError(error, "STORE_CORRUPT") ||
-    error instanceof CodecError
-  );
-}
-
 /** The rows and counters are consistent after each `catchUp`. */
 export class Snapshot {
-  readonly problems = new Problems();
+  /** The stored rows that do not decode. The snapshot treats them as deleted. */
+  readonly corruptRows: Pick<RowChange, "table" | "key">[] = [];
   counters: Counters;
   readonly #client: StoreClient;
   readonly #layout: Layout;
   /** A row that the journal has deleted is undefined, so that loading a shard cannot restore it. */
   readonly #tables = new Map<Table, Map<number, object | undefined>>();
+  /** The keys of the rows that may differ from the shards. */
+  readonly #changed = new Map<Table, Set<number>>();
+  readonly #changedInodes = new Set<number>();
   #sequence: number;
 
   constructor(client: StoreClient, layout: Layout, { checkpoint, counters }: JournalHead) {
@@ -79,13 +91,54 @@ export class Snapshot {
     this.counters = counters;
   }
 
+  /** The last journal record that has been applied. */
+  get sequence(): number {
+    return this.#sequence;
+  }
+
   /** Returns the same object until a journal record replaces the row. */
   get<Row extends object>(table: Table<Row>, key: number): Row | undefined {
     return this.#tables.get(table)?.get(key) as Row | undefined;
   }
 
+  /** Changes only this copy. Undefined deletes the row. */
+  set<Row extends object>(table: Table<Row>, key: number, row: NoInfer<Row> | undefined): void {
+    this.#openTable(table).set(key, row);
+    this.#changed.set(table, (this.#changed.get(table) ?? new Set<number>()).add(key));
+  }
+
+  *listChanges(): Generator<RowChange> {
+    for (const [table, keys] of this.#changed)
+      for (const key of keys) yield { table, key, row: this.get(table, key) };
+  }
+
+  findInode(ino: number): Inode | undefined {
+    return this.get(inodeTable(ino), ino);
+  }
+
+  putInode(inode: Inode): void {
+    this.set(inodeTable(inode.ino), inode.ino, inode);
+    this.#changedInodes.add(inode.ino);
+  }
+
+  /** Updates the times of the inodes passed to `putInode`, so that clients drop their caches. */
+  touchChangedInodes(nowNs: bigint): void {
+    for (const ino of this.#changedInodes) {
+      const inode = this.findInode(ino) as Inode;
+      const mtimeNs = inode.type === "directory" ? nowNs : inode.mtimeNs;
+      this.putInode({ ...inode, mtimeNs, ctimeNs: nowNs });
+    }
+  }
+
+  *listInodes(): Generator<Inode> {
+    for (const table of this.listTables<Inode>("inodes"))
+      for (const [, inode] of this.listRows(table)) yield inode;
+  }
+
+  /** Yields the tables of a kind that have rows. */
   *listTables<Row extends object>(kind: TableKind): Generator<Table<Row>> {
-    for (const table of this.#tables.keys()) if (kindOf(table) === kind) yield table as Table<Row>;
+    for (const table of this.#tables.keys())
+      if (kindOf(table) === kind && !this.listRows(table).next().done) yield table as Table<Row>;
   }
 
   /** Yields keys and rows in no particular order. */
@@ -94,14 +147,17 @@ export class Snapshot {
       if (entry[1] !== undefined) yield entry as [number, Row];
   }
 
-  /** Loads all rows of a shard, and catches up after each page. */
-  async loadShard(shard: number, onPage: (rowCount: number) => void): Promise<void> {
+  /** Loads all rows of a shard, or returns why it cannot. Waits for `onPage` after each page. */
+  async loadShard(
+    shard: number,
+    onPage: (rowCount: number) => unknown,
+  ): Promise<Fault | undefined> {
     for (let from: Uint8Array = EMPTY_BYTES; ; ) {
-      const { rows, isComplete } = await this.#load(shard, { from });
-      await this.catchUp();
-      onPage(rows.length);
-      if (isComplete) return;
-      from = successorOf((rows.at(-1) as OmapEntry).key);
+      const page = await this.#load(shard, { from });
+      if (typeof page === "string") return page;
+      await onPage(page.rows.length);
+      if (page.isComplete) return undefined;
+      from = successorOf((page.rows.at(-1) as OmapEntry).key);
     }
   }
 
@@ -115,49 +171,49 @@ export class Snapshot {
   /** Applies the journal up to its current head. */
   async catchUp(): Promise<void> {
     const head = await readHead(this.#client, this.#layout);
-    this.counters = head.counters;
-    if (this.#sequence === head.sequence) return;
-    for await (const { sequence, changes } of readRecords(
-      this.#client,
-      this.#layout,
-      this.#sequence,
-    )) {
-      if (sequence !== this.#sequence + 1) break;
-      for (const { table, key, row } of changes) this.#openTable(table).set(key, row);
-      this.#sequence = sequence;
-      if (sequence === head.sequence) return;
-    }
+    const after = this.#sequence;
+    const missingCount = await this.applyRecords(head);
+    if (missingCount === 0) return;
     const { checkpoint } = await readHead(this.#client, this.#layout);
-    if (checkpoint > this.#sequence) throw new JournalGap();
-    throw new ClusterError("STORE_CORRUPT", `record ${this.#sequence + 1} is missing`);
+    throw checkpoint > after ? new JournalGap() : journalDamage(`lacks ${missingCount} records`);
+  }
+
+  /** Applies the readable records up to `head`, and returns the number of the others. */
+  async applyRecords(head: JournalHead): Promise<number> {
+    let missingCount = head.sequence - this.#sequence;
+    for await (const { changes } of readRecords(this.#client, this.#layout, this.#sequence, head)) {
+      for (const { table, key, row } of changes) this.set(table, key, row);
+      missingCount -= 1;
+    }
+    this.#sequence = head.sequence;
+    this.counters = head.counters;
+    return missingCount;
   }
 
   async #load(shard: number, range: { from: Uint8Array; until?: Uint8Array }) {
     const address = shardAddress(this.#layout, shard);
-    const report = (problem: string) =>
-      this.problems.add("unreadable", `object ${address.object}: ${problem}`);
-    try {
-      const page = await readRange(this.#client, address, { limit: ROWS_PER_READ, ...range });
-      for (const entry of page.rows)
-        if (!this.#addRow(shard, entry)) report(`row ${toHex(entry.key)} is corrupt`);
-      return page;
-    } catch (error) {
-      if (!(error instanceof FileError)) throw error;
-      report(error.message);
-      return { rows: [], isComplete: true };
-    }
+    const page = await readRange(this.#client, address, { limit: ROWS_PER_READ, ...range }).catch(
+      classifyFault,
+    );
+    if (typeof page === "object") for (const entry of page.rows) this.#addRow(shard, entry);
+    return page ?? "missing";
   }
 
-  /** Returns false if the entry is not a valid row of this shard. */
-  #addRow(shard: number, entry: OmapEntry): boolean {
-    if (entry.key.byteLength !== KEY_SIZE) return false;
+  /** Ignores a key that belongs to no table of this shard, because no server looks it up. */
+  #addRow(shard: number, entry: OmapEntry): void {
+    if (entry.key.byteLength !== KEY_SIZE) return;
     const { prefix, key } = decodeKey(entry.key);
     const table = prefix as Table;
-    if (kindOf(table) === undefined || shardOf(table) !== shard) return false;
+    if (kindOf(table) === undefined || shardOf(table) !== shard) return;
     const rows = this.#openTable(table);
+    if (rows.has(key)) return;
     const row = tryDecode(codecOf(table), entry.value);
-    if (!rows.has(key)) rows.set(key, row);
-    return row !== undefined;
+    if (row !== undefined && (kindOf(table) !== "inodes" || (row as Inode).ino === key))
+      rows.set(key, row);
+    else {
+      this.corruptRows.push({ table, key });
+      this.set(table, key, undefined);
+    }
   }
 
   #openTable(table: Table) {

@@ -49,6 +49,10 @@ export class FileSystemConnection extends ServiceConnection {
         return epoch;
       },
       ensurePools: (author, name) => this.ensurePools(author, name),
+      listPools: () =>
+        [...(client.map?.poolSettings ?? [])].flatMap(([pool, { application }]) =>
+          application === FS_SERVICE.application ? pool : [],
+        ),
       isPoolDeleted: (pool) =>
         client.map !== undefined && pool <= client.map.poolIdMax && !client.map.pools.has(pool),
       isPoolFull: (pool) => {

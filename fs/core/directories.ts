@@ -3,7 +3,7 @@
  * separate collisions. A key never changes, so it also serves as the READDIR cookie.
  */
 import { xxh64 } from "../../cluster/wire/checksum.ts";
-import { FileError } from "../store/errors.ts";
+import { DamageError, FileError } from "../store/errors.ts";
 import { type ByteString, entryTable, type Inode } from "../store/schema.ts";
 import type { Transaction } from "../store/transaction.ts";
 import { findInode, requireInode } from "./inodes.ts";
@@ -58,7 +58,7 @@ export function findSlot(transaction: Transaction, caller: Caller, location: Loc
     if (row.name !== name) continue;
     const inode = findInode(transaction, row.ino);
     if (inode !== undefined) return { directory, name, inode, key };
-    throw new FileError("IO", `directory ${directory.ino} refers to the missing inode ${row.ino}`);
+    throw new DamageError(`directory ${directory.ino} refers to the missing inode ${row.ino}`);
   }
   checkEntriesExist(transaction, directory);
   return { directory, name, inode: undefined, key: freeKey < until ? freeKey : undefined };
@@ -88,10 +88,10 @@ export function parentOf({ ino, parent = ino }: Inode): number {
   return parent;
 }
 
-/** A cached inode can outlive the loss of its shard, which would look like an empty directory. */
+/** A directory that has lost its entries must not look empty. */
 function checkEntriesExist(transaction: Transaction, { ino, size }: Inode): void {
   if (size > 0 && transaction.scan(entryTable(ino), { limit: 1 }).length === 0)
-    throw new FileError("IO", `the entries of directory ${ino} are missing`);
+    throw new DamageError(`the entries of directory ${ino} are missing`);
 }
 
 function openDirectory(transaction: Transaction, ino: number): Inode {

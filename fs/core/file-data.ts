@@ -7,14 +7,14 @@
  * Reads and writes share a lock per file, which a truncation takes exclusively. Writes that create
  * or extend an object also exclude each other. Removing a file takes no lock.
  */
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { ObjectLocks } from "../../cluster/base/object-locks.ts";
 import { type ByteRange, type ObjectRange, splitRange } from "../../cluster/client/striping.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
-import { FileError } from "../store/errors.ts";
+import { DamageError, FileError } from "../store/errors.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
-import { checkResult } from "../store/objects.ts";
+import { checkResult, isRefusal, isStall } from "../store/objects.ts";
 import {
   dataAddress,
   type Extent,
@@ -36,6 +36,7 @@ import type { ObjectAllocator } from "./object-allocator.ts";
 import { checkDataAccess, modeAfterWrite } from "./permissions.ts";
 import type { Caller, FileSystemOptions, Outcome, ReadResult } from "./types.ts";
 
+const MAX_CREATE_ATTEMPTS = 4;
 const ZEROS = new Uint8Array(OBJECT_SIZE);
 
 export interface FileDataOptions extends Pick<FileSystemOptions, "layout" | "quota"> {
@@ -73,7 +74,9 @@ export class FileData {
         checkDataAccess(caller, inode, "read");
         const length = Math.max(0, Math.min(maxLength, inode.size - offset));
         const ranges = [...splitRange({ offset, length }, OBJECT_SIZE)];
-        const extents = ranges.map(({ index }) => findExtent(transaction, inode, index));
+        const extents = ranges.map(({ index, offset, length }) =>
+          findExtent(transaction, inode, index, offset + length),
+        );
         return { inode, length, ranges, extents };
       });
       const reads = ranges.map((range, position) =>
@@ -107,7 +110,7 @@ export class FileData {
             ...range,
           });
         } catch (error) {
-          if (outcome.value === 0 || !(error instanceof FileError)) throw error;
+          if (outcome.value === 0 || !isFinal(error)) throw error;
           break;
         }
       }
@@ -130,10 +133,14 @@ export class FileData {
       });
       // Shortening the object only frees space, so the result does not matter.
       if (lastExtent)
-        await this.#operate(lastExtent.object, [
-          { type: "assertMinSize", size: lastExtent.length },
-          { type: "truncate", size: lastExtent.length },
-        ]);
+        await this.#store.fence
+          .write(this.#addressOf(lastExtent.object), [
+            { type: "assertMinSize", size: lastExtent.length },
+            { type: "truncate", size: lastExtent.length },
+          ])
+          .catch((error: unknown) => {
+            if (!isStall(error)) throw error;
+          });
       return outcome;
     });
   }
@@ -155,7 +162,9 @@ export class FileData {
     const { offset } = range;
     const length = Math.min(range.length, (extent?.length ?? 0) - offset);
     if (extent === undefined || length <= 0) return [ZEROS.subarray(0, range.length)];
-    const result = await this.#operate(extent.object, [{ type: "read", offset, length }]);
+    const address = this.#addressOf(extent.object);
+    await this.#store.fence.settle(address);
+    const result = await this.#store.client.operate(address, [{ type: "read", offset, length }]);
     const data = checkResult(result, "NOT_FOUND")?.data;
     if (data?.byteLength !== length) return await this.#throwMissing(ino, extent.object);
     return length === range.length ? [data] : [data, ZEROS.subarray(length, range.length)];
@@ -165,15 +174,27 @@ export class FileData {
     const { ino, index, offset, length } = write;
     const result = await this.#withLock(`${ino}.${index}`, "exclusive", async () => {
       const extent = await this.#store.transact((transaction) =>
-        findExtent(transaction, requireInode(transaction, ino), index),
+        findExtent(transaction, requireInode(transaction, ino), index, offset),
       );
       const isOverwrite = extent !== undefined && offset + length <= extent.length;
-      return isOverwrite ? extent : await this.#extend(write, extent);
+      if (isOverwrite) return extent;
+      return await (extent ? this.#extend(write, extent) : this.#createExtent(write));
     });
     if ("value" in result) return result;
     // Overwrites leave the extent as it is, so they run concurrently.
     await this.#writeData(write, result.object, [createWriteGuard(write, result)]);
     return await this.#options.modify(write.caller, (context) => commitWrite(context, write, 0));
+  }
+
+  /** Any object number will do, so new data can avoid an unavailable PG. */
+  async #createExtent(write: ObjectWrite): Promise<Outcome> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#extend(write, undefined);
+      } catch (error) {
+        if (!isRefusal(error) || attempt === MAX_CREATE_ATTEMPTS) throw error;
+      }
+    }
   }
 
   async #extend(write: ObjectWrite, previous: Extent | undefined): Promise<Outcome> {
@@ -204,15 +225,21 @@ export class FileData {
       });
     } catch (error) {
       endPending();
-      if (previous === undefined && error instanceof FileError) await allocator.discard([object]);
+      // After a timeout the object may still appear, so it stays reserved until the next tenure.
+      if (previous === undefined && isFinal(error)) await allocator.discard([object]);
       throw error;
     }
   }
 
+  /** Creates the object if there are no `firstSteps`. */
   async #writeData(write: ObjectWrite, object: number, firstSteps: readonly ObjectStep[]) {
     const { ino, offset, length, data } = write;
     const step = { type: "write", offset, length } as const;
-    const result = await this.#operate(object, [...firstSteps, step], data);
+    const { fence } = this.#store;
+    const address = this.#addressOf(object);
+    const result = await (firstSteps.length === 0
+      ? fence.create(address, [step], data)
+      : fence.write(address, [...firstSteps, step], data));
     const isTooShort = result.type === "failed" && result.failure.code === "MISMATCH";
     if (isTooShort || checkResult(result, "NOT_FOUND") === undefined)
       await this.#throwMissing(ino, object);
@@ -221,12 +248,12 @@ export class FileData {
   /** Throws STALE if the file has been removed meanwhile, and otherwise reports lost data. */
   async #throwMissing(ino: number, object: number): Promise<never> {
     await this.#store.transact((transaction) => requireInode(transaction, ino));
-    const name = dataAddress(this.#options.layout, object).object;
-    throw new FileError("IO", `object ${name} of inode ${ino} is missing or too short`);
+    const name = this.#addressOf(object).object;
+    throw new DamageError(`object ${name} of inode ${ino} is missing or too short`);
   }
 
-  #operate(object: number, steps: readonly ObjectStep[], data = EMPTY_BYTES) {
-    return this.#store.client.operate(dataAddress(this.#options.layout, object), steps, { data });
+  #addressOf(object: number) {
+    return dataAddress(this.#options.layout, object);
   }
 
   async #withLock<T>(name: string, mode: "shared" | "exclusive", body: () => Promise<T>) {
@@ -239,13 +266,22 @@ export class FileData {
   }
 }
 
-function findExtent(transaction: Transaction, { ino, usedBytes }: Inode, index: number) {
+/** Whether a failed write has left no operation in flight. */
+function isFinal(error: unknown): boolean {
+  return error instanceof FileError || isRefusal(error);
+}
+
+/** Throws if the first `length` bytes at this index include a hole that may have held data. */
+function findExtent(transaction: Transaction, inode: Inode, index: number, length: number) {
+  const { ino, usedBytes, hasLostExtents } = inode;
   const table = extentTable(ino);
   if (usedBytes === 0) transaction.assumeEmpty(table);
   const extent = transaction.get(table, index);
-  // A cached inode can outlive the loss of its shard, which would look like one large hole.
+  if (hasLostExtents && length > (extent?.length ?? 0))
+    throw new DamageError(`extent ${index} of inode ${ino} was lost`);
+  // A file that has lost its extents must not look like one large hole.
   if (extent === undefined && usedBytes > 0 && transaction.scan(table, { limit: 1 }).length === 0)
-    throw new FileError("IO", `the extents of inode ${ino} are missing`);
+    throw new DamageError(`the extents of inode ${ino} are missing`);
   return extent;
 }
 

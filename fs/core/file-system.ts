@@ -9,7 +9,7 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { TransientMap } from "../../cluster/base/transient-map.ts";
 import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import type { ByteRange } from "../../cluster/client/striping.ts";
-import { FileError } from "../store/errors.ts";
+import { DamageError, FileError } from "../store/errors.ts";
 import { MetadataStore } from "../store/metadata-store.ts";
 import type { Reply } from "../store/reply-cache.ts";
 import { type ByteString, type Counters, type Inode, ROOT_INO } from "../store/schema.ts";
@@ -40,8 +40,8 @@ import type {
   ReadResult,
 } from "./types.ts";
 
-/** Maximum inodes that all listings of a file system load at a time. */
-const MAX_CONCURRENT_LOADS = 32;
+/** Maximum inodes that a listing loads at a time. A shared limit would let one PG stall them all. */
+const MAX_CONCURRENT_LOADS = 16;
 const ERROR_LOG_INTERVAL_MS = 10_000;
 const NS_PER_MS = 1_000_000n;
 const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
@@ -52,7 +52,6 @@ export class FileSystem {
   readonly #allocator: ObjectAllocator;
   readonly #data: FileData;
   readonly #runningCalls = new TransientMap<ByteString, Promise<Outcome>>();
-  readonly #loadSlots = new Semaphore(MAX_CONCURRENT_LOADS);
   readonly #drained = new Waiters();
   #runningCount = 0;
   #isClosing = false;
@@ -68,7 +67,7 @@ export class FileSystem {
         const fields = { type: "directory", parent: ROOT_INO, ...options.root } as const;
         updateInode(context, allocateInode(context, fields), {});
       });
-      await fileSystem.#allocator.recover();
+      fileSystem.#allocator.scheduleCollection();
       return fileSystem;
     } catch (error) {
       fileSystem.abort(error);
@@ -104,9 +103,15 @@ export class FileSystem {
       return listing;
     // One transaction would load the uncached inodes one after another.
     const entries = [...listing.entries];
-    await forEachConcurrently(entries.entries(), this.#loadSlots, async ([position, entry]) => {
-      const inode = await this.#query((transaction) => findInode(transaction, entry.ino));
-      entries[position] = { inode, ...entry };
+    const slots = new Semaphore(MAX_CONCURRENT_LOADS);
+    await forEachConcurrently(entries.entries(), slots, async ([position, entry]) => {
+      try {
+        const inode = await this.#query((transaction) => findInode(transaction, entry.ino));
+        entries[position] = { inode, ...entry };
+      } catch (error) {
+        // A damaged inode is listed without attributes, so that its siblings remain accessible.
+        if (!(error instanceof DamageError)) throw error;
+      }
     });
     return { ...listing, entries };
   }
@@ -155,7 +160,7 @@ export class FileSystem {
     return this.#modifyOnce(caller, (context) => rename(context, from, to));
   }
 
-  /** Finishes the running calls. If this resolves, no object operation is in flight. */
+  /** Finishes the running calls. If this resolves, no write can still change a file. */
   async close(): Promise<void> {
     this.#isClosing = true;
     await this.#allocator.stop();
@@ -256,6 +261,7 @@ export class FileSystem {
     try {
       return await execute();
     } catch (error) {
+      if (error instanceof DamageError) this.#options.onDamage(error.message);
       if (error instanceof FileError && error.code === "IO") this.#logIoError(error);
       throw error;
     } finally {

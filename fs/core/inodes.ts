@@ -49,18 +49,21 @@ export function requireInode(transaction: Transaction, ino: number): Inode {
   return inode;
 }
 
+type InodeFields = Pick<
+  Inode,
+  "type" | "mode" | "uid" | "gid" | "parent" | "target" | "device" | "verifier"
+>;
+
 /** Returns an inode with a new number. The caller stores it with `updateInode`. */
-export function allocateInode(
-  { transaction, nowNs }: CallContext,
-  fields: Pick<
-    Inode,
-    "type" | "mode" | "uid" | "gid" | "parent" | "target" | "device" | "verifier"
-  >,
-): Inode {
-  const { type, mode, uid, gid, parent, target, device, verifier } = fields;
+export function allocateInode({ transaction, nowNs }: CallContext, fields: InodeFields): Inode {
   const ino = transaction.counters.nextIno++;
   transaction.counters.inodeCount += 1;
   if (ino % INODES_PER_TABLE === 0) transaction.assumeEmpty(inodeTable(ino));
+  return buildInode(ino, fields, nowNs);
+}
+
+export function buildInode(ino: number, fields: InodeFields, nowNs: bigint): Inode {
+  const { type, mode, uid, gid, parent, target, device, verifier } = fields;
   // The fields are in the codec's order, so that all inodes share one hidden class.
   return {
     ino,
@@ -127,6 +130,7 @@ function resize({ transaction, caller, nowNs }: CallContext, inode: Inode, size:
   checkDataAccess(caller, inode, "write");
   checkFileSize(size);
   const resized = { ...inode, size, mode: modeAfterWrite(caller, inode), mtimeNs: nowNs };
+  if (size === 0 && inode.hasLostExtents) resized.hasLostExtents = undefined;
   return size < inode.size && inode.usedBytes > 0 ? trim(transaction, resized) : resized;
 }
 

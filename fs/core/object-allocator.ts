@@ -9,9 +9,10 @@ import type { Timer } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { MetadataStore, StoreOptions } from "../store/metadata-store.ts";
-import { checkResult } from "../store/objects.ts";
+import { checkResult, succeedsWithin } from "../store/objects.ts";
 import {
   dataAddress,
+  END_KEY,
   GARBAGE_TABLE,
   MARKER,
   RESERVED_TABLE,
@@ -30,12 +31,22 @@ const MAX_THROTTLED_MS = 30_000;
 /** Lets the garbage of several calls accumulate. */
 const COLLECT_DELAY_MS = 500;
 const RETRY_DELAY_MS = 10_000;
+/** A collection defers a deletion or trim that takes longer, so that it delays no others. */
+const MAX_WAIT_MS = 1_000;
+const DELETE_TIMEOUT_MS = 10_000;
+/** Beyond this, each collection attempts the further tasks itself. */
+const MAX_DEFERRED_TASKS = 100_000;
 
 export class ObjectAllocator {
   readonly #store: MetadataStore;
   readonly #options: StoreOptions;
   readonly #isBusy: () => boolean;
   readonly #reserved: number[] = [];
+  /** Slow or failed tasks, by name. Collections skip them until a retry has succeeded. */
+  readonly #deferred = new Map<string, () => Promise<void>>();
+  /** Lower numbers were reserved by earlier servers. */
+  readonly #firstObject: number;
+  #retryTimer: Timer | undefined;
   #reserving: Promise<void> | undefined;
   #collecting: Promise<void> | undefined;
   #timer: Timer | undefined;
@@ -46,12 +57,7 @@ export class ObjectAllocator {
     this.#store = store;
     this.#options = options;
     this.#isBusy = isBusy;
-  }
-
-  /** Discards the reservations of earlier servers. Call this before `allocate`. */
-  async recover(): Promise<void> {
-    for await (const objects of this.#listBatches(RESERVED_TABLE)) await this.discard(objects);
-    this.scheduleCollection();
+    this.#firstObject = store.counters.nextObject;
   }
 
   /** Returns a reserved object, which the caller must move to an extent or discard. */
@@ -88,6 +94,7 @@ export class ObjectAllocator {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#timer?.cancel();
+    this.#retryTimer?.cancel();
     await this.#collecting;
   }
 
@@ -102,31 +109,61 @@ export class ObjectAllocator {
     this.#reserved.push(...objects);
   }
 
-  /** An unfound object or shard is skipped and retried later, so that it delays no others. */
   async #collect(): Promise<void> {
     const { clock, log } = this.#options;
     const throttledUntilMs = clock.nowMs() + MAX_THROTTLED_MS;
     this.#mayHaveGarbage = false;
     let error: unknown;
-    const onError = (cause: unknown): void => {
-      error ??= cause;
-    };
     try {
+      for await (const objects of this.#listBatches(RESERVED_TABLE, this.#firstObject))
+        await this.discard(objects);
       for await (const inos of this.#listBatches(TRIM_TABLE))
-        for (const ino of inos) await this.#trim(ino).catch(onError);
+        for (const ino of inos) await this.#attempt(`trim ${ino}`, () => this.#trim(ino));
       for await (const objects of this.#listBatches(GARBAGE_TABLE)) {
         const isThrottled = this.#isBusy() && clock.nowMs() < throttledUntilMs;
         const slots = new Semaphore(isThrottled ? 1 : MAX_CONCURRENT_DELETES);
-        await this.#delete(objects, slots, onError);
+        await this.#delete(objects, slots);
       }
     } catch (cause) {
-      onError(cause);
+      error = cause;
     }
     this.#timer = undefined;
     if (error !== undefined && !this.#isStopped) {
-      log.warn("cannot delete the data of removed files; will retry", { error });
+      log.warn("cannot collect garbage; will retry", { error });
       this.scheduleCollection(RETRY_DELAY_MS);
     } else if (this.#mayHaveGarbage) this.scheduleCollection();
+  }
+
+  /** Returns whether `task` has succeeded in time. Otherwise `retry` runs later, and may overlap it. */
+  async #attempt(name: string, task: () => Promise<void>, retry = task): Promise<boolean> {
+    if (this.#isStopped || this.#deferred.has(name)) return false;
+    if (await succeedsWithin(this.#options.clock, MAX_WAIT_MS, task())) return true;
+    if (this.#deferred.size < MAX_DEFERRED_TASKS) this.#deferred.set(name, retry);
+    this.#scheduleRetry();
+    return false;
+  }
+
+  #scheduleRetry(): void {
+    if (this.#isStopped || this.#deferred.size === 0) return;
+    this.#retryTimer ??= this.#options.clock.after(RETRY_DELAY_MS, () => void this.#retry());
+  }
+
+  async #retry(): Promise<void> {
+    const slots = new Semaphore(MAX_CONCURRENT_DELETES);
+    let error: unknown;
+    await forEachConcurrently(this.#deferred, slots, async ([name, task]) => {
+      try {
+        await task();
+        this.#deferred.delete(name);
+        this.scheduleCollection();
+      } catch (cause) {
+        error = cause;
+      }
+    });
+    if (error !== undefined && !this.#isStopped)
+      this.#options.log.warn("cannot delete the data of removed files; will retry", { error });
+    this.#retryTimer = undefined;
+    this.#scheduleRetry();
   }
 
   async #trim(ino: number): Promise<void> {
@@ -134,22 +171,33 @@ export class ObjectAllocator {
       isTrimming = await this.#store.transact((transaction) => continueTrim(transaction, ino));
   }
 
-  async #delete(objects: readonly number[], slots: Semaphore, onError: (error: unknown) => void) {
+  async #delete(objects: readonly number[], slots: Semaphore) {
     const deleted: number[] = [];
-    await forEachConcurrently(objects, slots, (object) =>
-      this.#store.client
-        .operate(dataAddress(this.#options.layout, object), [{ type: "remove" }])
-        .then((result) => checkResult(result, "NOT_FOUND"))
-        .then(() => deleted.push(object), onError),
-    );
+    await forEachConcurrently(objects, slots, async (object) => {
+      const task = () => this.#deleteObject(object);
+      const retry = () => task().then(() => this.#removeFromGarbage([object]));
+      if (await this.#attempt(`delete ${object}`, task, retry)) deleted.push(object);
+    });
+    await this.#removeFromGarbage(deleted);
+  }
+
+  async #removeFromGarbage(deleted: readonly number[]): Promise<void> {
     await this.#store.transact((transaction) => {
       for (const object of deleted) transaction.delete(GARBAGE_TABLE, object);
     });
   }
 
-  async *#listBatches(table: Table): AsyncGenerator<number[]> {
+  /** Object numbers are never reused, so a deletion is harmless if it executes late. */
+  async #deleteObject(object: number): Promise<void> {
+    const address = dataAddress(this.#options.layout, object);
+    const options = { timeoutMs: DELETE_TIMEOUT_MS };
+    const result = await this.#store.client.operate(address, [{ type: "remove" }], options);
+    checkResult(result, "NOT_FOUND");
+  }
+
+  async *#listBatches(table: Table, until = END_KEY): AsyncGenerator<number[]> {
     for (let from = 0; !this.#isStopped; ) {
-      const range = { from, limit: BATCH_SIZE };
+      const range = { from, until, limit: BATCH_SIZE };
       const rows = await this.#store.transact((transaction) => transaction.scan(table, range));
       const keys = rows.map(({ key }) => key);
       if (keys.length > 0) yield keys;

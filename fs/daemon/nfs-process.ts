@@ -2,6 +2,7 @@
 import { readFile, readlink } from "node:fs/promises";
 import { createServer } from "node:net";
 import { hostname, networkInterfaces } from "node:os";
+import { createDamageReporter } from "../../cluster/client/damage-reports.ts";
 import { processIo } from "../../cluster/client/service-connection.ts";
 import {
   announceService,
@@ -62,6 +63,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     log,
     fail,
     label: `nfs on ${host}`,
+    reportDamage: createDamageReporter({ client: zookeeper, role: "nfs", log }),
   });
   shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });
   await connection.client.ready();

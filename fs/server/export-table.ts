@@ -7,6 +7,7 @@
 import { ClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
+import { FileSystemError } from "../catalog/environment.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
 import { type FileSystemRecord, LEASE_MS } from "../catalog/record.ts";
 import type { ExportTable } from "../nfs/exports.ts";
@@ -116,14 +117,22 @@ export class CatalogExports implements ExportTable {
     this.#hasLookups = false;
     // Creating the first file system creates the pool, which this server's map may not show yet.
     if (hasLookups && findPool() === undefined) await syncMap();
-    return await this.#fileSystems.list();
+    return await this.#fileSystems.list().catch(async (error: unknown) => {
+      // Clients would retransmit forever. Their handles work again once the catalog is restored.
+      if (error instanceof FileSystemError && (await this.#fileSystems.catalog.isMissing()))
+        throw new FileError("IO", error.message);
+      throw error;
+    });
   }
 
   #apply(records: readonly FileSystemRecord[], sentAtMs: number): void {
     this.#currentUntilMs = sentAtMs + LEASE_MS;
-    const ids = new Set(records.map(({ id }) => id));
+    const byId = new Map(records.map((record) => [record.id, record]));
     for (const [id, removed] of this.#exports) {
-      if (ids.has(id)) continue;
+      // A restored record can have another name or secret.
+      const record = byId.get(id);
+      if (record?.name === removed.name && Buffer.compare(record.secret, removed.secret) === 0)
+        continue;
       removed.close(new FileError("STALE"));
       this.#exports.delete(id);
       this.#removals.delete(id);

@@ -1,7 +1,12 @@
 /** One file system as an active server sees it. Starts a new tenure whenever one is needed. */
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import { type FileSystemRecord, isExportedBy } from "../catalog/record.ts";
+import {
+  type FileSystemRecord,
+  isExportedBy,
+  REPAIR_SERVER,
+  REPAIR_TIMEOUT_MS,
+} from "../catalog/record.ts";
 import type { FileSystem } from "../core/file-system.ts";
 import type { Capacity, Export, ExportOptions } from "../nfs/exports.ts";
 import { FileError } from "../store/errors.ts";
@@ -30,6 +35,7 @@ export class ServedExport implements Export {
   #record: FileSystemRecord;
   #tenure: Tenure | undefined;
   #retryAtMs = Number.NEGATIVE_INFINITY;
+  #repairTimeoutAtMs = Number.NEGATIVE_INFINITY;
   #retryDelayMs = MIN_RETRY_MS;
   #hasServed = false;
   /** The error that ended the last tenure, until a later one opens the file system. */
@@ -44,6 +50,7 @@ export class ServedExport implements Export {
     this.writeVerifier = BigInt(record.createdMs);
     this.#context = context;
     this.#record = record;
+    this.#yieldToRepair();
   }
 
   get options(): ExportOptions {
@@ -58,7 +65,8 @@ export class ServedExport implements Export {
   get isTakenOver(): boolean {
     const { name } = this.#context;
     const isLost = this.#hasServed && this.openFileSystem === undefined;
-    return isLost && (this.#record.owner?.server ?? name) !== name;
+    const server = this.#record.owner?.server ?? name;
+    return isLost && server !== name && server !== REPAIR_SERVER;
   }
 
   get openFileSystem(): FileSystem | undefined {
@@ -97,14 +105,17 @@ export class ServedExport implements Export {
   /** Applies the result of a read of the catalog that began at `sentAtMs`. */
   update(record: FileSystemRecord, sentAtMs: number): void {
     // The NFS server caches the parsed client list for as long as the array stays the same.
-    if (record.revision !== this.#record.revision) this.#record = record;
+    const previous = this.#record;
+    if (record.revision !== previous.revision) this.#record = record;
     this.#hasServed &&= this.isExported;
     if (!this.isExported) this.#failure = undefined;
     this.#tenure?.observe(this.#record, sentAtMs);
+    if (this.#record !== previous) this.#yieldToRepair();
     if (this.#isReleasing || this.#findRefusal() !== undefined) {
       this.#tenure?.release();
       this.#changed.wakeAll();
-    } else if (sentAtMs >= this.#retryAtMs) this.#tenure ??= this.#startTenure();
+    } else if (sentAtMs >= Math.max(this.#retryAtMs, this.#repairTimeoutAtMs))
+      this.#tenure ??= this.#startTenure();
   }
 
   /** Finishes the running calls and releases the file system. New calls wait until `close`. */
@@ -121,12 +132,25 @@ export class ServedExport implements Export {
     this.#changed.wakeAll();
   }
 
+  /** Called for each new revision. Calls wait during a repair, and a tenure starts right after it. */
+  #yieldToRepair(): void {
+    this.#repairTimeoutAtMs = Number.NEGATIVE_INFINITY;
+    if (this.#record.owner?.server !== REPAIR_SERVER) return;
+    this.#repairTimeoutAtMs = this.#context.environment.clock.nowMs() + REPAIR_TIMEOUT_MS;
+    this.#retryAtMs = Number.NEGATIVE_INFINITY;
+    this.#retryDelayMs = MIN_RETRY_MS;
+    this.#failure = undefined;
+  }
+
   #startTenure(): Tenure {
-    const { clock, log } = this.#context.environment;
+    const { clock, log, reportDamage } = this.#context.environment;
+    const onDamage = (message: string) =>
+      reportDamage?.({ kind: "file-system", name: this.name }, message);
     this.#retryAtMs = clock.nowMs() + this.#retryDelayMs;
     this.#retryDelayMs = Math.min(this.#retryDelayMs * 2, MAX_RETRY_MS);
     let openedAtMs = Number.POSITIVE_INFINITY;
     return new Tenure(this.#context, this.#record, {
+      onDamage,
       onOpen: () => {
         log.info(`serving file system ${this.name}`);
         this.#hasServed = true;
@@ -145,6 +169,7 @@ export class ServedExport implements Export {
         this.#changed.wakeAll();
         if (error === undefined) return log.info(`stopped serving file system ${this.name}`);
         log.warn(`cannot serve file system ${this.name}`, { error });
+        if (isClusterError(error, "STORE_CORRUPT")) onDamage(error.message);
         this.#context.onTenureFailure?.();
       },
     });

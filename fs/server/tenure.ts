@@ -17,8 +17,11 @@ import {
   LEASE_MS,
   LEASE_WAIT_MS,
   laterEpoch,
+  REPAIR_SERVER,
 } from "../catalog/record.ts";
+import { writeRecordCopy } from "../catalog/record-copy.ts";
 import { FileSystem } from "../core/file-system.ts";
+import { isStall } from "../store/objects.ts";
 import type { PageCache } from "../store/page-cache.ts";
 
 /** A release that takes longer is abandoned. Less than the deadline of a process's shutdown. */
@@ -41,6 +44,7 @@ export interface ServerContext {
 
 export interface TenureEvents {
   readonly onOpen: () => void;
+  readonly onDamage: (message: string) => void;
   /** `error` is undefined if the tenure ended on request. */
   readonly onEnd: (error: unknown) => void;
 }
@@ -67,6 +71,8 @@ export class Tenure {
     this.#events = events;
     this.#session = openLockClient();
     this.#client = guardClient(this.#session.client, (error) => {
+      // The caller decides. A timeout of the journal or the catalog still ends the tenure.
+      if (isStall(error)) throw error;
       this.abandon(error);
       throw this.#ended.signal.reason;
     });
@@ -102,6 +108,7 @@ export class Tenure {
   release(): void {
     if (this.#stopping.isReleased) return;
     this.#stopping.release();
+    this.#leaseChanged.wakeAll();
     const timer = this.#context.environment.clock.after(RELEASE_TIMEOUT_MS, () =>
       this.abandon(new ClusterError("TIMEOUT", `the release took over ${RELEASE_TIMEOUT_MS} ms`)),
     );
@@ -142,12 +149,12 @@ export class Tenure {
       isFull: () => isPoolFull(metadataPool),
       waitForLease: this.#waitForLease,
       onFailure: this.abandon,
+      onDamage: this.#events.onDamage,
     });
-    if (!isInitialized) await this.#markInitialized(fileSystem);
-    this.#fileSystem = fileSystem;
-    if (!this.#stopping.isReleased) this.#events.onOpen();
-    await this.#stopping.released;
-    if (this.#ended.signal.aborted) return fileSystem.abort(this.#ended.signal.reason);
+    await this.#serve(fileSystem).catch((error: unknown) => {
+      fileSystem.abort(error);
+      throw error;
+    });
     await fileSystem.close();
     this.#phase = "releasing";
     await this.#catalog.update(this.#record, (record) =>
@@ -155,12 +162,21 @@ export class Tenure {
     );
   }
 
-  async #markInitialized(fileSystem: FileSystem): Promise<void> {
-    try {
+  /** Accepts calls until the release, and keeps the journal's copy of the record up to date. */
+  async #serve(fileSystem: FileSystem): Promise<void> {
+    if (!this.#record.isInitialized)
       await this.#catalog.update(this.#record, (record) => ({ ...record, isInitialized: true }));
-    } catch (error) {
-      fileSystem.abort(error);
-      throw error;
+    let copied = this.#record;
+    await writeRecordCopy(this.#client, copied);
+    this.#fileSystem = fileSystem;
+    if (!this.#stopping.isReleased) this.#events.onOpen();
+    for (;;) {
+      this.#ended.signal.throwIfAborted();
+      if (copied.revision !== this.#record.revision) {
+        copied = this.#record;
+        await writeRecordCopy(this.#client, copied);
+      } else if (this.#stopping.isReleased) return;
+      else await this.#leaseChanged.wait();
     }
   }
 
@@ -169,9 +185,12 @@ export class Tenure {
     const { environment, name: server, group, confirmLeadership } = this.#context;
     const { clock, log, label, blocklist } = environment;
     const owner = { client: this.#session.name, server, label };
+    const { revision } = this.#record;
     await this.#client.waitForEpoch(this.#record.fenceEpoch);
     for (let record = await this.#catalog.require(this.#record); isExportedBy(group, record); ) {
       const { name, owner: predecessor } = record;
+      if (predecessor?.server === REPAIR_SERVER && record.revision !== revision)
+        throw new ClusterError("INTERRUPTED", `file system ${name} is being repaired`);
       // Confirm after the read, so that the predecessor cannot be a later leader of this group.
       await confirmLeadership(this.#ended.signal);
       this.#ended.signal.throwIfAborted();

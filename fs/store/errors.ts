@@ -32,3 +32,10 @@ export class FileError extends Error {
     this.code = code;
   }
 }
+
+/** An I/O error that is caused by a missing or corrupt object. The server reports it as damage. */
+export class DamageError extends FileError {
+  constructor(message: string) {
+    super("IO", message);
+  }
+}

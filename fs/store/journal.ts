@@ -4,13 +4,15 @@
  * A record is an omap entry with a batch of transactions: the rows that they changed, and the
  * replies to the calls that caused them. One record is written at a time, and transactions that
  * arrive meanwhile share the next. A checkpoint marks the records that the shards contain, and
- * copies their replies to an entry that outlives them.
+ * copies their replies to an entry that outlives them. It also updates the list of the shards that
+ * must exist (invariant F7).
  */
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { ALLOW_WHEN_FULL } from "../../cluster/client/class/space.ts";
-import type { ObjectStep } from "../../cluster/message/osd-op.ts";
+import { MAX_OMAP_ENTRIES, type ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   type Codec,
   decode,
@@ -18,10 +20,11 @@ import {
   list,
   record,
   type TypeOf,
+  tryDecode,
   u53,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { checkResult, readRange, type StoreClient } from "./objects.ts";
+import { readAttributes, readRange, type StoreClient } from "./objects.ts";
 import { type Reply, type ReplyGroup, replyCodec } from "./reply-cache.ts";
 import {
   type Counters,
@@ -31,9 +34,12 @@ import {
   END_KEY,
   encodeKey,
   INITIAL_COUNTERS,
+  inodeTable,
   journalAddress,
   type Layout,
   measureRow,
+  shardAddress,
+  shardOf,
   type Table,
 } from "./schema.ts";
 
@@ -45,6 +51,8 @@ const REPLY_BYTES = 160;
 const READ_PAGE_SIZE = 2_000;
 const RECORD_PREFIX = 1;
 const REPLIES_PREFIX = 2;
+const SHARD_PREFIX = 3;
+const ASSERT_EXISTS = { type: "assertExists" } as const;
 
 export interface RowChange {
   readonly table: Table;
@@ -85,20 +93,39 @@ export interface JournalHead {
   readonly counters: Counters;
   /** The shards contain the changes of all records up to this one. */
   readonly checkpoint: number;
+  /** False if the last checkpoint was written by a build that did not list the shards. */
+  readonly hasShardList: boolean;
+}
+
+export const EMPTY_HEAD: JournalHead = {
+  sequence: 0,
+  counters: INITIAL_COUNTERS,
+  checkpoint: 0,
+  hasShardList: true,
+};
+
+/** The shards that have been created (true) or emptied (false). */
+export type ShardListChanges = ReadonlyMap<number, boolean>;
+
+export function journalDamage(problem: string): ClusterError {
+  return new ClusterError("STORE_CORRUPT", `the journal ${problem}`);
 }
 
 export async function readHead(client: StoreClient, layout: Layout): Promise<JournalHead> {
-  const result = await client.operate(journalAddress(layout), [{ type: "getAttributes" }]);
-  const first = checkResult(result, "NOT_FOUND")?.results[0];
-  const attributes = first?.type === "attributes" ? first.attributes : undefined;
-  const head = attributes?.get("head");
-  // Starting with new counters would reuse object numbers, and overwrite the surviving data.
-  if (head === undefined && layout.isInitialized)
-    throw new ClusterError("STORE_CORRUPT", "the journal is missing; restore a backup");
-  const checkpoint = attributes?.get("checkpoint");
+  const attributes = await readAttributes(client, journalAddress(layout));
+  const stored = attributes?.get("head");
+  if (attributes === undefined || stored === undefined) {
+    // Starting with new counters would reuse object numbers, and overwrite the surviving data.
+    if (layout.isInitialized) throw journalDamage("is missing");
+    return EMPTY_HEAD;
+  }
+  const head = tryDecode(headAttribute, stored);
+  if (head === undefined) throw journalDamage("has a corrupt head");
+  const checkpoint = attributes.get("checkpoint");
   return {
     checkpoint: checkpoint ? decode(u53, checkpoint) : 0,
-    ...(head ? decode(headAttribute, head) : { sequence: 0, counters: INITIAL_COUNTERS }),
+    hasShardList: checkpoint === undefined || attributes.has("hasShardList"),
+    ...head,
   };
 }
 
@@ -106,26 +133,64 @@ export async function readUsage(client: StoreClient, layout: Layout): Promise<Co
   return (await readHead(client, layout)).counters;
 }
 
-/** Yields the stored records whose sequence number exceeds `after`. */
-export function readRecords(client: StoreClient, layout: Layout, after: number) {
-  return readEntries(client, layout, RECORD_PREFIX, after);
+/**
+ * Yields the records after sequence number `after`, up to the head. Skips corrupt records, so the
+ * caller must check for gaps.
+ */
+export async function* readRecords(
+  client: StoreClient,
+  layout: Layout,
+  after: number,
+  head: JournalHead,
+) {
+  if (after >= head.sequence) return;
+  const range = { from: after + 1, until: head.sequence + 1 };
+  for await (const { key, value } of readEntries(client, layout, RECORD_PREFIX, range)) {
+    const record = tryDecode(journalRecord, value);
+    if (record !== undefined) yield { sequence: key, ...record };
+  }
 }
 
-/** Yields the replies that each checkpoint has saved, as a record without changes. */
-export function readSavedReplies(client: StoreClient, layout: Layout) {
-  return readEntries(client, layout, REPLIES_PREFIX, 0);
+/** Yields the replies that each checkpoint has saved. */
+export async function* readSavedReplies(client: StoreClient, layout: Layout) {
+  for await (const { key, value } of readEntries(client, layout, REPLIES_PREFIX)) {
+    const record = tryDecode(journalRecord, value);
+    if (record === undefined) throw journalDamage(`has corrupt replies at checkpoint ${key}`);
+    yield { sequence: key, replies: record.replies };
+  }
 }
 
-async function* readEntries(client: StoreClient, layout: Layout, prefix: number, after: number) {
-  const until = encodeKey(prefix, END_KEY);
-  for (let sequence = after; ; ) {
-    const range = { from: encodeKey(prefix, sequence + 1), until, limit: READ_PAGE_SIZE };
-    const { rows, isComplete } = await readRange(client, journalAddress(layout), range);
-    for (const { key, value } of rows) {
-      sequence = decodeKey(key).key;
-      yield { sequence, ...decode(journalRecord, value) };
+/** Returns the shards that must exist. All rows of other shards are in the journal. */
+export async function readShardList(client: StoreClient, layout: Layout, head: JournalHead) {
+  const shards = new Set<number>();
+  if (head.hasShardList) {
+    for await (const { key } of readEntries(client, layout, SHARD_PREFIX)) shards.add(key);
+    return shards;
+  }
+  // Shard 0 holds the root, so it is never empty.
+  shards.add(0);
+  for (let shard = 1; shard <= shardOf(inodeTable(head.counters.nextIno - 1)); shard++)
+    if (await readAttributes(client, shardAddress(layout, shard))) shards.add(shard);
+  return shards;
+}
+
+async function* readEntries(
+  client: StoreClient,
+  layout: Layout,
+  prefix: number,
+  keys = { from: 0, until: END_KEY },
+) {
+  const until = encodeKey(prefix, keys.until);
+  for (let next = keys.from; ; ) {
+    const range = { from: encodeKey(prefix, next), until, limit: READ_PAGE_SIZE };
+    const page = await readRange(client, journalAddress(layout), range);
+    if (page === undefined && layout.isInitialized) throw journalDamage("is missing");
+    for (const row of page?.rows ?? []) {
+      const { key } = decodeKey(row.key);
+      yield { key, value: row.value };
+      next = key + 1;
     }
-    if (isComplete) return;
+    if (page?.isComplete !== false) return;
   }
 }
 
@@ -157,8 +222,11 @@ export class Journal {
   #openBatch: Batch | undefined;
   #durableSequence: number;
   #checkpoint: number;
+  /** Each record is conditional on the stored head, so it cannot recreate a lost journal. */
+  #storedHead: Uint8Array | undefined;
 
-  constructor(options: JournalOptions, { sequence, checkpoint }: JournalHead) {
+  constructor(options: JournalOptions, { sequence, counters, checkpoint }: JournalHead) {
+    this.#storedHead = sequence === 0 ? undefined : encode(headAttribute, { sequence, counters });
     this.#options = options;
     this.#durableSequence = sequence;
     this.#checkpoint = checkpoint;
@@ -194,19 +262,28 @@ export class Journal {
    * Records a checkpoint with its replies. Records stay for one more checkpoint, so that a
    * consistency check can follow the journal.
    */
-  async checkpoint(sequence: number, replies: readonly Reply[]): Promise<void> {
-    const until = encodeKey(RECORD_PREFIX, this.#checkpoint + 1);
+  async checkpoint(
+    sequence: number,
+    replies: readonly Reply[],
+    shards: ShardListChanges,
+  ): Promise<void> {
     await this.#write([
-      { type: "setAttributes", attributes: new Map([["checkpoint", encode(u53, sequence)]]) },
+      ASSERT_EXISTS,
+      setAttribute("checkpoint", encode(u53, sequence)),
+      ...updateShardList(shards),
       storeReplies(sequence, replies),
-      { type: "removeRange", from: encodeKey(RECORD_PREFIX, 0), until },
+      removeEntries(RECORD_PREFIX, this.#checkpoint + 1),
     ]);
     this.#checkpoint = sequence;
   }
 
   /** Replaces the saved replies of an earlier checkpoint. */
   rewriteReplies({ checkpoint, replies }: ReplyGroup): Promise<void> {
-    return this.#write([storeReplies(checkpoint, replies)]);
+    return this.#write([ASSERT_EXISTS, storeReplies(checkpoint, replies)]);
+  }
+
+  saveShardList(shards: Iterable<number>): Promise<void> {
+    return this.#write([ASSERT_EXISTS, ...replaceShardList(shards)]);
   }
 
   stop(): void {
@@ -224,23 +301,114 @@ export class Journal {
   async #drain(): Promise<void> {
     for (let batch = this.#batches[0]; batch !== undefined; batch = this.#batches[0]) {
       if (batch === this.#openBatch) this.closeBatch();
-      const key = encodeKey(RECORD_PREFIX, batch.sequence);
+      const head = encode(headAttribute, batch);
       await this.#write([
-        { type: "setAttributes", attributes: new Map([["head", encode(headAttribute, batch)]]) },
-        { type: "setRows", rows: [{ key, value: encode(journalRecord, batch) }] },
+        { type: "compareAttribute", name: "head", value: this.#storedHead },
+        setAttribute("head", head),
+        storeRecord(batch.sequence, batch),
       ]);
+      this.#storedHead = head;
       this.#durableSequence = batch.sequence;
       this.#batches.shift();
       batch.settled.release();
     }
   }
 
-  /** The journal is bounded, and removing files needs it, so a full cluster accepts these writes. */
-  async #write(steps: readonly ObjectStep[]): Promise<void> {
-    const { client, layout } = this.#options;
-    const result = await client.operate(journalAddress(layout), [...steps, ALLOW_WHEN_FULL]);
-    if (result.type === "done") return;
-    throw new ClusterError("REMOTE_FAILED", `cannot write the journal: ${result.failure.detail}`);
+  #write(steps: readonly ObjectStep[]): Promise<void> {
+    return writeJournal(this.#options.client, this.#options.layout, steps);
+  }
+}
+
+export interface RepairTransaction {
+  /** The sequence number that precedes the new records. */
+  readonly after: number;
+  /** Discards all earlier records and replies, and creates the journal if necessary. */
+  readonly isReset: boolean;
+  readonly changes: Iterable<RowChange>;
+  readonly counters: Counters;
+  readonly shards: Iterable<number>;
+}
+
+/** Commits changes of any size atomically: their records are invisible until the head moves. */
+export async function commitRepair(
+  client: StoreClient,
+  layout: Layout,
+  repair: RepairTransaction,
+): Promise<void> {
+  const { after, isReset, counters } = repair;
+  const guards = isReset ? [] : [ASSERT_EXISTS];
+  let sequence = after;
+  for (const changes of splitChanges(repair.changes))
+    await writeJournal(client, layout, [
+      ...guards,
+      storeRecord(++sequence, { changes, replies: [] }),
+    ]);
+  const reset = [
+    setAttribute("checkpoint", encode(u53, after)),
+    removeEntries(RECORD_PREFIX, after + 1),
+    removeEntries(REPLIES_PREFIX),
+  ];
+  await writeJournal(client, layout, [
+    ...(isReset ? reset : guards),
+    ...replaceShardList(repair.shards),
+    setAttribute("head", encode(headAttribute, { sequence, counters })),
+  ]);
+}
+
+function* splitChanges(changes: Iterable<RowChange>): Generator<RowChange[]> {
+  const batch: RowChange[] = [];
+  let bytes = 0;
+  for (const change of changes) {
+    batch.push(change);
+    bytes += measureRow(change.row);
+    if (bytes < MAX_BATCH_BYTES) continue;
+    yield batch.splice(0);
+    bytes = 0;
+  }
+  yield batch;
+}
+
+/** The journal is bounded, and removing files needs it, so a full cluster accepts these writes. */
+export async function writeJournal(
+  client: StoreClient,
+  layout: Layout,
+  steps: readonly ObjectStep[],
+): Promise<void> {
+  const result = await client.operate(journalAddress(layout), [...steps, ALLOW_WHEN_FULL]);
+  if (result.type === "done") return;
+  const { code, detail } = result.failure;
+  if (code === "NOT_FOUND" || code === "MISMATCH") throw journalDamage("is missing or outdated");
+  throw new ClusterError("REMOTE_FAILED", `cannot write the journal: ${detail}`);
+}
+
+function setAttribute(name: string, value: Uint8Array): ObjectStep {
+  return { type: "setAttributes", attributes: new Map([[name, value]]) };
+}
+
+function removeEntries(prefix: number, until = END_KEY): ObjectStep {
+  return { type: "removeRange", from: encodeKey(prefix, 0), until: encodeKey(prefix, until) };
+}
+
+function storeRecord(sequence: number, record: JournalRecord): ObjectStep {
+  const key = encodeKey(RECORD_PREFIX, sequence);
+  return { type: "setRows", rows: [{ key, value: encode(journalRecord, record) }] };
+}
+
+function replaceShardList(shards: Iterable<number>): ObjectStep[] {
+  const changes = new Map(Array.from(shards, (shard) => [shard, true]));
+  return [removeEntries(SHARD_PREFIX), ...updateShardList(changes)];
+}
+
+function* updateShardList(changes: ShardListChanges): Generator<ObjectStep> {
+  const added: Uint8Array[] = [];
+  const removed: Uint8Array[] = [];
+  for (const [shard, exists] of changes)
+    (exists ? added : removed).push(encodeKey(SHARD_PREFIX, shard));
+  yield setAttribute("hasShardList", EMPTY_BYTES);
+  while (removed.length > 0) yield { type: "removeRows", keys: removed.splice(-MAX_OMAP_ENTRIES) };
+  while (added.length > 0) {
+    const rows = added.splice(-MAX_OMAP_ENTRIES).map((key) => ({ key, value: EMPTY_BYTES }));
+    yield { type: "setRows", rows };
   }
 }
 

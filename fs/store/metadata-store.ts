@@ -3,33 +3,45 @@
  *
  * A transaction takes effect in memory at once, so the next one need not wait for the journal. Its
  * result is withheld until everything that it read or wrote is durable. Changed rows stay in memory
- * until a checkpoint has written them to the shards.
+ * until a checkpoint has written them to the shards. If a shard is unavailable, the checkpoint
+ * journals its rows again, so that it does not hold up changes to other shards.
  */
+
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
 import { FileError } from "./errors.ts";
 import {
   Journal,
   type JournalHead,
   type JournalRecord,
+  journalDamage,
   measureRecord,
+  type RowChange,
   readHead,
   readRecords,
   readSavedReplies,
+  readShardList,
 } from "./journal.ts";
-import type { StoreClient } from "./objects.ts";
+import { isStall, type StoreClient } from "./objects.ts";
 import { findKeyPosition, type Page, type PageCache, PageIndex, setRow } from "./page-cache.ts";
 import { type Reply, ReplyCache } from "./reply-cache.ts";
-import type { ByteString, Counters, Layout, Table } from "./schema.ts";
-import { type DirtyRows, readPage, writeShards } from "./shards.ts";
+import { type ByteString, type Counters, type Layout, shardOf, type Table } from "./schema.ts";
+import { type DirtyRows, Shards } from "./shards.ts";
 import { CacheMiss, Transaction } from "./transaction.ts";
+import { WriteFence } from "./write-fence.ts";
 
 /** A checkpoint starts when this much has been journaled, or CHECKPOINT_DELAY_MS after a change. */
 const CHECKPOINT_BYTES = 2 << 20;
 const CHECKPOINT_DELAY_MS = 5_000;
 /** Above this size, changes wait for a checkpoint. This bounds memory and replay time. */
 const MAX_UNFLUSHED_BYTES = 4 << 20;
+/** Changes to lagging shards wait once a checkpoint has carried this much over to the next. */
+const THROTTLE_CARRIED_BYTES = 1 << 20;
+/** Above this size, all changes wait. */
+const MAX_CARRIED_BYTES = 16 << 20;
 
 export interface StoreOptions {
   readonly client: StoreClient;
@@ -42,11 +54,16 @@ export interface StoreOptions {
   readonly waitForLease: () => Promise<void> | undefined;
   /** Called when the store stops after an error. Operations may still be in flight. */
   readonly onFailure: (error: unknown) => void;
+  /** Called when a shard or data object turns out to be missing or corrupt. */
+  readonly onDamage: (message: string) => void;
 }
 
 export class MetadataStore {
-  /** Stops the store if any operation rejects, even a read, and sends nothing afterwards. */
+  /** For shards and data. It does not wait for an unavailable PG, because calls hold memory. */
   readonly client: StoreClient;
+  readonly fence: WriteFence;
+  readonly #shards: Shards;
+  readonly #checkpointEnded = new Waiters();
   readonly #replies = new ReplyCache();
   readonly #options: StoreOptions;
   readonly #journal: Journal;
@@ -58,6 +75,8 @@ export class MetadataStore {
   /** The changes that the running checkpoint writes. */
   #flushing: DirtyRows | undefined;
   #unflushedBytes = 0;
+  /** The size of the rows that the last checkpoint could not write. */
+  #carriedBytes = 0;
   #checkpointCount = 0;
   #runningCheckpoint: Promise<void> | undefined;
   #checkpointTimer: Timer | undefined;
@@ -67,38 +86,37 @@ export class MetadataStore {
   static async open(options: StoreOptions): Promise<MetadataStore> {
     const { client, layout, clock } = options;
     const head = await readHead(client, layout);
-    const store = new MetadataStore(options, head);
+    const shards = await readShardList(client, layout, head);
+    const store = new MetadataStore(options, head, shards);
+    if (!head.hasShardList) await store.#journal.saveShardList(shards);
     for await (const { sequence, replies } of readSavedReplies(client, layout)) {
       store.#replies.add(replies);
       store.#replies.closeGroup(sequence, clock.nowMs());
     }
     let missingCount = head.sequence - head.checkpoint;
-    for await (const record of readRecords(client, layout, head.checkpoint)) {
+    for await (const record of readRecords(client, layout, head.checkpoint, head)) {
       store.#apply(record);
       missingCount -= 1;
     }
-    if (missingCount !== 0)
-      throw new ClusterError("STORE_CORRUPT", `the journal lacks ${missingCount} records`);
+    if (missingCount !== 0) throw journalDamage(`lacks ${missingCount} records`);
     store.#scheduleCheckpoint();
     return store;
   }
 
-  private constructor(options: StoreOptions, head: JournalHead) {
+  private constructor(options: StoreOptions, head: JournalHead, shards: Set<number>) {
     this.#options = options;
     this.#counters = head.counters;
     this.#pages = new PageIndex(options.cache);
     this.client = {
-      operate: async (address, steps, operateOptions) => {
-        this.#throwIfStopped();
-        try {
-          return await options.client.operate(address, steps, operateOptions);
-        } catch (error) {
-          this.#fail(error);
-          throw error;
-        }
-      },
+      operate: (address, steps, options) =>
+        this.#operate(address, steps, { failFast: true, ...options }),
     };
-    this.#journal = new Journal({ ...options, client: this.client, onFailure: this.#fail }, head);
+    this.fence = new WriteFence(this.client, this.#fail);
+    this.#shards = new Shards({ ...options, client: this.client, fence: this.fence }, shards);
+    this.#journal = new Journal(
+      { ...options, client: { operate: this.#operate }, onFailure: this.#fail },
+      head,
+    );
   }
 
   get counters(): Counters {
@@ -129,8 +147,9 @@ export class MetadataStore {
           continue;
         }
         const isChange = transaction.changes.length + transaction.replies.length > 0;
-        if (isChange && this.#unflushedBytes >= MAX_UNFLUSHED_BYTES) {
-          await this.#startCheckpoint();
+        const backlog = isChange ? this.#waitForBacklog(transaction) : undefined;
+        if (backlog !== undefined) {
+          await backlog;
           continue;
         }
         await this.#confirm(isChange ? this.#commit(transaction) : transaction.readSequence);
@@ -142,12 +161,16 @@ export class MetadataStore {
     }
   }
 
-  /** Writes all changes to the shards, and stops. No transaction may be running. */
+  /** Runs a last checkpoint and stops. Rejects if a timed-out write may still execute. */
   async close(): Promise<void> {
-    while (this.#unflushedBytes > 0 && this.#stopReason === undefined)
-      await this.#startCheckpoint();
-    this.#throwIfStopped();
+    do {
+      if (this.#isDirty) await this.#startCheckpoint();
+      await this.#shards.waitForWriters();
+      this.#throwIfStopped();
+    } while (this.#unflushedBytes > 0 || this.#runningCheckpoint !== undefined);
     this.stop(undefined);
+    if (!this.fence.isSettled)
+      throw new ClusterError("TIMEOUT", "the outcome of an earlier write is unknown");
   }
 
   stop(cause: unknown): void {
@@ -156,7 +179,34 @@ export class MetadataStore {
     this.#checkpointTimer?.cancel();
     this.#journal.stop();
     this.#pages.clear();
+    this.#checkpointEnded.wakeAll();
   }
+
+  get #isDirty(): boolean {
+    return this.#unflushedBytes + this.#carriedBytes > 0;
+  }
+
+  /** Returns undefined if the journal has room. Throws if only a lagging shard can make room. */
+  #waitForBacklog({ changes }: Transaction): Promise<void> | undefined {
+    if (this.#unflushedBytes >= MAX_UNFLUSHED_BYTES) return this.#startCheckpoint();
+    if (this.#carriedBytes < THROTTLE_CARRIED_BYTES) return undefined;
+    const isLagging = changes.some(({ table }) => this.#shards.isLagging(shardOf(table)));
+    if (!isLagging && this.#carriedBytes < MAX_CARRIED_BYTES) return undefined;
+    throw new PgUnavailableError("a shard is not accepting changes", async (signal) => {
+      if (this.#isDirty && this.#stopReason === undefined) await this.#checkpointEnded.wait(signal);
+    });
+  }
+
+  /** Stops the store after any error but a stall, and sends nothing once it has stopped. */
+  readonly #operate: StoreClient["operate"] = async (address, steps, options) => {
+    this.#throwIfStopped();
+    try {
+      return await this.#options.client.operate(address, steps, options);
+    } catch (error) {
+      if (!isStall(error)) this.#fail(error);
+      throw error;
+    }
+  };
 
   readonly #fail = (error: unknown): void => {
     if (this.#stopReason !== undefined) return;
@@ -187,11 +237,16 @@ export class MetadataStore {
   #apply(record: JournalRecord): void {
     for (const change of record.changes) {
       const { table, key, row } = change;
-      this.#dirty.set(table, (this.#dirty.get(table) ?? new Map()).set(key, change));
+      this.#markDirty(change);
       this.#pages.update(table, key, row, this.#journal.lastSequence);
     }
     this.#replies.add(record.replies);
     this.#unflushedBytes += measureRecord(record);
+  }
+
+  #markDirty(change: RowChange): void {
+    const { table, key } = change;
+    this.#dirty.set(table, (this.#dirty.get(table) ?? new Map()).set(key, change));
   }
 
   async #loadAndPin({ table, key, pageStart }: CacheMiss): Promise<Page> {
@@ -215,7 +270,7 @@ export class MetadataStore {
 
   async #load(table: Table, from: number, until: number): Promise<void> {
     const checkpointCount = this.#checkpointCount;
-    const page = await readPage(this.client, this.#options.layout, { table, from, until });
+    const page = await this.#shards.readPage(table, from, until);
     this.#throwIfStopped();
     // The read may have missed changes that a checkpoint has since dropped from memory.
     if (checkpointCount !== this.#checkpointCount) return;
@@ -234,7 +289,7 @@ export class MetadataStore {
   }
 
   #scheduleCheckpoint(): void {
-    if (this.#runningCheckpoint || this.#stopReason || this.#unflushedBytes === 0) return;
+    if (this.#runningCheckpoint || this.#stopReason || !this.#isDirty) return;
     const start = () => void this.#startCheckpoint();
     if (this.#unflushedBytes >= CHECKPOINT_BYTES) start();
     else this.#checkpointTimer ??= this.#options.clock.after(CHECKPOINT_DELAY_MS, start);
@@ -246,13 +301,15 @@ export class MetadataStore {
     this.#checkpointTimer = undefined;
     this.#runningCheckpoint ??= this.#checkpoint().then(() => {
       this.#runningCheckpoint = undefined;
+      this.#checkpointEnded.wakeAll();
       this.#scheduleCheckpoint();
     }, this.#fail);
     return this.#runningCheckpoint;
   }
 
   async #checkpoint(): Promise<void> {
-    const { layout, clock, maxReplies } = this.#options;
+    const { clock, maxReplies } = this.#options;
+    const { nextIno } = this.#counters;
     this.#journal.closeBatch();
     const sequence = this.#journal.lastSequence;
     const bytes = this.#unflushedBytes;
@@ -260,12 +317,26 @@ export class MetadataStore {
     this.#flushing = this.#dirty;
     this.#dirty = new Map();
     await this.#journal.untilSettled(sequence);
-    await writeShards(this.client, layout, this.#flushing);
-    await this.#journal.checkpoint(sequence, replies);
+    const { unwritten, listChanges } = await this.#shards.write(this.#flushing, nextIno);
+    if (unwritten.length > 0) await this.#carryOver(unwritten);
+    await this.#journal.checkpoint(sequence, replies, listChanges);
+    await this.#shards.deleteEmptied(listChanges);
     for (const group of this.#replies.evict(clock.nowMs(), maxReplies()))
       await this.#journal.rewriteReplies(group);
     this.#flushing = undefined;
     this.#checkpointCount += 1;
     this.#unflushedBytes -= bytes;
+    this.#carriedBytes = measureRecord({ changes: unwritten, replies: [] });
+  }
+
+  /** Resolves once each row, or a newer version of it, is durable in a record after the checkpoint. */
+  async #carryOver(changes: readonly RowChange[]): Promise<void> {
+    this.#throwIfStopped();
+    for (const change of changes) {
+      if (this.#dirty.get(change.table)?.has(change.key)) continue;
+      this.#journal.append({ changes: [change], replies: [] }, this.#counters);
+      this.#markDirty(change);
+    }
+    await this.#journal.untilSettled(this.#journal.lastSequence);
   }
 }

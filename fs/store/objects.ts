@@ -1,4 +1,8 @@
 /** Object operations with the file system's error handling. */
+
+import type { Clock } from "../../cluster/base/clock.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import { createChecks } from "../../cluster/client/service.ts";
 import { FileError } from "./errors.ts";
@@ -10,12 +14,42 @@ const checks = createChecks({
 });
 export const { checkResult } = checks;
 
-/** Reads omap entries. A missing object has none. */
+/** Reads omap entries. Returns undefined if the object is missing. */
 export async function readRange(
   client: StoreClient,
   address: ObjectAddress,
   range: { readonly from: Uint8Array; readonly until?: Uint8Array; readonly limit: number },
 ) {
   const result = await client.operate(address, [{ type: "getRange", ...range }]);
-  return checkResult(result, "NOT_FOUND") ? checks.rowsOf(result) : { rows: [], isComplete: true };
+  return checkResult(result, "NOT_FOUND") && checks.rowsOf(result);
+}
+
+/** Returns undefined if the object is missing. */
+export async function readAttributes(client: StoreClient, address: ObjectAddress) {
+  const result = await client.operate(address, [{ type: "getAttributes" }]);
+  const first = checkResult(result, "NOT_FOUND")?.results[0];
+  return first?.type === "attributes" ? first.attributes : undefined;
+}
+
+/** Whether an operation failed only because its PG is slow or unavailable. */
+export function isStall(error: unknown): boolean {
+  return isRefusal(error) || isClusterError(error, "TIMEOUT");
+}
+
+/** Whether an operation has stalled and will certainly never execute. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof PgUnavailableError || isClusterError(error, "OVERLOADED");
+}
+
+/** Returns whether `task` succeeds in time. A slower task keeps running. Errors are discarded. */
+export function succeedsWithin(clock: Clock, timeoutMs: number, task: Promise<unknown>) {
+  return new Promise<boolean>((resolve) => {
+    const timer = clock.after(timeoutMs, () => resolve(false));
+    void task
+      .then(
+        () => resolve(true),
+        () => resolve(false),
+      )
+      .then(() => timer.cancel());
+  });
 }

@@ -1,7 +1,7 @@
 /**
  * The stored format of a file system.
  *
- *   ID.journal    recent transactions, and the replies to recent calls (see journal.ts)
+ *   ID.journal    recent transactions and replies, and the list of shards (see journal.ts)
  *   ID.shard.N    the tables of 4,096 consecutive inodes, as omap entries
  *   ID.data.N     up to 1 MiB of one file
  *
@@ -23,7 +23,7 @@ import {
   u53,
   u64,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 
 export const ROOT_INO = 1;
 export const OBJECT_SIZE = 1 << 20;
@@ -54,7 +54,7 @@ export const byteString: Codec<ByteString> = {
   minSize: 4,
 };
 
-const inode = record({
+const inodeFields = {
   ino: u53,
   type: oneOf("file", "directory", "block", "character", "symlink", "socket", "fifo"),
   /** The permission, setuid, setgid and sticky bits. */
@@ -78,17 +78,21 @@ const inode = record({
   device: optional(record({ major: u32, minor: u32 })),
   /** Identifies the exclusive CREATE that made the file, until its attributes are first set. */
   verifier: optional(u64),
+};
+const inode = extendedRecord(inodeFields, {
+  /** Set by a repair if extents were lost. Reading a hole then fails, until the file is emptied. */
+  hasLostExtents: optional(bool),
 });
 export type Inode = TypeOf<typeof inode>;
 
-const directoryEntry = record({ name: byteString, ino: u53 });
+const directoryEntry = versioned(1, record({ name: byteString, ino: u53 }));
 export type DirectoryEntry = TypeOf<typeof directoryEntry>;
 
 /** Only the first `length` bytes of the data object are valid. The rest reads as zeros. */
-const extent = record({ object: u53, length: u32 });
+const extent = versioned(1, record({ object: u53, length: u32 }));
 export type Extent = TypeOf<typeof extent>;
 
-const marker = record({});
+const marker = versioned(1, record({}));
 /** The row of a table that is only a set of keys. */
 export const MARKER = {};
 
@@ -103,7 +107,7 @@ const ROW_CODECS = {
 };
 export type TableKind = keyof typeof ROW_CODECS;
 const KINDS = Object.keys(ROW_CODECS) as TableKind[];
-const VERSIONED_CODECS = Object.values(ROW_CODECS).map((codec) => versioned<object>(1, codec));
+const CODECS = Object.values(ROW_CODECS);
 const MAX_KINDS = 16;
 
 /** A table's ID, which combines its kind with the number of the inode that owns it. */
@@ -129,7 +133,7 @@ export const TRIM_TABLE = tableOf("trims", 0);
 export const kindOf = (table: Table) => KINDS[table % MAX_KINDS];
 export const ownerOf = (table: Table) => Math.floor(table / MAX_KINDS);
 export const shardOf = (table: Table) => Math.floor(ownerOf(table) / INODES_PER_SHARD);
-export const codecOf = (table: Table) => VERSIONED_CODECS[table % MAX_KINDS] as Codec<object>;
+export const codecOf = (table: Table) => CODECS[table % MAX_KINDS] as Codec<object>;
 
 /** Estimates the memory that a row takes, which also exceeds its encoded size. */
 export function measureRow(row: Partial<Inode & DirectoryEntry> | undefined): number {
@@ -168,4 +172,11 @@ export function shardAddress({ id, metadataPool }: Layout, shard: number): Objec
 
 export function dataAddress({ id, dataPool }: Layout, object: number): ObjectAddress {
   return { pool: dataPool, object: `${id}.data.${object}` };
+}
+
+/** Returns undefined for an object that belongs to no file system. A journal has number 0. */
+export function parseObjectName(name: string) {
+  const [, id, kind = "journal", number = 0] =
+    /^([a-z0-9]{1,40})\.(?:journal|(shard|data)\.(\d{1,15}))$/.exec(name) ?? [];
+  return id === undefined ? undefined : { id, kind, number: Number(number) };
 }

@@ -1,85 +1,178 @@
 /** Reads and writes the objects that hold the metadata tables. */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { ALLOW_WHEN_FULL } from "../../cluster/client/class/space.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
-import { FileError } from "./errors.ts";
-import type { RowChange } from "./journal.ts";
-import { checkResult, readRange, type StoreClient } from "./objects.ts";
+import { DamageError } from "./errors.ts";
+import type { RowChange, ShardListChanges } from "./journal.ts";
+import { checkResult, readRange, type StoreClient, succeedsWithin } from "./objects.ts";
 import type { PageContents } from "./page-cache.ts";
 import {
   codecOf,
   decodeKey,
   encodeKey,
+  inodeTable,
   type Layout,
   shardAddress,
   shardOf,
   type Table,
 } from "./schema.ts";
+import type { WriteFence } from "./write-fence.ts";
 
 const ROWS_PER_READ = 256;
 /** Small enough for one operation even if every row is a symbolic link of maximum length. */
 const ROWS_PER_WRITE = 512;
 const MAX_CONCURRENT_WRITES = 8;
+/** A checkpoint continues without a shard that takes longer than this. */
+const MAX_WAIT_MS = 2_000;
 
 /** The latest change of each row, by table and key. */
 export type DirtyRows = Map<Table, Map<number, RowChange>>;
 
-/** Reads the rows of a range. The result covers only its beginning if there are many. */
-export async function readPage(
-  client: StoreClient,
-  layout: Layout,
-  { table, from, until }: { table: Table; from: number; until: number },
-): Promise<PageContents> {
-  const address = shardAddress(layout, shardOf(table));
-  const stored = await readRange(client, address, {
-    from: encodeKey(table, from),
-    until: encodeKey(table, until),
-    limit: ROWS_PER_READ,
-  });
-  const keys = stored.rows.map(({ key }) => decodeKey(key).key);
-  const rows = stored.rows.map(({ value }) => {
-    const row = tryDecode(codecOf(table), value);
-    if (row !== undefined) return row;
-    throw new FileError("IO", `object ${address.object} has a corrupt row; run kelp fs check`);
-  });
-  const end = stored.isComplete ? until : (keys.at(-1) as number) + 1;
-  return { from, until: end, keys, rows, sequence: 0 };
+export interface ShardOptions {
+  readonly client: StoreClient;
+  readonly fence: WriteFence;
+  readonly layout: Layout;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly onDamage: (message: string) => void;
 }
 
-export async function writeShards(client: StoreClient, layout: Layout, dirty: DirtyRows) {
-  const byShard = new Map<number, RowChange[]>();
-  for (const [table, rows] of dirty) {
-    const changes = byShard.get(shardOf(table)) ?? [];
-    byShard.set(shardOf(table), changes);
-    for (const change of rows.values()) changes.push(change);
+export class Shards {
+  readonly #options: ShardOptions;
+  /** The shards that must exist (invariant F7). */
+  readonly #existing: Set<number>;
+  readonly #missing = new Set<number>();
+  /** At most one writer runs for each shard. It can outlast its checkpoint. */
+  readonly #writers = new Map<number, Promise<void>>();
+  readonly #written = new WeakSet<RowChange>();
+  #listChanges = new Map<number, boolean>();
+  /** The shards that did not take all rows of the last checkpoint. */
+  #lagging = new Set<number>();
+
+  constructor(options: ShardOptions, existing: Set<number>) {
+    this.#options = options;
+    this.#existing = existing;
   }
-  await forEachConcurrently(byShard, new Semaphore(MAX_CONCURRENT_WRITES), ([shard, changes]) =>
-    writeShard(client, shardAddress(layout, shard), changes),
-  );
-}
 
-/** Applies changes to a shard, and deletes the object if they leave it empty. */
-async function writeShard(client: StoreClient, address: ObjectAddress, changes: RowChange[]) {
-  for (let start = 0; start < changes.length; start += ROWS_PER_WRITE) {
+  /** Reads the rows of a range. The result covers only its beginning if there are many. */
+  async readPage(table: Table, from: number, until: number): Promise<PageContents> {
+    const shard = shardOf(table);
+    const address = shardAddress(this.#options.layout, shard);
+    const hasExisted = this.#existing.has(shard);
+    const stored = await readRange(this.#options.client, address, {
+      from: encodeKey(table, from),
+      until: encodeKey(table, until),
+      limit: ROWS_PER_READ,
+    });
+    if (stored === undefined) {
+      if (hasExisted && this.#existing.has(shard)) throw missingShard(shard);
+      return { from, until, keys: [], rows: [], sequence: 0 };
+    }
+    const keys = stored.rows.map(({ key }) => decodeKey(key).key);
+    const rows = stored.rows.map(({ value }) => {
+      const row = tryDecode(codecOf(table), value);
+      if (row !== undefined) return row;
+      throw new DamageError(`shard ${shard} has a corrupt row`);
+    });
+    const end = stored.isComplete ? until : (keys.at(-1) as number) + 1;
+    return { from, until: end, keys, rows, sequence: 0 };
+  }
+
+  /** Throws if the shard lags because it is missing, since waiting for it would not help. */
+  isLagging(shard: number): boolean {
+    if (this.#missing.has(shard)) throw missingShard(shard);
+    return this.#lagging.has(shard);
+  }
+
+  /** Writes the rows of a checkpoint. The journal must keep those that are returned as unwritten. */
+  async write(dirty: DirtyRows, nextIno: number) {
+    const byShard = new Map<number, RowChange[]>();
+    for (const [table, rows] of dirty) {
+      const changes = byShard.get(shardOf(table)) ?? [];
+      for (const change of rows.values()) if (!this.#written.has(change)) changes.push(change);
+      if (changes.length > 0) byShard.set(shardOf(table), changes);
+    }
+    const slots = new Semaphore(MAX_CONCURRENT_WRITES);
+    await forEachConcurrently(byShard, slots, async ([shard, changes]) => {
+      if (this.#writers.has(shard)) return;
+      const wasLagging = this.#lagging.has(shard);
+      const writer = this.#writeShard(shard, changes, nextIno)
+        .catch((error: unknown) => {
+          if (error instanceof DamageError) this.#options.onDamage(error.message);
+          if (!wasLagging)
+            this.#options.log.warn(`cannot write shard ${shard}; will retry`, { error });
+        })
+        .finally(() => this.#writers.delete(shard));
+      this.#writers.set(shard, writer);
+      await succeedsWithin(this.#options.clock, MAX_WAIT_MS, writer);
+    });
+    const unwritten = [...byShard.values()].flat().filter((change) => !this.#written.has(change));
+    const listChanges: ShardListChanges = this.#listChanges;
+    this.#lagging = new Set(unwritten.map(({ table }) => shardOf(table)));
+    this.#listChanges = new Map();
+    return { unwritten, listChanges };
+  }
+
+  /** Call this once the journal has the list changes. A failure leaves only an empty object. */
+  async deleteEmptied(listChanges: ShardListChanges): Promise<void> {
+    const { client, clock, layout } = this.#options;
+    const emptied = [...listChanges].filter(([, exists]) => !exists);
+    await forEachConcurrently(emptied, new Semaphore(MAX_CONCURRENT_WRITES), ([shard]) => {
+      const removal = client.operate(shardAddress(layout, shard), [{ type: "remove" }]);
+      return succeedsWithin(clock, MAX_WAIT_MS, removal);
+    });
+  }
+
+  async waitForWriters(): Promise<void> {
+    await Promise.all(this.#writers.values());
+  }
+
+  async #writeShard(shard: number, changes: readonly RowChange[], nextIno: number): Promise<void> {
+    const { client, layout } = this.#options;
+    const address = shardAddress(layout, shard);
+    if (!this.#existing.has(shard)) {
+      // The creation carries no rows, so that it is harmless if it executes late.
+      checkResult(await client.operate(address, [{ type: "create", isExclusive: false }]));
+      this.#existing.add(shard);
+      this.#listChanges.set(shard, true);
+    }
+    for (let start = 0; start < changes.length; start += ROWS_PER_WRITE)
+      await this.#writeRows(shard, changes.slice(start, start + ROWS_PER_WRITE));
+    // Only a shard that can get no new inodes stays empty.
+    if (shard >= shardOf(inodeTable(nextIno)) || changes.some(({ row }) => row)) return;
+    const remaining = await readRange(client, address, { from: EMPTY_BYTES, limit: 1 });
+    if (remaining?.rows.length !== 0) return;
+    this.#existing.delete(shard);
+    this.#listChanges.set(shard, false);
+  }
+
+  async #writeRows(shard: number, changes: readonly RowChange[]): Promise<void> {
     const rows: OmapEntry[] = [];
     const keys: Uint8Array[] = [];
-    for (const { table, key, row } of changes.slice(start, start + ROWS_PER_WRITE)) {
+    for (const { table, key, row } of changes) {
       if (row === undefined) keys.push(encodeKey(table, key));
       else rows.push({ key: encodeKey(table, key), value: encode(codecOf(table), row) });
     }
-    const steps = [
+    const result = await this.#options.fence.write(shardAddress(this.#options.layout, shard), [
+      { type: "assertExists" },
       { type: "setRows", rows },
       { type: "removeRows", keys },
       ALLOW_WHEN_FULL,
-    ] as const;
-    checkResult(await client.operate(address, steps));
+    ]);
+    if (checkResult(result, "NOT_FOUND") === undefined) {
+      this.#missing.add(shard);
+      throw missingShard(shard);
+    }
+    this.#missing.delete(shard);
+    for (const change of changes) this.#written.add(change);
   }
-  if (changes.some(({ row }) => row !== undefined)) return;
-  const remaining = await readRange(client, address, { from: EMPTY_BYTES, limit: 1 });
-  if (remaining.rows.length === 0)
-    checkResult(await client.operate(address, [{ type: "remove" }]), "NOT_FOUND");
+}
+
+function missingShard(shard: number): DamageError {
+  return new DamageError(`shard ${shard} is missing`);
 }

@@ -7,8 +7,10 @@ import {
   formatQuantity,
   formatTime,
 } from "../../../cluster/base/format.ts";
+import { CheckClient } from "../../../cluster/client/check-client.ts";
+import type { Finding } from "../../../cluster/client/damage.ts";
 import { checkNotRemoving } from "../../../fs/catalog/record.ts";
-import { type CheckReport, checkFileSystem } from "../../../fs/check/check.ts";
+import { checkFileSystem } from "../../../fs/check/check.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
@@ -54,31 +56,33 @@ async function list(flags: MapFlags & { readonly names?: true }): Promise<void> 
 }
 
 async function check(name: string, flags: MapFlags): Promise<void> {
-  const report = await withFileSystems(flags, async ({ fileSystems, connection, progress }) => {
-    const layout = await fileSystems.require(name);
-    checkNotRemoving(layout);
-    return await checkFileSystem({
-      client: connection.client,
-      layout,
-      onProgress: ({ phase, count }) =>
-        progress.showAmount(`Checking ${phase}:`, formatCount(count)),
+  const problems: Finding[] = [];
+  await withFileSystems(flags, async ({ fileSystems, connection }) => {
+    const record = await fileSystems.require(name);
+    checkNotRemoving(record);
+    const { signal } = new AbortController();
+    await checkFileSystem(record, {
+      client: new CheckClient({
+        client: connection.client,
+        clock: connection.environment.clock,
+        signal,
+      }),
+      isLost: () => false,
+      readBackup: async () => undefined,
+      report: (finding) => problems.push(finding),
+      onProgress: () => {},
+      signal,
     });
   });
-  await print(flags, report, formatReport);
-  if (report.problemCount > 0)
+  await print(flags, { problems }, () => [
+    ...problems.map(
+      ({ location, message }) =>
+        `${sanitize(location.type === "path" ? location.path : name)}: ${message}\n`,
+    ),
+    `Found ${problems.length === 0 ? "no problems" : formatQuantity(problems.length, "problem")}.\n`,
+  ]);
+  if (problems.length > 0)
     throw new CommandError(EXIT_CODE.failure, `file system ${name} is inconsistent`);
-}
-
-function formatReport(report: CheckReport): string[] {
-  const { problems, problemCount, inodeCount, objectCount, usedBytes } = report;
-  const omitted = problemCount - problems.length;
-  const data = `${formatQuantity(objectCount, "data object")} (${formatBytes(usedBytes)})`;
-  const result = problemCount === 0 ? "no problems" : formatQuantity(problemCount, "problem");
-  return [
-    ...problems.map(({ message }) => `${sanitize(message)}\n`),
-    ...(omitted > 0 ? [`... and ${formatCount(omitted)} more\n`] : []),
-    `Checked ${formatQuantity(inodeCount, "file")} and ${data}: ${result}.\n`,
-  ];
 }
 
 function formatEntries(entries: readonly FileSystemEntry[], options: TableOptions): string[] {

@@ -1,17 +1,23 @@
 import { describe, expect, test } from "vitest";
 import type { ObjectAddress } from "../../../cluster/client/cluster-client.ts";
+import { createCatalog } from "../../../cluster/client/record-catalog.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { type CheckOptions, type CheckProgress, checkFileSystem } from "../../../fs/check/check.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { FileSystems } from "../../../fs/catalog/file-systems.ts";
+import { DEFAULT_ROOT } from "../../../fs/catalog/record.ts";
+import { checkFileSystem } from "../../../fs/check/check.ts";
+import { repairFileSystem } from "../../../fs/check/repair.ts";
 import { hashName } from "../../../fs/core/directories.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import { readHead } from "../../../fs/store/journal.ts";
+import { readRange } from "../../../fs/store/objects.ts";
 import {
+  codecOf,
   dataAddress,
   encodeKey,
   entryTable,
   extentTable,
   GARBAGE_TABLE,
-  INODES_PER_SHARD,
   type Inode,
   inodeTable,
   journalAddress,
@@ -22,9 +28,10 @@ import {
   shardAddress,
   type Table,
 } from "../../../fs/store/schema.ts";
-import { readPage, writeShards } from "../../../fs/store/shards.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
+import { createCheckContext } from "../../support/check-context.ts";
 import { LAYOUT, MemoryStorage, ROOT } from "../core/fixture.ts";
+import { ServerFixture } from "../server/fixture.ts";
 
 const DIRECTORY = 2;
 const FILE = 3;
@@ -62,8 +69,21 @@ class Fixture extends MemoryStorage {
     await fs.close();
   }
 
-  check(options: Partial<CheckOptions> = {}) {
-    return checkFileSystem({ client: this.client, layout: LAYOUT, ...options });
+  /** Returns the findings, each as its path or "all". */
+  async check(client: Pick<FakeClient, "operate" | "list"> = this.client): Promise<string[]> {
+    const context = createCheckContext(client);
+    await checkFileSystem({ ...LAYOUT, name: "test", root: DEFAULT_ROOT }, context);
+    return context.findings.map(({ location }) => ("path" in location ? location.path : "all"));
+  }
+
+  async repair(): Promise<void> {
+    const environment = {
+      ...new ServerFixture().createEnvironment("", this.client),
+      newId: () => LAYOUT.id,
+    };
+    await createCatalog(this.client, LAYOUT.metadataPool);
+    await new FileSystems(environment).create("test", { dataPool: "data" });
+    await repairFileSystem(environment, "test", createCheckContext(this.client));
   }
 
   /** Runs `before` ahead of each request of the check, with the name of its object. */
@@ -76,7 +96,7 @@ class Fixture extends MemoryStorage {
       await before("");
       return await this.client.list(...parameters);
     };
-    return this.check({ client: { operate, list } });
+    return this.check({ operate, list });
   }
 
   operate(address: ObjectAddress, step: ObjectStep) {
@@ -88,11 +108,10 @@ class Fixture extends MemoryStorage {
   }
 
   setRow<Row extends object>(table: Table<Row>, key: number, row: Row | undefined) {
-    return writeShards(
-      this.client,
-      LAYOUT,
-      new Map([[table, new Map([[key, { table, key, row }]])]]),
-    );
+    if (row === undefined)
+      return this.operate(SHARD, { type: "removeRows", keys: [encodeKey(table, key)] });
+    const rows = [{ key: encodeKey(table, key), value: encode(codecOf(table), row) }];
+    return this.operate(SHARD, { type: "setRows", rows });
   }
 
   setEntry(directory: number, name: string, ino: number, key = hashName(name)) {
@@ -101,8 +120,9 @@ class Fixture extends MemoryStorage {
 
   async changeInode(ino: number, changes: Partial<Inode>, key = ino) {
     const table = inodeTable(ino);
-    const { rows } = await readPage(this.client, LAYOUT, { table, from: ino, until: ino + 1 });
-    await this.setRow(table, key, { ...(rows[0] as Inode), ...changes });
+    const page = await readRange(this.client, SHARD, { from: encodeKey(table, ino), limit: 1 });
+    const inode = decode(codecOf(table), page?.rows[0]?.value ?? JUNK) as Inode;
+    await this.setRow(table, key, { ...inode, ...changes });
   }
 
   /** Returns the key of a journal record that no checkpoint covers. */
@@ -114,109 +134,84 @@ class Fixture extends MemoryStorage {
   }
 }
 
-/** Each key is the start of the expected problem. */
-const DAMAGE: Record<string, (fixture: Fixture) => Promise<unknown>> = {
-  "unreachable: inode 3 has no path": (f) =>
-    f.setRow(entryTable(ROOT_INO), hashName("d"), undefined),
-  "unreachable: inode 2 has no path": async (f) => {
-    await f.setRow(entryTable(ROOT_INO), hashName("d"), undefined);
-    await f.setEntry(DIRECTORY, "cycle", DIRECTORY);
-  },
-  "unreachable: the root directory is missing": (f) => f.operate(SHARD, { type: "remove" }),
-  "link-count: the link count of inode 3 is 1, expected 2": (f) => f.setEntry(ROOT_INO, "g", FILE),
-  "link-count: the link count of directory 1 is 2, expected 3": (f) =>
-    f.changeInode(ROOT_INO, { nlink: 2 }),
-  "link-count: directory 2 has more than one path": (f) => f.setEntry(ROOT_INO, "e", DIRECTORY),
-  "parent: the parent of directory 2 is 3": (f) => f.changeInode(DIRECTORY, { parent: FILE }),
-  "parent: the parent of the root is 2": (f) => f.changeInode(ROOT_INO, { parent: DIRECTORY }),
-  'entry: entry "g" of inode 2 has the wrong key': (f) => f.setEntry(DIRECTORY, "g", FILE, 7),
-  'entry: entry "f" of inode 2 occurs twice': (f) =>
-    f.setEntry(DIRECTORY, "f", FILE, hashName("f") + 1),
-  'entry: entry "f" of inode 2 refers to the missing': (f) => f.setEntry(DIRECTORY, "f", 9),
-  'entry: entry "g" of inode 9 is not in a directory': (f) => f.setEntry(9, "g", FILE),
-  "directory-size: the size of directory 2 is 0": (f) => f.changeInode(DIRECTORY, { size: 0 }),
-  "extent: extent 0 of inode 3 ends beyond": (f) => f.changeInode(FILE, { size: 99 }),
-  "extent: extent 0 of inode 3 has the invalid length": (f) =>
-    f.setRow(extentTable(FILE), 0, { object: 0, length: OBJECT_SIZE + 1 }),
-  "extent: extent 0 of inode 3 belongs to no file": (f) =>
-    f.setRow(inodeTable(FILE), FILE, undefined),
-  "extent: the used byte count of inode 3 is 0": (f) => f.changeInode(FILE, { usedBytes: 0 }),
-  "extent: the unfinished truncation": (f) => f.changeInode(FILE, { isTrimming: true }),
-  "extent: data object 0 is both extent 0 of inode 3 and garbage": (f) =>
-    f.setRow(GARBAGE_TABLE, 0, MARKER),
-  "counter: the inode count is 3, expected 2": (f) => f.setRow(inodeTable(FILE), FILE, undefined),
-  "counter: the inode count is 0, expected 3": (f) => f.operate(JOURNAL, { type: "remove" }),
-  "counter: the used byte count is 100": (f) => f.setRow(extentTable(FILE), 0, undefined),
-  "counter: inode 4 was never allocated": (f) => f.changeInode(FILE, { ino: 4 }, 4),
-  "counter: data object 9999 was never allocated": (f) => f.setRow(RESERVED_TABLE, 9_999, MARKER),
-  "missing-object: object test.data.0": (f) => f.operate(DATA, { type: "remove" }),
-  "short-object: object test.data.0": (f) => f.operate(DATA, { type: "truncate", size: 99 }),
-  "leaked-object: object test.data.0": (f) => f.setRow(extentTable(FILE), 0, undefined),
-  "leaked-object: object test.data.9999": (f) => f.operate(dataAddress(LAYOUT, 9_999), CREATE),
-  "leaked-object: object test.shard.1": (f) => f.operate(shardAddress(LAYOUT, 1), CREATE),
-  "leaked-object: object test.x": (f) => f.operate({ ...DATA, object: "test.x" }, CREATE),
-  "unreadable: inode 2 is stored under the wrong key": (f) => f.changeInode(FILE, { ino: 2 }),
-  "unreadable: object test.shard.0: row 00": (f) =>
-    f.corrupt(SHARD, encodeKey(inodeTable(FILE), FILE)),
-  "unreadable: object test.shard.0: row 010203": (f) => f.corrupt(SHARD, JUNK),
-  "unreadable: object test.journal: record": async (f) =>
-    f.operate(JOURNAL, { type: "removeRows", keys: [await f.leaveRecord()] }),
-  "unreadable: object test.journal:": async (f) => f.corrupt(JOURNAL, await f.leaveRecord()),
-  "unreadable: object test.journal": (f) => f.corrupt(JOURNAL, encodeKey(2, 1)),
-};
+/** A description, a path that the check names, the damage, and the path that stays damaged. */
+const DAMAGE: [string, string, (fixture: Fixture) => Promise<unknown>, string?][] = [
+  ["a lost entry", "<inode 2>", (f) => f.setRow(entryTable(ROOT_INO), hashName("d"), undefined)],
+  [
+    "a cycle",
+    "<inode 2>",
+    async (f) => {
+      await f.setRow(entryTable(ROOT_INO), hashName("d"), undefined);
+      await f.setEntry(DIRECTORY, "cycle", DIRECTORY);
+    },
+  ],
+  ["an uncounted link", "/g", (f) => f.setEntry(ROOT_INO, "g", FILE)],
+  ["a directory's link count", "/", (f) => f.changeInode(ROOT_INO, { nlink: 2 })],
+  ["a directory with two names", "/", (f) => f.setEntry(ROOT_INO, "e", DIRECTORY)],
+  ["a wrong parent", "/d", (f) => f.changeInode(DIRECTORY, { parent: FILE })],
+  ["a misplaced entry", "/d", (f) => f.setEntry(DIRECTORY, "g", FILE, 7)],
+  ["a duplicate entry", "/d", (f) => f.setEntry(DIRECTORY, "f", FILE, hashName("f") + 1)],
+  ["a dangling entry", "/d/f", (f) => f.setEntry(DIRECTORY, "f", 9), "/d/f"],
+  ["an entry without a directory", "<inode 9>", (f) => f.setEntry(9, "g", FILE)],
+  ["a directory's size", "/d", (f) => f.changeInode(DIRECTORY, { size: 0 })],
+  ["an extent beyond the size", "/d/f", (f) => f.changeInode(FILE, { size: 99 })],
+  [
+    "an invalid extent",
+    "/d/f",
+    (f) => f.setRow(extentTable(FILE), 0, { object: 0, length: OBJECT_SIZE + 1 }),
+    "/d/f",
+  ],
+  ["a lost inode", "/d/f", (f) => f.setRow(inodeTable(FILE), FILE, undefined)],
+  ["a file's used bytes", "/d/f", (f) => f.changeInode(FILE, { usedBytes: 0 })],
+  ["an unqueued truncation", "/d/f", (f) => f.changeInode(FILE, { isTrimming: true })],
+  ["an extent that is garbage", "/d/f", (f) => f.setRow(GARBAGE_TABLE, 0, MARKER)],
+  ["a lost extent", "<object 0>", (f) => f.setRow(extentTable(FILE), 0, undefined), "/d/f"],
+  ["an unallocated inode", "all", (f) => f.changeInode(FILE, { ino: 4, size: 0 }, 4)],
+  ["an unallocated reservation", "all", (f) => f.setRow(RESERVED_TABLE, 9_999, MARKER)],
+  [
+    "an unallocated object",
+    "<object 9999>",
+    (f) => f.client.operate(dataAddress(LAYOUT, 9_999), [CREATE, { type: "truncate", size: 1 }]),
+  ],
+  ["a short object", "/d/f", (f) => f.operate(DATA, { type: "truncate", size: 99 }), "/d/f"],
+  ["an inode under the wrong key", "/d/f", (f) => f.changeInode(FILE, { ino: 2 })],
+  ["a corrupt row", "/d/f", (f) => f.corrupt(SHARD, encodeKey(inodeTable(FILE), FILE))],
+  [
+    "a lost record",
+    "all",
+    async (f) => f.operate(JOURNAL, { type: "removeRows", keys: [await f.leaveRecord()] }),
+  ],
+  ["a corrupt record", "all", async (f) => f.corrupt(JOURNAL, await f.leaveRecord())],
+  ["corrupt replies", "all", (f) => f.corrupt(JOURNAL, encodeKey(2, 1))],
+];
 
 describe("the consistency check", () => {
   test("accepts a file system that no server has opened", async () => {
-    expect(await new Fixture().check()).toMatchObject({ inodeCount: 0, problems: [] });
+    expect(await new Fixture().check()).toEqual([]);
   });
 
   test("includes the journal, and ignores other file systems", async () => {
     const fixture = await Fixture.create();
     await fixture.leaveRecord();
-    await fixture.operate(dataAddress({ ...LAYOUT, id: "test2" }, 5), CREATE);
-    expect(await fixture.check()).toEqual({
-      inodeCount: 4,
-      objectCount: 1,
-      usedBytes: 100,
-      problemCount: 0,
-      problems: [],
-    });
+    await fixture.operate(dataAddress({ ...LAYOUT, id: "test2" }, 500), CREATE);
+    expect(await fixture.check()).toEqual([]);
   });
 
-  test.each(Object.entries(DAMAGE))("reports %s", async (expected, damage) => {
+  test.for(DAMAGE)("finds and repairs %s", async ([, path, damage, remaining]) => {
     const fixture = await Fixture.create();
     await damage(fixture);
-    const { problems } = await fixture.check();
-    expect(problems.map(({ kind, message }) => `${kind}: ${message}`).join("\n")).toContain(
-      expected,
-    );
-  });
-
-  test("reads several shards, reports progress and bounds its list of problems", async () => {
-    const fixture = await Fixture.create();
-    await fixture.serve((fs) =>
-      Promise.all(
-        Array.from({ length: INODES_PER_SHARD }, (_, index) => createFile(fs, `${index}`)),
-      ),
-    );
-    const progress: CheckProgress[] = [];
-    expect((await fixture.check({ onProgress: (each) => progress.push(each) })).problems).toEqual(
-      [],
-    );
-    expect(progress[1]).toEqual({ phase: "metadata", count: 4_000 });
-    expect(progress.at(-1)).toEqual({ phase: "objects", count: 4 });
-    await fixture.setRow(entryTable(ROOT_INO), hashName("d"), undefined);
-    const { problems, problemCount } = await fixture.check();
-    expect(problems).toHaveLength(1_000);
-    expect(problemCount).toBeGreaterThan(INODES_PER_SHARD);
+    expect(await fixture.check()).toContain(path);
+    await fixture.repair();
+    await fixture.serve((fs) => createFile(fs, "new"));
+    expect(await fixture.check()).toEqual(remaining === undefined ? [] : [remaining]);
   });
 
   test("accepts a file that is truncated before one request and rewritten before another", async () => {
-    for (let first = 0; first < 8; first++) {
-      for (let second = first; second < 16; second++) {
+    for (let first = 3; first < 10; first++) {
+      for (let second = first; second < 19; second++) {
         const fixture = await Fixture.create();
         let count = 0;
-        const { problems } = await fixture.checkInterleaved(async () => {
+        const problems = await fixture.checkInterleaved(async () => {
           if (count === first)
             await fixture.serve((fs) => fs.setAttributes(ROOT, FILE, { size: 50 }));
           if (count === second)
@@ -238,14 +233,7 @@ describe("the consistency check", () => {
         for (const name of [count++, count++])
           await fixture.serve((fs) => createFile(fs, `${name}`));
       });
-    expect(await checkWithTrims(4)).toMatchObject({ inodeCount: 7, problems: [] });
+    expect(await checkWithTrims(4)).toEqual([]);
     await expect(checkWithTrims(100)).rejects.toThrow("fell behind the journal");
-  });
-
-  test("stops on abort, even while a request is blocked", async () => {
-    const fixture = await Fixture.create();
-    const controller = new AbortController();
-    void fixture.client.pauseAfter(2).then(() => controller.abort(new Error("stopped")));
-    await expect(fixture.check({ signal: controller.signal })).rejects.toThrow("stopped");
   });
 });

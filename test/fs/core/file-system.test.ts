@@ -12,10 +12,12 @@ import {
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { type Inode, OBJECT_SIZE, ROOT_INO, shardAddress } from "../../../fs/store/schema.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
-import { LAYOUT, MemoryStorage, ROOT } from "./fixture.ts";
+import { LAYOUT, MemoryStorage, ROOT, skipToNextShard } from "./fixture.ts";
 
 const ALICE: Caller = { uid: 1, gid: 10, groups: [20] };
 const BOB: Caller = { uid: 2, gid: 20, groups: [] };
+
+const REMOVE_ROWS = { type: "removeRange", from: new Uint8Array() } as const;
 
 let storage: MemoryStorage;
 let fs: FileSystem;
@@ -127,12 +129,17 @@ describe("names", () => {
   });
 
   test("a listing survives removals and restarts, and emptied shards are deleted", async () => {
-    const names = Array.from({ length: 4_200 }, (_, index) => `file${index}`);
-    await Promise.all(names.map((name) => make("file", at(name))));
+    const names = Array.from({ length: 420 }, (_, index) => `file${index}`);
+    for (const part of [names.slice(1), names.slice(0, 1)]) {
+      await fs.close();
+      await skipToNextShard(new FakeClient(storage.cluster), LAYOUT);
+      fs = await storage.open();
+      await Promise.all(part.map((name) => make("file", at(name))));
+    }
     const listed: string[] = [];
     for (let cookie = 2, isEnd = false; !isEnd; ) {
       await restart(listed.length % 2 === 0 ? "close" : "abort");
-      const page = await fs.list(ROOT, ROOT_INO, { cookie, limit: 1_401, withInodes: false });
+      const page = await fs.list(ROOT, ROOT_INO, { cookie, limit: 141, withInodes: false });
       await Promise.all(page.entries.map(({ name }) => fs.remove(ROOT, at(name))));
       listed.push(...page.entries.map(({ name }) => name));
       cookie = page.entries.at(-1)?.cookie ?? 0;
@@ -140,7 +147,11 @@ describe("names", () => {
     }
     expect(listed.sort()).toEqual(names.sort());
     await fs.close();
-    expect(storage.cluster.namesIn(LAYOUT.metadataPool)).toEqual(["test.journal", "test.shard.0"]);
+    expect(storage.cluster.namesIn(LAYOUT.metadataPool)).toEqual([
+      "test.journal",
+      "test.shard.0",
+      "test.shard.2",
+    ]);
   });
 });
 
@@ -182,7 +193,7 @@ describe("data", () => {
     let runningCount = 0;
     const observeDelete = async () => {
       concurrency.push(++runningCount);
-      storage.clock.advance(1_000);
+      if (runningCount === 1) storage.clock.advance(400);
       await setImmediate();
       runningCount -= 1;
     };
@@ -291,12 +302,12 @@ describe("permissions", () => {
   });
 });
 
-test("a lost shard does not look like a sparse file or an empty directory", async () => {
+test("lost rows do not look like a sparse file or an empty directory", async () => {
   const ino = await make("file", at("a"));
   await write(ino, 0, "data");
   await restart("close");
   await fs.getAttributes(ino);
-  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [{ type: "remove" }]);
+  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [REMOVE_ROWS]);
   await expectError(read(ino), "IO");
   await expectError(write(ino, 4, "more"), "IO");
   await expectError(fs.list(ROOT, ROOT_INO, { cookie: 0, limit: 10, withInodes: false }), "IO");
@@ -310,7 +321,7 @@ test("removing a file whose extents are lost releases its quota", async () => {
   await write(await make("file", at("a")), 0, "data");
   await restart("close");
   await fs.lookup(ROOT, at("a"));
-  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [{ type: "remove" }]);
+  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [REMOVE_ROWS]);
   await fs.remove(ROOT, at("a"));
   expect(fs.usage.usedBytes).toBe(0);
 });

@@ -2,8 +2,9 @@
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { FileSystem } from "../../../fs/core/file-system.ts";
 import type { Caller, FileSystemOptions } from "../../../fs/core/types.ts";
+import { commitRepair, readHead, readShardList } from "../../../fs/store/journal.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
-import type { Layout } from "../../../fs/store/schema.ts";
+import { INODES_PER_SHARD, type Layout } from "../../../fs/store/schema.ts";
 import {
   DATA_POOL,
   FakeClient,
@@ -19,6 +20,7 @@ export class MemoryStorage {
   /** Checkpoints and garbage collection start only when a test advances this clock. */
   readonly clock = new FakeClock();
   readonly cluster = new FakeCluster(this.clock);
+  readonly damage: string[] = [];
 
   /** Close or abort the previous instance first. */
   open(options: Partial<FileSystemOptions> = {}): Promise<FileSystem> {
@@ -34,7 +36,21 @@ export class MemoryStorage {
       isFull: () => this.cluster.isFull,
       waitForLease: () => undefined,
       onFailure: () => {},
+      onDamage: (message) => this.damage.push(message),
       ...options,
     });
   }
+}
+
+/** Makes a closed file system put its next inode in a new shard. */
+export async function skipToNextShard(client: FakeClient, layout: Layout): Promise<void> {
+  const head = await readHead(client, layout);
+  const nextIno = Math.ceil(head.counters.nextIno / INODES_PER_SHARD) * INODES_PER_SHARD;
+  await commitRepair(client, layout, {
+    after: head.sequence,
+    isReset: false,
+    changes: [],
+    counters: { ...head.counters, nextIno },
+    shards: await readShardList(client, layout, head),
+  });
 }

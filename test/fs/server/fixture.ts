@@ -1,4 +1,5 @@
 /** NFS servers without their protocol, on a fake coordinator and cluster, in virtual time. */
+import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
@@ -32,7 +33,7 @@ export class ServerFixture extends ClientFixture {
   /** The OSDs that each server cannot connect to. */
   readonly disconnectedOsds = new Map<string, PeerName[]>();
   readonly fileSystems = new FileSystems(
-    this.#createEnvironment("operator", new FakeClient(this.cluster.objects)),
+    this.createEnvironment("operator", new FakeClient(this.cluster.objects)),
   );
   readonly #failures: unknown[] = [];
 
@@ -52,7 +53,7 @@ export class ServerFixture extends ClientFixture {
     const onFailedChange = vi.fn();
     const member = new GroupMember({
       zookeeper,
-      environment: { ...this.#createEnvironment(name, objects), ...overrides },
+      environment: { ...this.createEnvironment(name, objects), ...overrides },
       name,
       group,
       endpoint,
@@ -91,7 +92,7 @@ export class ServerFixture extends ClientFixture {
     return value;
   }
 
-  #createEnvironment(label: string, objects: FakeClient): FileSystemEnvironment {
+  createEnvironment(label: string, objects: FakeClient): FileSystemEnvironment {
     const shared = this.cluster.createEnvironment(label, objects);
     const list: FakeClient["list"] = (pool, options) =>
       this.deletedPools.has(pool)
@@ -106,9 +107,10 @@ export class ServerFixture extends ClientFixture {
         return { name, client: { ...client, listDisconnectedOsds } };
       },
       findPool: () => INDEX_POOL,
-      randomBytes: (size) => new Uint8Array(size),
+      randomBytes,
       syncMap: async () => epoch(1),
       ensurePools: async (_, name) => (name === undefined ? INDEX_POOL : DATA_POOL),
+      listPools: () => [INDEX_POOL, DATA_POOL],
       isPoolDeleted: (pool) => this.deletedPools.has(pool),
       isPoolFull: () => this.cluster.objects.isFull,
       readFreeBytes: async () => 1_000,

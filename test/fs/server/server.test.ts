@@ -166,7 +166,7 @@ describe("failover", () => {
     const { fixture, cluster, first } = await startServing();
     const operate = first.objects.operate.bind(first.objects);
     first.objects.operate = async (address, steps, options) =>
-      address.object.includes("shard") && steps[0]?.type === "setRows"
+      steps.some(({ type }) => type === "removeRange")
         ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
         : await operate(address, steps, options);
     await fixture.advanceClock(180_000);

@@ -2,6 +2,8 @@ import type { Mutant } from "../mutant.ts";
 
 const directed = (title: string) => ({ test: "test/sim/invariants/file-systems.test.ts", title });
 const unit = (title: string) => ({ test: "test/fs/core/file-system.test.ts", title });
+const stalled = (title: string) => ({ test: "test/fs/core/unavailable.test.ts", title });
+const repair = (title: string) => ({ test: "test/fs/check/repair.test.ts", title });
 
 export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
   {
@@ -16,17 +18,18 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/shards-before-journal",
     invariant: "F1: A change reaches the shards only after its journal record is durable.",
     file: "fs/store/metadata-store.ts",
-    find: "await this.#journal.untilSettled(sequence);\n    await writeShards(",
-    replace: "await writeShards(",
+    find: "await this.#journal.untilSettled(sequence);\n    const { unwritten",
+    replace: "const { unwritten",
     killedBy: directed("reveals a cached change"),
   },
   {
     name: "file-systems/checkpoint-before-shards",
-    invariant: "F1: A checkpoint is recorded only after the shards have its changes.",
+    invariant:
+      "F1: A checkpoint is recorded only after the shards or later records have its changes.",
     file: "fs/store/metadata-store.ts",
-    find: "await writeShards(",
-    replace: "void writeShards(",
-    killedBy: directed("keeps its records"),
+    find: "unwritten.length > 0",
+    replace: "unwritten.length < 0",
+    killedBy: stalled("continue without a shard"),
   },
   {
     name: "file-systems/outdated-page-cached",
@@ -79,9 +82,9 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
   {
     name: "file-systems/reservations-not-recovered",
     invariant: "F4: A new server deletes the objects that its predecessors reserved.",
-    file: "fs/core/file-system.ts",
-    find: "await fileSystem.#allocator.recover();",
-    replace: "",
+    file: "fs/core/object-allocator.ts",
+    find: "= store.counters.nextObject",
+    replace: "= 0",
     killedBy: directed("neither appears nor leaks"),
   },
   {
@@ -122,7 +125,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     file: "fs/core/file-data.ts",
     find: "extent === undefined && usedBytes > 0",
     replace: "extent === undefined && usedBytes < 0",
-    killedBy: unit("a lost shard"),
+    killedBy: unit("lost rows"),
   },
   {
     name: "file-systems/lost-entries-listed-as-empty",
@@ -130,7 +133,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     file: "fs/core/directories.ts",
     find: "size > 0 && transaction.scan",
     replace: "size < 0 && transaction.scan",
-    killedBy: unit("a lost shard"),
+    killedBy: unit("lost rows"),
   },
   {
     name: "file-systems/setuid-cleared-late",
@@ -147,5 +150,69 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     find: "if (inode.isTrimming) continueTrim(transaction, ino);\n        return inode;",
     replace: "return { ...inode, isTrimming: false };",
     killedBy: directed("during a long truncation"),
+  },
+  {
+    name: "file-systems/late-write-executes",
+    invariant: "F6: A timed-out write cannot execute after a later one.",
+    file: "fs/store/write-fence.ts",
+    find: "await this.settle(address);",
+    replace: "",
+    killedBy: stalled("cannot overwrite"),
+  },
+  {
+    name: "file-systems/release-with-late-write",
+    invariant: "F6: A server with a timed-out write does not release its file system.",
+    file: "fs/store/write-fence.ts",
+    find: "size === 0",
+    replace: "size >= 0",
+    killedBy: stalled("clean release"),
+  },
+  {
+    name: "file-systems/lost-shard-read-as-empty",
+    invariant: "F7: A missing shard is not empty.",
+    file: "fs/store/shards.ts",
+    find: "if (hasExisted &&",
+    replace: "if (!hasExisted &&",
+    killedBy: repair("only its own paths"),
+  },
+  {
+    name: "file-systems/lost-shard-recreated",
+    invariant: "F7: A checkpoint does not recreate a lost shard.",
+    file: "fs/store/shards.ts",
+    find: '{ type: "assertExists" },',
+    replace: "",
+    killedBy: repair("recreated by a checkpoint"),
+  },
+  {
+    name: "file-systems/journal-recreated-by-record",
+    invariant: "F7: A record does not recreate a lost journal.",
+    file: "fs/store/journal.ts",
+    find: '{ type: "compareAttribute", name: "head", value: this.#storedHead },',
+    replace: "",
+    killedBy: repair("recreated by its server"),
+  },
+  {
+    name: "file-systems/repair-reuses-numbers",
+    invariant: "F8: A reset of the journal never reuses inode numbers.",
+    file: "fs/check/repair.ts",
+    find: "record.generation ?? 0",
+    replace: "0",
+    killedBy: repair("an old handle"),
+  },
+  {
+    name: "file-systems/orphan-stays-reserved",
+    invariant: "F8: No server deletes an orphan after a repair.",
+    file: "fs/check/lost-and-found.ts",
+    find: "snapshot.set(RESERVED_TABLE, object, undefined)",
+    replace: "void 0",
+    killedBy: repair("keeps recent data"),
+  },
+  {
+    name: "file-systems/repair-makes-holes",
+    invariant: "F8: Lost extents do not become holes.",
+    file: "fs/check/metadata.ts",
+    find: "hasLostExtents = true;",
+    replace: "",
+    killedBy: repair("become holes"),
   },
 ];

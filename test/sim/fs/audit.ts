@@ -1,13 +1,16 @@
 /** The checks of stored state. */
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { checkFileSystem } from "../../../fs/check/check.ts";
+import { readUsage } from "../../../fs/store/journal.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
+import { createCheckContext } from "../../support/check-context.ts";
 import type { Mount } from "./mount.ts";
 import { callForEach } from "./workload.ts";
 
 const REPEATED_CALLS = 50;
 /** Exceeds the delay after which a server retries a failed deletion. */
-const COLLECTION_TIMEOUT_MS = 20_000;
+const RESTART_AFTER_MS = 12_000;
+const COLLECTION_TIMEOUT_MS = 25_000;
 const POLL_MS = 500;
 
 /** The consistency check must find no problem, whatever the servers are doing. */
@@ -15,11 +18,11 @@ export async function expectConsistent(
   { world, record }: Mount,
   { client }: FileSystemEnvironment,
 ) {
-  const report = await checkFileSystem({ client, layout: record });
-  for (const { message } of report.problems)
-    world.simulation.reportViolation(`${record.name}: ${message}`);
+  const context = createCheckContext(client);
+  await checkFileSystem(record, context);
+  for (const { location, message } of context.findings)
+    world.simulation.reportViolation(`${record.name}: ${JSON.stringify(location)}: ${message}`);
   world.count("checks");
-  return report;
 }
 
 /** Reads and removes every file, and checks that nothing remains. No other call may be running. */
@@ -37,9 +40,13 @@ export async function audit(mount: Mount): Promise<void> {
       const name = await findDataObject(mount, environment);
       if (name === undefined) break;
       if (waitedMs > COLLECTION_TIMEOUT_MS) return reportViolation(`object ${name} has leaked`);
+      // Only the next tenure deletes an object whose creation has timed out.
+      if (waitedMs === RESTART_AFTER_MS)
+        await world.servers.find((server) => server.findOpen(record.name))?.restart();
       await world.sleep(POLL_MS);
     }
-    const { inodeCount, usedBytes } = await expectConsistent(mount, environment);
+    await expectConsistent(mount, environment);
+    const { inodeCount, usedBytes } = await readUsage(environment.client, record);
     if (inodeCount !== 1 || usedBytes !== 0)
       reportViolation(`${record.name} still has ${inodeCount} inodes and ${usedBytes} bytes`);
   });

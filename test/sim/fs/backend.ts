@@ -68,6 +68,7 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
       randomBytes: (size) => randomBytes(env.prng, size),
       syncMap: async () => epoch(0),
       ensurePools: async () => DATA_POOL,
+      listPools: () => [DATA_POOL],
       isPoolDeleted: () => false,
       isPoolFull: () => this.isOmapFull,
       readFreeBytes: async () => undefined,

@@ -1,6 +1,8 @@
 /** The processes of one run: servers, and operators that create and check file systems. */
+
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { type FileSystemEnvironment, FileSystemError } from "../../../fs/catalog/environment.ts";
@@ -18,6 +20,7 @@ const RETRY_MS = 500;
 
 /** Whether injected faults explain an error. */
 export function isExpected(error: unknown): boolean {
+  if (error instanceof PgUnavailableError) return true;
   if (error instanceof FileError) return error.message.includes("unfound");
   if (isClusterError(error)) return error.code !== "STORE_CORRUPT";
   return error instanceof FileSystemError || isZooKeeperError(error);

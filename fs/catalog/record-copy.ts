@@ -1,0 +1,23 @@
+/**
+ * The owner keeps a copy of the catalog record in the journal object. If the catalog is lost, the
+ * copy has the current access rules and the owner to fence, which a backup may not.
+ */
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { encode, tryDecode } from "../../cluster/wire/codec.ts";
+import { writeJournal } from "../store/journal.ts";
+import { readRange, type StoreClient } from "../store/objects.ts";
+import { journalAddress, type Layout } from "../store/schema.ts";
+import { type FileSystemRecord, fileSystemRecord } from "./record.ts";
+
+/** Sorts after all of the journal's own keys. */
+const KEY = utf8("record");
+
+export function writeRecordCopy(client: StoreClient, record: FileSystemRecord): Promise<void> {
+  const rows = [{ key: KEY, value: encode(fileSystemRecord, record) }];
+  return writeJournal(client, record, [{ type: "assertExists" }, { type: "setRows", rows }]);
+}
+
+export async function readRecordCopy(client: StoreClient, layout: Layout) {
+  const row = (await readRange(client, journalAddress(layout), { from: KEY, limit: 1 }))?.rows[0];
+  return row && tryDecode(fileSystemRecord, row.value);
+}

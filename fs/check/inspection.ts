@@ -1,0 +1,121 @@
+/**
+ * Reads a file system for a check or a repair, which any process can do while the server is active.
+ * It holds all metadata in memory. It does not read file data, which the OSDs verify in deep scrubs.
+ */
+import { isClusterError } from "../../cluster/base/error.ts";
+import { type CheckContext, isUnavailable } from "../../cluster/client/damage.ts";
+import type { FileSystemRecord } from "../catalog/record.ts";
+import {
+  EMPTY_HEAD,
+  readHead,
+  readSavedReplies,
+  readShardList,
+  readUsage,
+} from "../store/journal.ts";
+import { GARBAGE_TABLE, type Layout, RESERVED_TABLE, ROOT_INO } from "../store/schema.ts";
+import { type FileExtent, Metadata } from "./metadata.ts";
+import { listObjects } from "./objects.ts";
+import { type Fault, Snapshot, withSnapshot } from "./snapshot.ts";
+
+export type Target = Layout & Pick<FileSystemRecord, "name" | "root">;
+
+const OUTDATED_JOURNAL = "the journal is older than other objects";
+
+export interface Inspection {
+  readonly metadata: Metadata;
+  /** Every shard that must exist, with its fault if it has one. */
+  readonly shards: ReadonlyMap<number, Fault | undefined>;
+  /** Set if the journal has to be reset. */
+  readonly journalProblem: string | undefined;
+  /** The sizes of the data objects that no file uses, by object number. */
+  readonly orphanObjects: ReadonlyMap<number, number>;
+  /** The extents whose objects the listing did not show in full. */
+  readonly unverified: ReadonlySet<FileExtent>;
+  /** Set if an unavailable PG ended the listing of the data pool. */
+  readonly listingError: Error | undefined;
+}
+
+/** Returns undefined if no server has opened the file system yet. */
+export async function inspect(
+  context: CheckContext,
+  target: Target,
+): Promise<Inspection | undefined> {
+  const { snapshot, shards, problem } = await loadMetadata(context, target).catch(
+    (error: unknown) => {
+      if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+      return salvageMetadata(context, target, error.message);
+    },
+  );
+  const stored = snapshot.counters;
+  if (problem === undefined && stored.nextIno === ROOT_INO) return undefined;
+  const metadata = new Metadata(snapshot, target.root);
+  const { counters } = metadata;
+  const objects = await listData(context, target, metadata);
+  const { orphanObjects } = objects;
+  const latest = problem === undefined ? await readUsage(context.client, target) : stored;
+  const isOutdated =
+    counters.nextIno > stored.nextIno ||
+    counters.nextObject > stored.nextObject ||
+    [...orphanObjects.keys()].some((object) => object >= latest.nextObject);
+  const journalProblem = problem ?? (isOutdated ? OUTDATED_JOURNAL : undefined);
+  for (const object of orphanObjects.keys()) {
+    // Without the journal, a reserved object may hold acknowledged data.
+    const isReserved = object >= stored.nextObject || snapshot.get(RESERVED_TABLE, object);
+    if (snapshot.get(GARBAGE_TABLE, object) || (isReserved && journalProblem === undefined))
+      orphanObjects.delete(object);
+    else counters.nextObject = Math.max(counters.nextObject, object + 1);
+  }
+  return { metadata, shards, journalProblem, ...objects };
+}
+
+async function loadMetadata({ client, onProgress }: CheckContext, layout: Layout) {
+  // A server cannot start unless the saved replies decode.
+  for await (const _ of readSavedReplies(client, layout));
+  const listShards = async () => readShardList(client, layout, await readHead(client, layout));
+  return await withSnapshot(client, layout, async (snapshot) => {
+    const shards = new Map<number, Fault | undefined>();
+    for (const shard of await listShards()) {
+      const fault = await snapshot.loadShard(shard, async (rowCount) => {
+        await snapshot.catchUp();
+        onProgress(rowCount);
+      });
+      // The server may have emptied and deleted the shard meanwhile.
+      if (fault !== "missing" || (await listShards()).has(shard)) shards.set(shard, fault);
+    }
+    await snapshot.catchUp();
+    return { snapshot, shards, problem: undefined };
+  });
+}
+
+/** Combines the shards in the pool with any readable records of a damaged journal. */
+async function salvageMetadata(context: CheckContext, layout: Layout, problem: string) {
+  const { client, onProgress } = context;
+  const head = await readHead(client, layout).catch((error: unknown) => {
+    if (isClusterError(error, "STORE_CORRUPT")) return EMPTY_HEAD;
+    throw error;
+  });
+  const snapshot = new Snapshot(client, layout, head);
+  await snapshot.applyRecords(head);
+  const shards = new Map<number, Fault | undefined>();
+  for await (const { id, kind, number } of listObjects(context, layout.metadataPool))
+    if (id === layout.id && kind === "shard")
+      shards.set(number, await snapshot.loadShard(number, onProgress));
+  return { snapshot, shards, problem };
+}
+
+async function listData(context: CheckContext, layout: Layout, { extents }: Metadata) {
+  const unverified = new Set(extents.values());
+  const orphanObjects = new Map<number, number>();
+  try {
+    for await (const { id, kind, number, size } of listObjects(context, layout.dataPool)) {
+      if (id !== layout.id || kind !== "data") continue;
+      const extent = extents.get(number);
+      if (extent === undefined) orphanObjects.set(number, size);
+      else if (size >= extent.length) unverified.delete(extent);
+    }
+    return { unverified, orphanObjects, listingError: undefined };
+  } catch (error) {
+    if (!isUnavailable(error)) throw error;
+    return { unverified, orphanObjects, listingError: error };
+  }
+}

@@ -1,0 +1,179 @@
+/**
+ * Repairs a file system (invariant F8).
+ *
+ * The repair takes the file system over as a server would, and commits all its changes as one
+ * journal transaction. It deletes no data object.
+ */
+import { sleep } from "../../cluster/base/clock.ts";
+import { Poller } from "../../cluster/base/poller.ts";
+import type { CheckContext } from "../../cluster/client/damage.ts";
+import type { LockClient } from "../../cluster/client/fencing.ts";
+import { type FileSystemEnvironment, FileSystemError } from "../catalog/environment.ts";
+import {
+  Catalog,
+  checkNotRemoving,
+  type FileSystemRecord,
+  LEASE_WAIT_MS,
+  laterEpoch,
+  REPAIR_RENEW_MS,
+  REPAIR_SERVER,
+} from "../catalog/record.ts";
+import { commitRepair } from "../store/journal.ts";
+import { MetadataStore } from "../store/metadata-store.ts";
+import { PageCache } from "../store/page-cache.ts";
+import { type Inspection, inspect } from "./inspection.ts";
+import { LostAndFound } from "./lost-and-found.ts";
+import type { Metadata } from "./metadata.ts";
+
+/** Each reset of the journal moves all counters to a new range of this size. */
+const GENERATION_SIZE = 2 ** 40;
+/** Larger inode numbers would not fit in a table ID. */
+const MAX_GENERATION = 500;
+
+export async function repairFileSystem(
+  environment: FileSystemEnvironment,
+  name: string,
+  context: CheckContext,
+): Promise<void> {
+  const session = environment.openLockClient();
+  try {
+    await new Repair(environment, session, context).run(name);
+  } finally {
+    await session.client.close();
+  }
+}
+
+class Repair {
+  readonly #environment: FileSystemEnvironment;
+  readonly #session: LockClient;
+  readonly #context: CheckContext;
+  readonly #catalog: Catalog;
+
+  constructor(environment: FileSystemEnvironment, session: LockClient, context: CheckContext) {
+    this.#environment = environment;
+    this.#session = session;
+    this.#context = context;
+    this.#catalog = new Catalog({ client: session.client, findPool: environment.findPool });
+  }
+
+  async run(name: string): Promise<void> {
+    const { clock, log } = this.#environment;
+    const record = await this.#claim(name);
+    const renewals = new Poller(clock, {
+      intervalMs: REPAIR_RENEW_MS,
+      poll: () => this.#update(record, {}),
+      onFailure: (error) => log.warn(`cannot renew the claim on file system ${name}`, { error }),
+    });
+    // After a failed write, the record keeps this owner for the next one to fence (invariant F2).
+    let canRelease = true;
+    try {
+      const inspection = await this.#inspect(record);
+      if (inspection === undefined) return;
+      canRelease = false;
+      await this.#commit(record, inspection);
+      await this.#checkpoint(record);
+      canRelease = true;
+    } finally {
+      renewals.stop();
+      if (canRelease) await this.#update(record, { owner: undefined });
+    }
+  }
+
+  async #claim(name: string): Promise<FileSystemRecord> {
+    const { clock, label, blocklist } = this.#environment;
+    const owner = { client: this.#session.name, server: REPAIR_SERVER, label };
+    const { record, predecessor } = await this.#catalog.transact(async (transaction) => {
+      const current = await transaction.require({ name });
+      checkNotRemoving(current);
+      const { owner: predecessor, fenceEpoch } = current;
+      const epoch = predecessor ? await blocklist(predecessor.client) : fenceEpoch;
+      const record = transaction.put({
+        ...current,
+        owner,
+        fenceEpoch: laterEpoch(fenceEpoch, epoch),
+      });
+      return { record, predecessor };
+    });
+    if (predecessor !== undefined) await sleep(clock, LEASE_WAIT_MS);
+    return record;
+  }
+
+  async #update(record: FileSystemRecord, changes: Partial<FileSystemRecord>): Promise<void> {
+    await this.#catalog.update(record, (current) => {
+      if (current.owner?.client === this.#session.name) return { ...current, ...changes };
+      throw new FileSystemError(
+        "BUSY",
+        `another process has taken over file system ${record.name}`,
+      );
+    });
+  }
+
+  async #inspect(record: FileSystemRecord): Promise<Inspection | undefined> {
+    await this.#session.client.waitForEpoch(record.fenceEpoch);
+    await this.#context.client.waitForEpoch(record.fenceEpoch);
+    const inspection = await inspect(this.#context, record);
+    if (inspection?.listingError) throw inspection.listingError;
+    for (const [shard, fault = "missing"] of inspection?.shards ?? [])
+      if (fault !== "missing")
+        throw new FileSystemError(
+          "IO",
+          `cannot repair file system ${record.name} while shard ${shard} is ${fault}; see kelp health`,
+        );
+    return inspection;
+  }
+
+  async #commit(record: FileSystemRecord, inspection: Inspection): Promise<void> {
+    const { metadata, shards, orphanObjects } = inspection;
+    const { snapshot, counters } = metadata;
+    const isReset = inspection.journalProblem !== undefined;
+    const start = isReset ? await this.#startGeneration(record, metadata) : undefined;
+    counters.nextIno = start ?? snapshot.counters.nextIno;
+    counters.nextObject = start ?? snapshot.counters.nextObject;
+    const nowNs = BigInt(Math.floor(this.#environment.clock.wallMs())) * 1_000_000n;
+    const lostAndFound = new LostAndFound(metadata, nowNs);
+    for (const ino of metadata.orphans) lostAndFound.addInode(ino);
+    for (const [object, size] of orphanObjects) lostAndFound.addObject(object, size);
+    snapshot.touchChangedInodes(nowNs);
+    await commitRepair(this.#session.client, record, {
+      after: start ?? snapshot.sequence,
+      isReset,
+      changes: snapshot.listChanges(),
+      counters,
+      // A checkpoint recreates a missing shard once it is off the list.
+      shards: [...shards.keys()].filter((shard) => shards.get(shard) === undefined),
+    });
+  }
+
+  /** Returns a number beyond all that were issued, including those of which no trace survives. */
+  async #startGeneration(
+    record: FileSystemRecord,
+    { snapshot, counters }: Metadata,
+  ): Promise<number> {
+    const highest = Math.max(counters.nextIno, counters.nextObject, snapshot.sequence);
+    const generation = Math.max(record.generation ?? 0, Math.floor(highest / GENERATION_SIZE)) + 1;
+    if (generation > MAX_GENERATION)
+      throw new FileSystemError(
+        "IO",
+        `file system ${record.name} has no unused inode numbers left`,
+      );
+    await this.#update(record, { generation });
+    return generation * GENERATION_SIZE;
+  }
+
+  /** Spares the next server the replay of a transaction that can be very large. */
+  async #checkpoint(layout: FileSystemRecord): Promise<void> {
+    const { clock, log } = this.#environment;
+    const store = await MetadataStore.open({
+      client: this.#session.client,
+      layout,
+      clock,
+      log,
+      cache: new PageCache(),
+      maxReplies: () => Number.POSITIVE_INFINITY,
+      waitForLease: () => undefined,
+      onFailure: (error) => log.warn("cannot checkpoint the repair", { error }),
+      onDamage: (message) => log.warn(message),
+    });
+    await store.close();
+  }
+}

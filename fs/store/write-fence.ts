@@ -1,0 +1,96 @@
+/**
+ * Keeps a write that has timed out from executing after a later one (invariant F6).
+ *
+ * Each write is conditional on a counter in an attribute of its object, which is normally absent.
+ * After a timeout, the next operation on that object first increments the counter. Unlike
+ * blocklisting the client, this affects no other object.
+ */
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { OperationResult } from "../../cluster/client/pg-queue.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
+import { decode, encode, u53 } from "../../cluster/wire/codec.ts";
+import { checkResult, readAttributes, type StoreClient } from "./objects.ts";
+
+const ATTRIBUTE = "fence";
+/** Beyond this many objects with timed-out writes, the whole client is fenced instead. */
+const MAX_UNSETTLED_OBJECTS = 10_000;
+const MAX_CACHED_COUNTERS = 1_000;
+
+export class WriteFence {
+  readonly #client: StoreClient;
+  readonly #onOverflow: (error: unknown) => void;
+  /** The highest counter that a timed-out write expects, by object name. */
+  readonly #unsettled = new Map<string, number>();
+  readonly #counters = new Map<string, number>();
+
+  constructor(client: StoreClient, onOverflow: (error: unknown) => void) {
+    this.#client = client;
+    this.#onOverflow = onOverflow;
+  }
+
+  /** Whether no timed-out write can still execute. */
+  get isSettled(): boolean {
+    return this.#unsettled.size === 0;
+  }
+
+  /** Writes a new object. After a timeout, do not use or delete the object until the next tenure. */
+  create(address: ObjectAddress, steps: readonly ObjectStep[], data: Uint8Array) {
+    return this.#send(address, 0, steps, data);
+  }
+
+  /** The steps must fail if the object is missing, because a deleted object has no counter. */
+  async write(address: ObjectAddress, steps: readonly ObjectStep[], data = EMPTY_BYTES) {
+    for (;;) {
+      await this.settle(address);
+      const counter = this.#counters.get(address.object) ?? 0;
+      const result = await this.#send(address, counter, [expectCounter(counter), ...steps], data);
+      if (!isFenced(result)) return result;
+      const stored = (await readAttributes(this.#client, address))?.get(ATTRIBUTE);
+      if (this.#counters.size >= MAX_CACHED_COUNTERS) this.#counters.clear();
+      this.#counters.set(address.object, stored ? decode(u53, stored) : 0);
+    }
+  }
+
+  /** Cancels the object's timed-out writes, unless they have executed. */
+  async settle(address: ObjectAddress): Promise<void> {
+    const counter = this.#unsettled.get(address.object);
+    if (counter === undefined) return;
+    const result = await this.#client.operate(address, [
+      expectCounter(counter),
+      { type: "assertExists" },
+      { type: "setAttributes", attributes: new Map([[ATTRIBUTE, encode(u53, counter + 1)]]) },
+    ]);
+    if (!isFenced(result)) checkResult(result, "NOT_FOUND");
+    if (this.#unsettled.get(address.object) === counter) this.#unsettled.delete(address.object);
+  }
+
+  async #send(
+    address: ObjectAddress,
+    counter: number,
+    steps: readonly ObjectStep[],
+    data: Uint8Array,
+  ) {
+    try {
+      return await this.#client.operate(address, steps, { data });
+    } catch (error) {
+      if (!isClusterError(error, "TIMEOUT")) throw error;
+      const { object } = address;
+      this.#unsettled.set(object, Math.max(counter, this.#unsettled.get(object) ?? 0));
+      if (this.#unsettled.size > MAX_UNSETTLED_OBJECTS) this.#onOverflow(error);
+      throw error;
+    }
+  }
+}
+
+function expectCounter(counter: number): ObjectStep {
+  const value = counter === 0 ? undefined : encode(u53, counter);
+  return { type: "compareAttribute", name: ATTRIBUTE, value };
+}
+
+function isFenced(result: OperationResult): boolean {
+  return (
+    result.type === "failed" && result.failure.code === "MISMATCH" && result.failure.step === 0
+  );
+}
