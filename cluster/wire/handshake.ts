@@ -78,9 +78,9 @@ const transcript = record({ hello: bytes, challenge: bytes });
 type Hello = TypeOf<typeof hello>;
 
 /** A connection uses the highest version that both peers support. */
-const WIRE_VERSION = 5;
-/** At most the previous release's WIRE_VERSION, or a rolling upgrade would split the cluster. */
-const MIN_WIRE_VERSION = 4;
+const WIRE_VERSION = 6;
+/** Builds that cannot speak this version are refused. See "Changing a format" in CONTRIBUTING.md. */
+const MIN_WIRE_VERSION = 6;
 
 export interface HandshakeIdentity {
   readonly name: PeerName;
@@ -260,7 +260,7 @@ function negotiate(local: Hello, remote: Hello): HandshakeSession {
   const version = Math.min(local.maxVersion, remote.maxVersion);
   if (version < Math.max(local.minVersion, remote.minVersion)) {
     throw handshakeError(
-      `no common protocol version: local supports ${formatVersions(local)}, peer supports ${formatVersions(remote)}`,
+      `no common protocol version: local supports ${formatVersions(local)}, peer supports ${formatVersions(remote)}; upgrade the older Kelp build`,
     );
   }
   const missing = local.requiredFeatures.filter((name) => !remote.features.includes(name));

@@ -1,4 +1,4 @@
-/** Detects a change of a released encoding. See "Changing a format" in CONTRIBUTING.md. */
+/** Detects a change of a stored encoding. See "Changing a format" in CONTRIBUTING.md. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { toHex } from "../../cluster/base/bytes.ts";

@@ -1,9 +1,6 @@
-/** The encodings that one build writes and another decodes, and a generator of samples for them. */
+/** The stored records that later builds must decode, and a generator of samples for them. */
 import { createHash } from "node:crypto";
 import { volumeRecord } from "../../block/volume/record.ts";
-import { joinRequest, joinResponse } from "../../cli/host/join-protocol.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { lockClass } from "../../cluster/client/class/lock.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
 import { hostRecord } from "../../cluster/coordination/host-store.ts";
 import { tokenRecord } from "../../cluster/coordination/join-tokens.ts";
@@ -12,36 +9,35 @@ import { registeredDaemon } from "../../cluster/coordination/registration.ts";
 import { epochRecord, undoRecord } from "../../cluster/map/epoch-record.ts";
 import { osdInfo } from "../../cluster/map/osd-info.ts";
 import { poolInfo, poolScaling, poolSettings } from "../../cluster/map/pool-info.ts";
-import { agentRegistry } from "../../cluster/message/agent.ts";
-import { controllerAddress, controllerRegistry } from "../../cluster/message/controller.ts";
+import { controllerAddress } from "../../cluster/message/controller.ts";
 import { jobReport } from "../../cluster/message/job-report.ts";
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { FIRST_MESSAGE_ID, type Registry } from "../../cluster/wire/registry.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
 import { nfsCandidate } from "../../fs/server/group-member.ts";
+import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
+import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
 import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
+import { masterKeyRecord } from "../../gateway/store/key-store.ts";
 import { userRecord } from "../../gateway/users/user.ts";
-import { backupRegistry } from "../../monitor/backup/backup-service.ts";
-import { monitorRegistry } from "../../monitor/message/registry.ts";
+import { webhookRecord } from "../../gateway/webhooks/webhook.ts";
 import { batch } from "../../monitor/tree/batch.ts";
 import { metaRecord } from "../../monitor/tree/snapshot.ts";
-import { osdRegistry } from "../../osd/message/peer-messages.ts";
+import {
+  deferredRow,
+  expiryRow,
+  entryRow as indexEntryRow,
+  noncurrentRow,
+} from "../../osd/class/bucket-index/key-versions.ts";
+import { uploadRow } from "../../osd/class/bucket-index/listings.ts";
+import { intentRow } from "../../osd/class/bucket-index/objects.ts";
+import { partRow } from "../../osd/class/bucket-index/uploads.ts";
 import { entryRow, infoRow } from "../../osd/pg/state/local-pg.ts";
 
-const LAST_SAMPLED_MESSAGE_ID = 0x07ff;
 /** Each seed tries one variant of every union. */
 const MAX_VARIANT_ID = 99;
-
-const REGISTRIES: Record<string, Registry<unknown>> = {
-  agent: agentRegistry,
-  backup: backupRegistry,
-  controller: controllerRegistry,
-  monitor: monitorRegistry,
-  osd: osdRegistry,
-};
 
 const RECORDS: Record<string, Codec<unknown>> = {
   batch,
@@ -49,29 +45,38 @@ const RECORDS: Record<string, Codec<unknown>> = {
   checkpointHeader,
   controllerAddress,
   credentialRecord,
+  deferredRow,
   entryRow,
   epochNode,
   epochRecord,
+  expiryRow,
   fileSystemRecord,
   hostRecord,
+  indexEntryRow,
   infoRow,
+  intentRow,
   jobReport,
-  joinRequest,
-  joinResponse,
+  lockConfiguration,
+  masterKeyRecord,
   metaRecord,
   nfsCandidate,
+  noncurrentRow,
   objectMetadata,
   osdInfo,
   ownedBucket,
+  partRow,
   poolInfo,
   poolScaling,
   poolSettings,
   registeredDaemon,
+  storedLifecycle,
   tokenRecord,
   undoRecord,
   uploadMetadata,
+  uploadRow,
   userRecord,
   volumeRecord,
+  webhookRecord,
 };
 
 export interface Format {
@@ -83,25 +88,8 @@ function formatOf(codec: Codec<unknown>): Format {
   return { decode: (bytes) => decode(codec, bytes), encode: (value) => encode(codec, value) };
 }
 
-/** Includes a format for every message ID. Those of unused IDs decode nothing. */
 export function listFormats(): Map<string, Format> {
-  const formats = new Map(Object.entries(RECORDS).map(([name, codec]) => [name, formatOf(codec)]));
-  for (const signature of [indexClass, lockClass].flatMap((methods) => Object.values(methods))) {
-    const name = `${signature.class}.${signature.method}`;
-    formats.set(`${name}.input`, formatOf(signature.input));
-    formats.set(`${name}.output`, formatOf(signature.output));
-  }
-  for (const [name, registry] of Object.entries(REGISTRIES)) {
-    const codec = { encode: registry.encode, decode: () => undefined };
-    for (let id = FIRST_MESSAGE_ID; id <= LAST_SAMPLED_MESSAGE_ID; id++) {
-      const format = {
-        ...formatOf(codec),
-        decode: (bytes: Uint8Array) => registry.decode(id, bytes),
-      };
-      formats.set(`${name}.0x${id.toString(16)}`, format);
-    }
-  }
-  return formats;
+  return new Map(Object.entries(RECORDS).map(([name, codec]) => [name, formatOf(codec)]));
 }
 
 function toJson(value: unknown): string {

@@ -1,4 +1,4 @@
-/** `npm run record-release`: adds this release's data directory and encodings to releases/. */
+/** `npm run record-release -- [NAME]`: adds this build's data directory and records to releases/. */
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -10,9 +10,9 @@ import { toHex } from "../../cluster/base/bytes.ts";
 import { RELEASE } from "../../cluster/map/build.ts";
 import { claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { waitFor } from "../support/cluster/wait.ts";
-import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { digestValue, generateSamples, listFormats } from "./formats.ts";
 import { startCluster, USER, writeSampleData } from "./sample-data.ts";
+import { createServiceData } from "./service-data.ts";
 
 const TEST_ONLY_KEY = "7e57".repeat(16);
 
@@ -34,12 +34,13 @@ async function recordDataDirectory(archive: string): Promise<void> {
   await writeFile(keyPath(directory), `${TEST_ONLY_KEY}\n`);
   await claimDirectory(osdDirectory(directory, 0), id, "leveldb");
   await claimDirectory(osdDirectory(directory, 1), id, "files");
-  const { up, s3 } = await startCluster(directory);
+  const cluster = await startCluster(directory);
+  const { up, s3, kelp } = cluster;
   const keys = ["--access-key", USER.accessKey, "--secret-key", USER.secretKey];
-  const createUser = ["user", "create", USER.name, ...keys, "--dir", directory];
-  execFileSync(process.execPath, [KELP_SCRIPT, ...createUser]);
+  kelp("user", "create", USER.name, ...keys);
   await waitFor("the gateway knows the user", () => s3.listBuckets().catch(() => undefined));
   await writeSampleData(s3);
+  await createServiceData(cluster);
   s3.destroy();
   await up.kill("SIGINT");
   const flags = ["--owner=0", "--group=0", "--exclude=./log", "--exclude=LOG", "--exclude=zoo.cfg"];
@@ -47,8 +48,8 @@ async function recordDataDirectory(archive: string): Promise<void> {
   await rm(parent, { recursive: true });
 }
 
-const base = `test/upgrade/releases/${RELEASE}`;
-if (existsSync(`${base}.tar.gz`))
-  throw new Error(`${RELEASE} is already recorded; raise the version`);
+const [name = RELEASE] = process.argv.slice(2);
+const base = `test/upgrade/releases/${name}`;
+if (existsSync(`${base}.tar.gz`)) throw new Error(`${name} is already recorded; use another name`);
 await recordEncodings(`${base}.tsv`);
 await recordDataDirectory(`${base}.tar.gz`);

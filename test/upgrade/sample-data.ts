@@ -1,7 +1,9 @@
-/** The S3 data in each release's data directory. Changing it invalidates the existing archives. */
+/** The S3 data in each recorded data directory. Changing it invalidates the existing archives. */
 import assert from "node:assert/strict";
 import { S3 } from "@aws-sdk/client-s3";
+import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
 import { type Daemon, spawnKelp } from "../support/cluster/daemon.ts";
+import { runKelp } from "../support/run-kelp.ts";
 
 export const USER = {
   name: "fixture",
@@ -14,7 +16,7 @@ const KIB = 1 << 10;
 const MIN_PART_BYTES = 5 << 20;
 
 /** Compresses well, but neighbouring blocks differ. */
-function createContent(size: number, seed: number): Buffer {
+export function createContent(size: number, seed: number): Buffer {
   const content = Buffer.alloc(size);
   for (let start = 0; start < size; start += 16 * KIB)
     content.fill((seed + start / (16 * KIB)) % 251, start, Math.min(size, start + 16 * KIB));
@@ -26,17 +28,30 @@ const VERSIONS = [createContent(200, 3), createContent(100 * KIB, 4)];
 const PARTS = [createContent(MIN_PART_BYTES, 5), createContent(70 * KIB, 6)];
 const METADATA = { colour: "green" };
 
+export interface SampleCluster {
+  readonly up: Daemon;
+  readonly s3: S3;
+  readonly info: ConnectionInfo;
+  /** Throws if the command fails. */
+  kelp(...args: string[]): void;
+}
+
 /** Runs `kelp up`, and resolves when it is ready. */
-export async function startCluster(directory: string): Promise<{ up: Daemon; s3: S3 }> {
+export async function startCluster(directory: string): Promise<SampleCluster> {
   const up = spawnKelp(["up", "--json", "--port", "0", "--dir", directory]);
-  await up.until("the cluster is ready", () => up.stdout.endsWith("\n"));
+  await up.until("the cluster is ready", () => up.stdout.endsWith("\n"), { timeoutMs: 120_000 });
+  const info: ConnectionInfo = JSON.parse(up.stdout);
   const s3 = new S3({
-    endpoint: JSON.parse(up.stdout).s3.endpoint,
+    endpoint: info.s3.endpoint,
     region: "us-east-1",
     forcePathStyle: true,
     credentials: { accessKeyId: USER.accessKey, secretAccessKey: USER.secretKey },
   });
-  return { up, s3 };
+  const kelp = (...args: string[]): void => {
+    const { status, out, err } = runKelp([...args, "--dir", directory]);
+    assert.equal(status, 0, `kelp ${args.join(" ")} failed:\n${out}${err}`);
+  };
+  return { up, s3, info, kelp };
 }
 
 export async function writeSampleData(s3: S3): Promise<void> {

@@ -129,13 +129,13 @@ describe("the acceptor rejects", () => {
       "an older peer",
       { minVersion: 1, maxVersion: 1 },
       { minVersion: 2, maxVersion: 3 },
-      "no common protocol version: local supports versions 2-3, peer supports version 1",
+      "no common protocol version: local supports versions 2-3, peer supports version 1; upgrade the older Kelp build",
     ],
     [
       "a newer peer",
       { minVersion: 4, maxVersion: 6 },
       { minVersion: 2, maxVersion: 2 },
-      "no common protocol version: local supports version 2, peer supports versions 4-6",
+      "no common protocol version: local supports version 2, peer supports versions 4-6; upgrade the older Kelp build",
     ],
     [
       "a peer that lacks a required feature",
