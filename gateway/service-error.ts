@@ -43,6 +43,8 @@ const SERVICE_ERRORS = {
   /** Default encryption was enabled while the body was being stored. A retry succeeds. */
   WRITE_NOT_ENCRYPTED: "server",
   DECRYPTION_FAILED: "server",
+  /** The write would get a retention or expiry date from a clock that may be wrong. */
+  CLOCK_SKEW: "server",
   CLUSTER_FULL: "server",
   /** The index shard of a key stayed busy for too long. */
   INDEX_BUSY: "server",

@@ -26,6 +26,8 @@ export const PROBE_MESSAGES = {
       records: list(bytes, { max: MAX_SHARED_EPOCHS }),
       /** How long the responder has been unable to reach the sender, if at all. */
       unreachableMs: optional(u53),
+      /** The responder's wall clock. */
+      wallMs: u53,
     }),
   },
   /** A booting OSD asks a peer to connect to both of its ports. */

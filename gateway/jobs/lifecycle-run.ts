@@ -46,8 +46,8 @@ export interface LifecycleOptions extends PoolListing {
   readonly gateway: { readonly buckets: Buckets; readonly clock: Clock; readonly dayMs: number };
   readonly alerts: JobAlerts;
   /**
-   * Whether the cluster reports clock skew. The index shard also compares its OSD's clock with the
-   * gateway's, but that misses a wrong clock if both run on the same host.
+   * Whether the cluster reports clock skew. The index shard also checks the time (invariant G20),
+   * but does not know the controller's clock, which matters if all OSDs are on one host.
    */
   readonly hasClockSkew: () => Promise<boolean>;
 }

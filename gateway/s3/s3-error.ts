@@ -223,6 +223,7 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   UPLOAD_NOT_ENCRYPTED: { code: "InvalidRequest", keepsMessage: true },
   WRITE_NOT_ENCRYPTED: { code: "ServiceUnavailable", keepsMessage: true },
   DECRYPTION_FAILED: { code: "InternalError", keepsMessage: true },
+  CLOCK_SKEW: { code: "ServiceUnavailable", keepsMessage: true },
   CLUSTER_FULL: { code: "ServiceUnavailable", keepsMessage: true },
   INDEX_BUSY: { code: "SlowDown" },
   BACKLOG_FULL: { code: "SlowDown", keepsMessage: true },

@@ -488,6 +488,7 @@ export class ObjectService {
       summary: { size, etag, owner, storageClass, checksum },
       details: { metadata: encode(objectMetadata, metadata), acl, tags },
       condition,
+      hasDefaultRetention: lock !== extras?.lock || undefined,
       extras: isExtended
         ? {
             lock,

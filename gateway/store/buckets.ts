@@ -317,7 +317,7 @@ export class Buckets {
     const { closing } = bucket;
     const isAbandoned =
       closing !== undefined &&
-      closing.startedAtMs + DELETE_TIMEOUT_MS < this.#options.clock.wallMs();
+      Math.abs(this.#options.clock.wallMs() - closing.startedAtMs) > DELETE_TIMEOUT_MS;
     return isAbandoned ? await this.#reopen(bucket) : bucket;
   }
 

@@ -16,7 +16,7 @@ import {
   type IndexErrorCode,
   indexClass,
 } from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { firstShardName, ignoreMissingShard, listShards, readHeader } from "./bucket-index.ts";
 import { isBucketDeleted } from "./bucket-record.ts";
@@ -178,7 +178,8 @@ async function recoverStalledSplit(
 ): Promise<void> {
   const { client, pool, clock } = options;
   const { state, split } = await readHeader(options, object);
-  const isStalled = split?.isFrozen && split.phaseStartedAtMs + MAX_FROZEN_MS < clock.wallMs();
+  const isStalled =
+    split?.isFrozen && Math.abs(clock.wallMs() - split.phaseStartedAtMs) > MAX_FROZEN_MS;
   if (isStalled) await recoverSplit({ client, pool, bucket }, object);
   if (state === "filling") await recoverSplitTarget(options, { object, bucket });
 }
@@ -217,7 +218,13 @@ async function abandonIntents(options: CollectorOptions, { object, bucket }: Sha
   let from: Uint8Array | undefined;
   do {
     const query = { bucket, from, limit: PAGE_SIZE, ageMs: intentExpiryMs };
-    const { intents, cursor } = await callIndex(client, address, indexClass.oldIntents, query);
+    const { intents, postdated, cursor } = await callIndex(
+      client,
+      address,
+      indexClass.oldIntents,
+      query,
+    );
+    await resetAges(client, address, { bucket, kind: "intents", rows: postdated });
     if (intents.length > 0)
       await callIndex(client, address, indexClass.abandon, { bucket, intents });
     from = cursor;
@@ -240,10 +247,27 @@ async function* listDeferredDeletes(
   let from: Uint8Array | undefined;
   do {
     const query = { bucket, from, limit: PAGE_SIZE, ageMs: await minAgeMs() };
-    const { deletes, cursor } = await callIndex(client, address, indexClass.oldDeletes, query);
+    const { deletes, postdated, cursor } = await callIndex(
+      client,
+      address,
+      indexClass.oldDeletes,
+      query,
+    );
+    // Without a minimum age, timestamps do not matter.
+    if (query.ageMs > 0)
+      await resetAges(client, address, { bucket, kind: "deletes", rows: postdated });
     if (deletes.length > 0) yield deletes;
     from = cursor;
   } while (from !== undefined);
+}
+
+/** The real age of a row that is dated in the future is unknown, so its wait starts again. */
+async function resetAges(
+  client: CollectorOptions["client"],
+  address: ObjectAddress,
+  input: TypeOf<typeof indexClass.resetAges.input>,
+): Promise<void> {
+  if (input.rows.length > 0) await callIndex(client, address, indexClass.resetAges, input);
 }
 
 async function executeDeletes(

@@ -21,7 +21,7 @@ import { callIndex, type OsdClient, operateIfExists, rowsOf } from "./operation.
 const LONG_READ_MS = 5 * 60_000;
 const RENEW_INTERVAL_MS = 60_000;
 const LEASE_MS = 5 * 60_000;
-/** Allowance for clock skew between gateways. */
+/** Allowance for clock skew between OSDs. */
 const SKEW_MS = 60_000;
 /** A read delays garbage collection for at most this long. After that, the read may fail. */
 const MAX_HOLD_MS = 24 * 3_600_000;
@@ -46,6 +46,7 @@ export interface ReadTrackerOptions extends LongReadStore {
 
 /** A GET or a copy, from before its index lookup until its last stripe is read. */
 export interface Read {
+  /** On the monotonic clock. */
   readonly startedAtMs: number;
   /** Stripe ID of the first segment. The collector matches it against deferred deletes. */
   stripes: string | undefined;
@@ -126,7 +127,7 @@ export class ReadTracker {
   }
 
   #newRead(): Read {
-    const startedAtMs = Math.floor(this.#options.clock.wallMs());
+    const startedAtMs = this.#options.clock.nowMs();
     return { startedAtMs, stripes: undefined, lookupDone: undefined };
   }
 
@@ -152,12 +153,16 @@ export class ReadTracker {
 
   async #recordOldestRead(): Promise<void> {
     const { client, clock, pool, name } = this.#options;
-    const nowMs = Math.floor(clock.wallMs());
+    const nowMs = clock.nowMs();
     let startedAtMs = nowMs;
     for (const read of this.#stripedReads) startedAtMs = Math.min(startedAtMs, read.startedAtMs);
     if (nowMs - startedAtMs < LONG_READ_MS) return;
-    const value = encode(longRead, { startedAtMs, expiresAtMs: nowMs + LEASE_MS });
     const address = { pool, object: LONG_READS_OBJECT };
+    const { wallMs, earliestMs } = await callIndex(client, address, indexClass.clusterTime, {});
+    const value = encode(longRead, {
+      startedAtMs: Math.max(0, Math.floor(earliestMs - (clock.nowMs() - startedAtMs))),
+      expiresAtMs: wallMs + LEASE_MS,
+    });
     await callIndex(client, address, indexClass.setRowEvenIfFull, { key: utf8(name), value });
   }
 }
@@ -171,14 +176,14 @@ export async function minSafeAgeMs(store: LongReadStore): Promise<number> {
 /** Returns the age of the oldest read of each gateway that holds a long-read lease. */
 export async function readLongReadAges({
   client,
-  clock,
   pool,
 }: LongReadStore): Promise<Map<string, number>> {
   const address = { pool, object: LONG_READS_OBJECT };
   const step = { type: "getRange", from: EMPTY_BYTES, limit: MAX_GATEWAYS } as const;
   const rows = rowsOf((await operateIfExists(client, address, [step]))?.[0]);
-  const nowMs = clock.wallMs();
   const ages = new Map<string, number>();
+  if (rows.length === 0) return ages;
+  const { earliestMs: nowMs } = await callIndex(client, address, indexClass.clusterTime, {});
   const expired: Uint8Array[] = [];
   for (const { key, value } of rows) {
     const { startedAtMs, expiresAtMs } = decode(longRead, value);

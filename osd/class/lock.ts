@@ -29,7 +29,7 @@ export const lockMethods = implement(lockClass, {
     const isShared = kind === "shared" && currentLock?.kind === "shared" && currentLock.tag === tag;
     if (others.length > 0 && !isShared) failWith(context, "BUSY", name);
     if (others.length >= MAX_LOCK_HOLDERS) failWith(context, "FULL", name);
-    const expiresAtMs = durationMs === undefined ? undefined : context.wallMs + durationMs;
+    const expiresAtMs = durationMs === undefined ? undefined : context.time.wallMs + durationMs;
     writeLock(context, name, { kind, tag, holders: [...others, { ...self, expiresAtMs }] });
     return {};
   },
@@ -62,12 +62,12 @@ function release(context: MethodContext, name: string, target: Holder): void {
 }
 
 /** Returns the lock with its unexpired holders, or undefined if it has none. */
-function readLock({ attributes, wallMs }: MethodContext, name: string): LockState | undefined {
+function readLock({ attributes, time }: MethodContext, name: string): LockState | undefined {
   const bytes = attributes.get(xattrName(name));
   if (bytes === undefined) return undefined;
   const lock = decode(storedLock, bytes);
   const holders = lock.holders.filter(
-    ({ expiresAtMs }) => expiresAtMs === undefined || wallMs < expiresAtMs,
+    ({ expiresAtMs }) => expiresAtMs === undefined || time.earliestMs < expiresAtMs,
   );
   return holders.length === 0 ? undefined : { ...lock, holders };
 }

@@ -13,6 +13,16 @@ import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import type { OmapQuery } from "../store/object-store.ts";
 
+/** Unix time in whole milliseconds, according to the clocks of several hosts (invariant G20). */
+export interface ClusterTime {
+  /** The time for new timestamps. One slow clock cannot set it back by more than the allowed skew. */
+  readonly wallMs: number;
+  /** The time for deciding that a period has ended. One fast clock cannot advance it. */
+  readonly earliestMs: number;
+  /** False if there are other hosts but none has responded yet. Both times are then local. */
+  readonly isConfirmed: boolean;
+}
+
 /**
  * A class method's access to its object. Reads see the effects of earlier steps and of the method
  * itself. Setting an xattr or omap entry creates a missing object. Bytes passed in must not be
@@ -28,8 +38,8 @@ export interface MethodContext {
   readonly version: ObjectVersion;
   /** The authenticated name of the client. */
   readonly client: PeerName;
-  /** The primary's wall clock in whole milliseconds. It can jump when the primary changes. */
-  readonly wallMs: number;
+  /** The time can jump, for example when the primary changes. */
+  readonly time: ClusterTime;
 
   readonly attributes: ReadonlyMap<string, Uint8Array>;
   /** Sets an xattr. As in `setRow`, an undefined value removes it. */

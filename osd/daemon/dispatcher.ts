@@ -116,7 +116,8 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   #grantLease(osd: OsdId): OsdMessage {
     const { host, leases, maps, pgs } = this.#options;
     leases.grant(osd, host.clock.nowMs());
-    return { type: "leased", epoch: maps.map.epoch, persistedEpoch: pgs.persistedEpoch };
+    const wallMs = Math.floor(host.clock.wallMs());
+    return { type: "leased", wallMs, epoch: maps.map.epoch, persistedEpoch: pgs.persistedEpoch };
   }
 
   async #handlePeerRequest(

@@ -85,6 +85,8 @@ export interface OsdMembershipOptions extends OsdProcessOptions {
   readonly connectivity: Connectivity;
   /** Returns the OSDs that share a PG with this one in the map last passed to `onMap`. */
   readonly pgPeers: () => ReadonlySet<OsdId>;
+  /** Called with the peer's wall clock for each heartbeat response. */
+  readonly onPeerClock?: (peer: OsdId, wallMs: number) => void;
   /** The map that the OSD persisted before it stopped. */
   readonly storedMap?: OsdMap | undefined;
   /**
@@ -202,7 +204,9 @@ export class OsdMembership {
           peer === undefined
             ? undefined
             : unreachableDurationMs(this.#heartbeatState, peer, clock.nowMs());
-        return { type: "probed", nonce, records: this.#recordsSince(message.epoch), unreachableMs };
+        const records = this.#recordsSince(message.epoch);
+        const wallMs = Math.floor(clock.wallMs());
+        return { type: "probed", nonce, records, unreachableMs, wallMs };
       }
       case "connectBack": {
         const failedPort = await findUnreachablePort(connectivity, from, message);
@@ -334,6 +338,7 @@ export class OsdMembership {
       epoch: this.map.epoch,
       onResponse: (response, principal) => {
         unreachableMs = response.unreachableMs;
+        if (response.nonce === nonce) this.#options.onPeerClock?.(peer, response.wallMs);
         // Incrementals are not signed, and a forged one could delete a pool (invariant S2).
         if (principal?.role !== "osd") this.#subscription.offer(response.records);
       },

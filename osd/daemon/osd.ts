@@ -18,6 +18,7 @@ import type { Connectivity, Transport, TransportHandler } from "../../cluster/ne
 import { LONG_TICK_SLACK_MS } from "../../cluster/runtime/core.ts";
 import type { ClassRegistry } from "../class/object-class.ts";
 import type { OsdSettings } from "../config/osd-config.ts";
+import { ClusterClock } from "../heartbeat/cluster-clock.ts";
 import type { OsdMessage } from "../message/peer-messages.ts";
 import { createPlanner } from "../op/plan.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
@@ -80,6 +81,7 @@ export class Osd {
   readonly #maps: MapTracker;
   readonly #peers: PeerClient;
   readonly #leases = new LeaseTable();
+  readonly #clusterClock: ClusterClock;
   readonly #requests: ControllerRequests;
   readonly #watchdog: DiskWatchdog;
   readonly #reclaimer: SpaceReclaimer;
@@ -118,6 +120,7 @@ export class Osd {
     this.#options = options;
     this.#settings = settings;
     this.#maps = new MapTracker(map ?? EMPTY_MAP, clock);
+    this.#clusterClock = new ClusterClock(clock, options.host);
     this.activity = new OsdActivity({ clock, settings });
     const createReservations = (): Record<"backfill" | "scrub", Reservations> => ({
       backfill: new Reservations(() => this.#settings.backfillsMax, clock),
@@ -157,6 +160,7 @@ export class Osd {
       connectivity: transport,
       storedMap: map,
       pgPeers: () => this.#pgPeers(),
+      onPeerClock: (peer, wallMs) => this.#clusterClock.recordReading(peer, wallMs),
       onMap: (newer, record) => mapQueue.push(newer, record),
     });
     const { controller } = this.membership;
@@ -207,6 +211,7 @@ export class Osd {
     // Resume lease renewal, because lease responses report the epochs that replicas have persisted.
     this.#leaseNeededAtMs = this.#options.clock.nowMs();
     this.#peers.updateRoutes(map);
+    this.#clusterClock.setMap(map);
     // Advance the PGs before waking the requests that wait for this map.
     this.#maps.advance(map, () => this.pgs.advanceMap(map, record));
   }
@@ -300,7 +305,9 @@ export class Osd {
     const request = { type: "lease", sender: this.#peers.sender } as const;
     const response = await this.#peers.callOnce(osd, request, "leased", LEASE_MS / 2);
     this.#renewalsInFlight.delete(osd);
-    if (response !== undefined) this.#leases.recordLease(osd, requestedAtMs, response);
+    if (response === undefined) return;
+    this.#leases.recordLease(osd, requestedAtMs, response);
+    this.#clusterClock.recordReading(osd, response.wallMs);
   }
 
   async #report(): Promise<void> {
@@ -378,7 +385,7 @@ export class Osd {
       clock,
       log,
       store,
-      planner: createPlanner(store, this.#options.classes, clock, log),
+      planner: createPlanner(store, this.#options.classes, () => this.#clusterClock.read(), log),
       get settings() {
         return osd.#settings;
       },

@@ -220,8 +220,11 @@ const PEER_MESSAGES = {
 
   // Read leases. One lease covers all PGs that two OSDs share (invariant O2).
   lease: { id: 0x0530, body: message({ sender }) },
-  /** Carries the granter's current map epoch and the newest epoch that it has persisted. */
-  leased: { id: 0x0531, body: message({ epoch: epochCodec, persistedEpoch: epochCodec }) },
+  /** Carries the granter's map epoch, the newest epoch that it has persisted, and its wall clock. */
+  leased: {
+    id: 0x0531,
+    body: message({ epoch: epochCodec, persistedEpoch: epochCodec, wallMs: u53 }),
+  },
 } as const;
 
 /** All messages accepted on an OSD's data port. */

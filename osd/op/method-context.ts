@@ -3,7 +3,7 @@
 import { assert } from "../../cluster/base/assert.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import { formatClassError } from "../../cluster/client/class/class-method.ts";
-import type { MethodContext } from "../class/object-class.ts";
+import type { ClusterTime, MethodContext } from "../class/object-class.ts";
 import type { OmapQuery } from "../store/object-store.ts";
 import type { ObjectDraft } from "./object-draft.ts";
 import type { OmapRange } from "./omap-draft.ts";
@@ -14,20 +14,19 @@ const MAX_DECLARED_OMAP_BYTES = 2 ** 40;
 
 export interface MethodCall {
   readonly client: PeerName;
-  readonly wallMs: number;
+  readonly time: ClusterTime;
   readonly isMutation: boolean;
 }
 
 export class DraftContext implements MethodContext {
   readonly client: PeerName;
-  readonly wallMs: number;
+  readonly time: ClusterTime;
   readonly #isMutation: boolean;
   readonly #draft: ObjectDraft;
 
-  constructor(draft: ObjectDraft, { client, wallMs, isMutation }: MethodCall) {
+  constructor(draft: ObjectDraft, { client, time, isMutation }: MethodCall) {
     this.client = client;
-    // Some clocks return fractions, and the time codecs take only integers.
-    this.wallMs = Math.floor(wallMs);
+    this.time = time;
     this.#isMutation = isMutation;
     this.#draft = draft;
   }

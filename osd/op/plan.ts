@@ -11,7 +11,6 @@
  */
 
 import { toWellFormed, utf8Size } from "../../cluster/base/bytes.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -25,7 +24,7 @@ import {
 } from "../../cluster/message/osd-op.ts";
 import { MESSAGE_LIMITS } from "../../cluster/net/transport.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
-import type { ClassRegistry, Method } from "../class/object-class.ts";
+import type { ClassRegistry, ClusterTime, Method } from "../class/object-class.ts";
 import type { ObjectStore, OpenObject } from "../store/object-store.ts";
 import { DraftContext } from "./method-context.ts";
 import { attributesSize, type DraftedChange, ObjectDraft } from "./object-draft.ts";
@@ -58,8 +57,7 @@ export interface PlanContext {
   readonly classes: ClassRegistry;
   /** The authenticated name of the client. */
   readonly client: PeerName;
-  /** The primary's wall clock, for class methods such as expiring locks. */
-  readonly wallMs: number;
+  readonly time: ClusterTime;
   /** Reports an unexpected exception in a class method. The operation fails with CLASS_FAILED. */
   readonly onMethodError: (method: string, error: unknown) => void;
 }
@@ -191,12 +189,12 @@ async function readData(
 
 async function callMethod(
   step: StepOf<"call">,
-  { draft, context: { classes, client, wallMs, onMethodError } }: PlanState,
+  { draft, context: { classes, client, time, onMethodError } }: PlanState,
 ): Promise<StepResult> {
   const method = findMethod(step, classes);
   const name = `${step.class}.${step.method}`;
   if (method === undefined) return fail("NO_CLASS", `unknown class method ${JSON.stringify(name)}`);
-  const context = new DraftContext(draft, { client, wallMs, isMutation: method.isMutation });
+  const context = new DraftContext(draft, { client, time, isMutation: method.isMutation });
   try {
     return { type: "output", output: await method.run(context, step.input) };
   } catch (error) {
@@ -246,7 +244,7 @@ export interface OperationPlanner {
 export function createPlanner(
   store: ObjectStore,
   classes: ClassRegistry,
-  clock: Clock,
+  readTime: () => ClusterTime,
   log: Log,
 ): OperationPlanner {
   return {
@@ -255,7 +253,7 @@ export function createPlanner(
         store,
         classes,
         client,
-        wallMs: clock.wallMs(),
+        time: readTime(),
         onMethodError: (method, error) =>
           log.error(`class method ${method} failed`, { object: object.key.name, client, error }),
       }),

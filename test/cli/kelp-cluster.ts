@@ -155,7 +155,9 @@ export class KelpCluster {
   async bootOsd(osd: OsdId, clientAddress?: string): Promise<void> {
     const transport = this.createMessenger(`osd.${osd}`, controllerRegistry).attach({
       receive: () => {},
-      handleRequest: async () => ({ message: { type: "probed", nonce: 100 + osd, records: [] } }),
+      handleRequest: async () => ({
+        message: { type: "probed", nonce: 100 + osd, wallMs: 0, records: [] },
+      }),
     });
     const { client } = this;
     const path = PATHS.controller;

@@ -62,7 +62,7 @@ const shardMethods = {
     const before = await rows.get("i", utf8(id));
     // The collector abandoned the intent and may already have deleted the stripes.
     if (isRenewal && before === undefined) failWith(context, "NO_INTENT", id);
-    const value = encode(intentRow, { count, renewedAtMs: context.wallMs });
+    const value = encode(intentRow, { count, renewedAtMs: context.time.wallMs });
     rows.shard.setRow(rows.rowKey("i", utf8(id)), value, before?.byteLength ?? 0);
     rows.shard.save();
     return {};

@@ -4,7 +4,6 @@
  * (invariant G6).
  */
 import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
-import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import type {
   indexClass,
   KeyMutation,
@@ -17,6 +16,7 @@ import {
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
+import { checkGatewayClock } from "./clocks.ts";
 import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, expiryRow, KeyVersions } from "./key-versions.ts";
 import { failWith, openForMutation, openShard, readPage } from "./shard.ts";
@@ -45,14 +45,14 @@ export const expirationMethods = {
   async dueExpirations(context, { bucket, ...range }) {
     const { rows, cursor } = await readPage(openShard(context, bucket), "t", range);
     const due = rows
-      .filter(({ value }) => decode(expiryRow, value).expiresAtMs <= context.wallMs)
+      .filter(({ value }) => decode(expiryRow, value).expiresAtMs <= context.time.earliestMs)
       .map(({ key }) => ({ key: keyOfRow(key), sequence: readU53BE(suffixOfRow(key), 0) }));
     return { due, cursor };
   },
 
   async removeExpired(context, { owner, ...request }) {
     const { rows, versions, version } = await openForExpiry(context, request);
-    const nowMs = Math.min(context.wallMs, request.gatewayTimeMs);
+    const nowMs = Math.min(context.time.earliestMs, request.gatewayTimeMs);
     if (!isExpired(version, nowMs)) failWith(context, "PRECONDITION");
     const uncoversOlder = version.sequence === versions.current?.sequence && versions.hasNoncurrent;
     await versions.remove(version, request);
@@ -63,7 +63,7 @@ export const expirationMethods = {
   },
 
   expireUpload(context, input) {
-    checkClocks(context, input.gatewayTimeMs);
+    checkGatewayClock(context, input.gatewayTimeMs);
     return uploadMethods.abortUpload(context, input);
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
@@ -72,19 +72,11 @@ async function openForExpiry(
   context: MethodContext,
   { sequence, ...request }: KeyMutation & { readonly sequence: number },
 ) {
-  checkClocks(context, request.gatewayTimeMs);
+  checkGatewayClock(context, request.gatewayTimeMs);
   const rows = openForMutation(context, request);
   const versions = await KeyVersions.read(rows);
   const version = await versions.find({ type: "sequence", sequence });
   return { rows, versions, version: version ?? failWith(context, "NO_VERSION") };
-}
-
-/** Rejects a gateway with clock skew: a clock that runs ahead would expire objects early. */
-function checkClocks(context: MethodContext, gatewayTimeMs: number): void {
-  const skewMs = gatewayTimeMs - context.wallMs;
-  if (Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS) return;
-  const seconds = Math.round(Math.abs(skewMs) / 1_000);
-  failWith(context, "CLOCK_SKEW", `the gateway is ${seconds} s ${skewMs > 0 ? "ahead" : "behind"}`);
 }
 
 async function hasRole(

@@ -6,6 +6,7 @@
  * (omap entries) of the shard.
  */
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   keyOfRow,
@@ -13,8 +14,8 @@ import {
   positionOfRow,
   suffixOfRow,
 } from "../../../cluster/client/class/bucket-index/index-keys.ts";
-import { decode } from "../../../cluster/wire/codec.ts";
-import type { MethodsOf } from "../object-class.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { deferDelete, deferredRow } from "./key-versions.ts";
 import { intentRow } from "./objects.ts";
 import { KeyRows, openShard, readPage, type Shard } from "./shard.ts";
@@ -26,9 +27,14 @@ export const gcMethods = {
   /** Lists the intents that are at least `ageMs` old. */
   async oldIntents(context, { bucket, ageMs, ...range }) {
     const { rows, cursor } = await readPage(openShard(context, bucket), "i", range);
-    const isOld = ({ value }: { readonly value: Uint8Array }) =>
-      decode(intentRow, value).renewedAtMs + ageMs <= context.wallMs;
-    return { intents: rows.filter(isOld).map(({ key }) => key), cursor };
+    const intents = [];
+    const postdated = [];
+    for (const { key, value } of rows) {
+      const { renewedAtMs } = decode(intentRow, value);
+      if (ageOf(context, renewedAtMs) >= ageMs) intents.push(key);
+      else if (isPostdated(context, renewedAtMs)) postdated.push(key);
+    }
+    return { intents, postdated, cursor };
   },
 
   /** Turns expired intents into deferred deletes, so that their writes can no longer commit. */
@@ -53,11 +59,38 @@ export const gcMethods = {
   /** Lists the deferred deletes that are at least `ageMs` old. */
   async oldDeletes(context, { bucket, ageMs, ...range }) {
     const { rows, cursor } = await readPage(openShard(context, bucket), "x", range);
-    const deletes = rows.flatMap(({ key, value }) => {
+    const deletes = [];
+    const postdated = [];
+    for (const { key, value } of rows) {
       const { stripes, queuedAtMs, bytes } = decode(deferredRow, value);
-      return queuedAtMs + ageMs <= context.wallMs ? [{ row: key, stripes, bytes }] : [];
-    });
-    return { deletes, cursor };
+      // A second pass has no bytes, and is deliberately dated ahead.
+      const delayMs = bytes === 0 ? SECOND_PASS_DELAY_MS : 0;
+      const createdMs = queuedAtMs - delayMs;
+      if (ageOf(context, createdMs) >= delayMs + ageMs) deletes.push({ row: key, stripes, bytes });
+      else if (isPostdated(context, createdMs)) postdated.push(key);
+    }
+    return { deletes, postdated, cursor };
+  },
+
+  async resetAges(context, { bucket, kind, rows: listed }) {
+    const shard = openShard(context, bucket);
+    const rows = filterOwned(shard, listed);
+    const found = await context.getRows(rows);
+    for (const [index, row] of rows.entries()) {
+      const value = found[index];
+      if (value === undefined) continue;
+      const reset =
+        kind === "intents"
+          ? encode(intentRow, { ...decode(intentRow, value), renewedAtMs: shard.wallMs })
+          : encode(deferredRow, { ...decode(deferredRow, value), queuedAtMs: shard.wallMs });
+      shard.setRow(row, reset, value.byteLength);
+    }
+    shard.save();
+    return {};
+  },
+
+  clusterTime({ time }) {
+    return time;
   },
 
   setRowEvenIfFull(context, { key, value }) {
@@ -78,7 +111,7 @@ export const gcMethods = {
       if (!needsSecondPass) continue;
       // Queue the second pass under a new key, so that a concurrent collector that is finishing the
       // first pass does not remove it.
-      const queuedAtMs = context.wallMs + SECOND_PASS_DELAY_MS;
+      const queuedAtMs = context.time.wallMs + SECOND_PASS_DELAY_MS;
       const rows = new KeyRows(shard, positionOfKey(keyOfRow(row)));
       deferDelete(rows, stripes, { needsSecondPass: false, queuedAtMs, bytes: 0 });
     }
@@ -86,6 +119,18 @@ export const gcMethods = {
     return {};
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
+
+/**
+ * Uses the time even if it is unconfirmed: collecting early can only fail a transfer in flight,
+ * whereas not collecting fills the disks.
+ */
+function ageOf({ time }: MethodContext, timestampMs: number): number {
+  return Math.max(0, time.earliestMs - timestampMs);
+}
+
+function isPostdated({ time }: MethodContext, timestampMs: number): boolean {
+  return timestampMs > time.wallMs + MAX_CLOCK_SKEW_MS;
+}
 
 /** Drops the rows that a split has moved to another shard since they were listed. */
 function filterOwned(shard: Shard, listed: readonly Uint8Array[]): readonly Uint8Array[] {

@@ -34,6 +34,7 @@ import {
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode, encode, record, u53 } from "../../../cluster/wire/codec.ts";
 import { extended, versioned } from "../../../cluster/wire/versioned.ts";
+import { checkGatewayClock } from "./clocks.ts";
 import { checkDeletable, type LockOverride } from "./object-lock.ts";
 import type { KeyRows } from "./shard.ts";
 
@@ -100,9 +101,14 @@ export class KeyVersions {
   async add(
     summary: VersionSummary,
     stored: StoredDetails | undefined,
-    mutation: KeyMutation & Pick<IndexedVersion, "extras">,
+    mutation: KeyMutation &
+      Pick<IndexedVersion, "extras"> & { readonly hasDefaultRetention?: boolean | undefined },
   ): Promise<IndexedVersion> {
     const { shard } = this.#rows;
+    // The gateway may have computed these dates by adding a period to its own clock.
+    if (mutation.hasDefaultRetention || mutation.extras?.expiresAtMs !== undefined) {
+      checkGatewayClock(shard.context, mutation.gatewayTimeMs);
+    }
     const isNull = shard.header.versioning !== "enabled";
     const replaced = isNull ? await this.find({ type: "null" }) : undefined;
     if (replaced !== undefined) await this.remove(replaced, mutation);

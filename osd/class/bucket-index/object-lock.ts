@@ -9,6 +9,7 @@ import type {
   Retention,
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import type { MethodContext } from "../object-class.ts";
+import { confirmedTimeMs } from "./clocks.ts";
 import { failWith } from "./shard.ts";
 
 export interface LockOverride {
@@ -48,7 +49,7 @@ export function changeLock(
 
 /**
  * Returns the retention, unless it has ended or is bypassed. It ends only when the clocks of both
- * the OSD and the gateway have passed its date, in case one of them runs ahead.
+ * the cluster and the gateway have passed its date, in case one of them runs ahead.
  */
 function findBindingRetention(
   context: MethodContext,
@@ -56,7 +57,10 @@ function findBindingRetention(
   { gatewayTimeMs, bypassesGovernance }: Request,
 ): Retention | undefined {
   const retention = lock?.retention;
-  if (retention === undefined || retention.untilMs <= Math.min(context.wallMs, gatewayTimeMs)) {
+  if (
+    retention === undefined ||
+    retention.untilMs <= Math.min(confirmedTimeMs(context), gatewayTimeMs)
+  ) {
     return undefined;
   }
   return retention.mode === "GOVERNANCE" && bypassesGovernance ? undefined : retention;

@@ -14,6 +14,7 @@ import {
 } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
+import { checkGatewayClock, confirmedTimeMs } from "./clocks.ts";
 import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
 import { changeLock, checkDeletable } from "./object-lock.ts";
@@ -30,7 +31,7 @@ export function checkWrite(
 ): void {
   if (condition === undefined) return;
   const isMissing = current === undefined || current.isDeleteMarker;
-  const object = isMissing || isExpired(current, context.wallMs) ? undefined : current;
+  const object = isMissing || isExpired(current, confirmedTimeMs(context)) ? undefined : current;
   if (object === undefined) {
     if (condition.ifMatch !== undefined) failWith(context, "NO_KEY");
     return;
@@ -127,6 +128,7 @@ export const objectMethods = {
   async setMetadata(context, { metadata, extras, ...request }) {
     const { rows, versions, version, stored } = await openVersion(context, request);
     checkDeletable(context, version, request);
+    if (extras.expiresAtMs !== undefined) checkGatewayClock(context, request.gatewayTimeMs);
     versions.amend(version, {
       stored: { ...stored, details: { ...stored.details, metadata } },
       extras: { ...extras, lock: version.extras?.lock },

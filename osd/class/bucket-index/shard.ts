@@ -61,7 +61,7 @@ export class Shard {
   }
 
   get wallMs(): number {
-    return this.context.wallMs;
+    return this.context.time.wallMs;
   }
 
   /**

@@ -48,7 +48,8 @@ export const splittingMethods = {
     const shard = openShard(context, bucket);
     const { state, split } = shard.header;
     const isStale =
-      split !== undefined && split.phaseStartedAtMs + SPLIT_TIMEOUT_MS < context.wallMs;
+      split !== undefined &&
+      Math.abs(context.time.wallMs - split.phaseStartedAtMs) > SPLIT_TIMEOUT_MS;
     if (state !== "open" || (split !== undefined && (!isStale || split.isFrozen))) {
       failWith(context, "BUSY");
     }
@@ -57,7 +58,7 @@ export const splittingMethods = {
     // Sequential writes all hit the tail, so a brief freeze is cheaper than writing them twice.
     const isFrozen = tail !== undefined && (await hasFewRowsFrom(shard, at));
     shard.endSplit();
-    const phaseStartedAtMs = context.wallMs;
+    const phaseStartedAtMs = context.time.wallMs;
     shard.header.split = { token, at, target, isFrozen, phaseStartedAtMs, changes: 0 };
     shard.save();
     return { at, isFrozen };
@@ -114,7 +115,7 @@ export const splittingMethods = {
   freeze(context, { bucket, token }) {
     const shard = openShard(context, bucket);
     const split = requireSplit(shard, token);
-    shard.header.split = { ...split, isFrozen: true, phaseStartedAtMs: context.wallMs };
+    shard.header.split = { ...split, isFrozen: true, phaseStartedAtMs: context.time.wallMs };
     shard.save();
     return {};
   },

@@ -273,7 +273,7 @@ test("an OSD cannot delete a pool by sharing a forged map incremental", async ()
   const rogue = cluster.openMessenger(keyring, "osd.1", controllerRegistry, {
     handleRequest: async ({ from }) => {
       if (from === "osd.0") forgedCount += 1;
-      return { message: { type: "probed" as const, nonce: 1, records: [forge()] } };
+      return { message: { type: "probed" as const, nonce: 1, wallMs: 0, records: [forge()] } };
     },
   });
   const own = await rogue.listen("127.0.0.1:0");

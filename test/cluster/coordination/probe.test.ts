@@ -49,20 +49,20 @@ describe("probe", () => {
   }
 
   test("a process that responds is alive", async () => {
-    await listenWith(async () => ({ type: "probed", nonce: 5, records: [] }));
+    await listenWith(async () => ({ type: "probed", nonce: 5, wallMs: 0, records: [] }));
     const { outcome, elapsedMs } = await runProbe();
     expect(outcome).toBe("ok");
     expect(elapsedMs).toBeLessThan(100);
   });
 
   test("a response with another nonce counts as refused", async () => {
-    await listenWith(async () => ({ type: "probed", nonce: 6, records: [] }));
+    await listenWith(async () => ({ type: "probed", nonce: 6, wallMs: 0, records: [] }));
     expect((await runProbe()).outcome).toBe("refused");
   });
 
   test("passes on the map incrementals in the response", async () => {
     const records = [Uint8Array.of(4), Uint8Array.of(5)];
-    await listenWith(async () => ({ type: "probed", nonce: 5, records }));
+    await listenWith(async () => ({ type: "probed", nonce: 5, wallMs: 0, records }));
     await runProbe();
     expect(receivedRecords.map((bytes) => [...bytes])).toEqual([[4], [5]]);
   });
@@ -97,7 +97,7 @@ describe("probe", () => {
   });
 
   test("an unreachable host is reported as a timeout within the time limit", async () => {
-    await listenWith(async () => ({ type: "probed", nonce: 5, records: [] }));
+    await listenWith(async () => ({ type: "probed", nonce: 5, wallMs: 0, records: [] }));
     fixture.network.partition([[PEER], [SELF]], "symmetric");
     const { outcome, elapsedMs } = await runProbe();
     expect(outcome).toBe("timeout");

@@ -96,3 +96,9 @@ test("deletes nothing while a clock is wrong", async () => {
   expect(await expire(fixture, async () => true)).toEqual([expect.stringContaining("CLOCK_SKEW")]);
   expect((await fixture.caller().get("/bucket")).all("Key")).toEqual(["key"]);
 });
+
+test("a gateway with a slow clock cannot set an expiry time", async () => {
+  const fixture = await startBucket("key");
+  fixture.cluster.skewMs = 2 * DAY_MS;
+  await expect(expireAfter(fixture, "key", DAY_MS)).rejects.toMatchObject({ code: "CLOCK_SKEW" });
+});

@@ -222,6 +222,15 @@ describe("clock skew", () => {
     expect(await remaining()).toEqual(["a", "upload"]);
   });
 
+  test("a step of a clock that the gateway and the OSD share deletes nothing", async () => {
+    const { fixture, remaining } = await startExpiring();
+    const earliestMs = fixture.clock.wallMs();
+    fixture.cluster.readTime = (wallMs) => ({ wallMs, earliestMs, isConfirmed: true });
+    fixture.clock.advance(3 * DAY_MS);
+    expect(await fixture.runLifecycle()).not.toEqual([]);
+    expect(await remaining()).toEqual(ALL);
+  });
+
   test("lifecycle pauses while the cluster reports CLOCK_SKEW", async () => {
     const { fixture, remaining } = await startExpiring();
     fixture.clock.advance(3 * DAY_MS);

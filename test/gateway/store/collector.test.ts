@@ -283,6 +283,32 @@ describe("collection without the grace period", () => {
   });
 });
 
+test("collects intents and deletes that are dated in the future, after the usual wait", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  fixture.cluster.skewMs = 60 * DAY_MS;
+  await alice.put("/bucket/key", LARGE);
+  await alice.put("/bucket/key", LARGE, { "if-none-match": "*" });
+  await alice.delete("/bucket/key");
+  fixture.cluster.skewMs = 0;
+  await fixture.collectAfter(MINUTE_MS, 2);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(2);
+  await fixture.collectAfter(11 * MINUTE_MS, 3);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
+});
+
+test("one fast clock ends neither a grace period nor an intent", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  await alice.put("/bucket/key", LARGE);
+  await alice.put("/bucket/key", LARGE, { "if-none-match": "*" });
+  await alice.delete("/bucket/key");
+  const earliestMs = fixture.clock.wallMs();
+  fixture.cluster.readTime = (wallMs) => ({ wallMs, earliestMs, isConfirmed: true });
+  await fixture.collectAfter(DAY_MS, 2);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(2);
+});
+
 test("keeps deleted data until a slow read has finished", async () => {
   const fixture = await startBucket();
   const alice = fixture.caller();

@@ -9,7 +9,13 @@ import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { RootMarker } from "../../../gateway/store/roots.ts";
-import { applyChange, type FakeObject, planFake, VERSION } from "../../osd/op/fake-object.ts";
+import {
+  applyChange,
+  exactTime,
+  type FakeObject,
+  planFake,
+  VERSION,
+} from "../../osd/op/fake-object.ts";
 
 export const INDEX_POOL: PoolId = poolId(1);
 export const DATA_POOL: PoolId = poolId(2);
@@ -63,6 +69,8 @@ export class FakeCluster {
   marker = createMemoryMarker();
   /** How far the OSD clocks are ahead of the gateway's. */
   skewMs = 0;
+  /** Returns the time that an OSD derives from its own clock and those of other hosts. */
+  readTime = exactTime;
   /** Rejects the omap writes that a full OSD would. */
   isFull = false;
   readonly #clock: Pick<Clock, "wallMs">;
@@ -102,7 +110,7 @@ export class FakeCluster {
   async #execute(name: string, steps: readonly ObjectStep[], payload: Uint8Array): Promise<Result> {
     const object = this.#objects.get(name);
     const wallMs = Math.floor(this.#clock.wallMs()) + this.skewMs;
-    const planned = await planFake(object, steps, { payload, wallMs });
+    const planned = await planFake(object, steps, { payload, time: this.readTime(wallMs) });
     if (planned.type === "corrupt") throw new Error("unexpected corrupt object");
     if (planned.type === "failed") return planned;
     if (planned.type === "change") {

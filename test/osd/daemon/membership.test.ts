@@ -159,7 +159,12 @@ describe("an OSD that is up", () => {
       return (await fixture.until(prober.request(name, request))).message;
     };
     const newest = assertDefined(running.member.map, "a map").epoch;
-    expect(await probe(newest)).toEqual({ type: "probed", nonce: 100, records: [] });
+    expect(await probe(newest)).toEqual({
+      type: "probed",
+      nonce: 100,
+      wallMs: expect.any(Number),
+      records: [],
+    });
     const behind = await probe(epoch(newest - 1));
     const [bytes] = behind.type === "probed" ? behind.records : [];
     expect(decode(epochRecord, assertDefined(bytes, "a record")).epoch).toBe(newest);

@@ -4,7 +4,7 @@ import { concatBytes, fromHex, toHex } from "../../../cluster/base/bytes.ts";
 import { epoch, type PeerName, peerName, poolId } from "../../../cluster/base/ids.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import type { ClassRegistry } from "../../../osd/class/object-class.ts";
+import type { ClassRegistry, ClusterTime } from "../../../osd/class/object-class.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { type Plan, plan } from "../../../osd/op/plan.ts";
 import type { ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";
@@ -67,6 +67,8 @@ export interface PlanOptions {
   readonly payload?: Uint8Array;
   readonly client?: PeerName;
   readonly wallMs?: number;
+  /** Takes precedence over `wallMs`. */
+  readonly time?: ClusterTime;
   readonly classes?: ClassRegistry;
   readonly store?: Partial<RowStore>;
   readonly name?: string;
@@ -78,6 +80,10 @@ export function rethrow(_method: string, error: unknown): never {
   throw error;
 }
 
+export function exactTime(wallMs: number): ClusterTime {
+  return { wallMs, earliestMs: wallMs, isConfirmed: true };
+}
+
 export function planFake(
   object: FakeObject | undefined,
   steps: readonly ObjectStep[],
@@ -86,7 +92,8 @@ export function planFake(
   const { payload = new Uint8Array(0), client = CLIENT, wallMs = 0, name } = options;
   const { classes = OBJECT_CLASSES, onMethodError = rethrow } = options;
   const store = { ...fakeStore(object ?? EMPTY_OBJECT), ...options.store };
-  const context = { store, classes, client, wallMs, onMethodError };
+  const { time = exactTime(wallMs) } = options;
+  const context = { store, classes, client, time, onMethodError };
   return plan(openFake(object, name), steps, payload, context);
 }
 

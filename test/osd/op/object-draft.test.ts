@@ -11,6 +11,7 @@ import { EMPTY_CHANGE } from "../../../osd/types/object-change.ts";
 import {
   CLIENT,
   EMPTY_OBJECT,
+  exactTime,
   type FakeObject,
   fakeStore,
   openFake,
@@ -229,18 +230,18 @@ describe("a class method's context", () => {
   };
 
   function contextOf(object: FakeObject | undefined, isMutation = true): DraftContext {
-    return new DraftContext(draftOf(object), { client: CLIENT, wallMs: 5.5, isMutation });
+    return new DraftContext(draftOf(object), { client: CLIENT, time: exactTime(5), isMutation });
   }
 
   test("a method sees its object, the client and the time", async () => {
     const context = contextOf(OBJECT, false);
-    const { exists, size, version, client, wallMs, attributes } = context;
-    expect({ exists, size, version, client, wallMs }).toEqual({
+    const { exists, size, version, client, time, attributes } = context;
+    expect({ exists, size, version, client, time }).toEqual({
       exists: true,
       size: 1,
       version: VERSION,
       client: CLIENT,
-      wallMs: 5,
+      time: exactTime(5),
     });
     expect(attributes.get("a")).toEqual(value);
     expect(await context.getRows([value, key])).toEqual([undefined, value]);

@@ -39,7 +39,7 @@ import { Reservations } from "../../../osd/scheduler/reservations.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { Incarnation } from "../../sim/engine/incarnation.ts";
 import type { Scheduler } from "../../sim/engine/scheduler.ts";
-import { rethrow } from "../op/fake-object.ts";
+import { exactTime, rethrow } from "../op/fake-object.ts";
 import { storedJournalFile } from "../store/stored-journal-file.ts";
 
 const TICK_MS = 100;
@@ -291,7 +291,7 @@ export class PgOsd {
     const { cluster } = this.#options;
     const [maps, peers, store] = [this.#maps, this.peers, this.store];
     const classes = OBJECT_CLASSES;
-    const planContext = { store, classes, wallMs: 0, onMethodError: rethrow };
+    const planContext = { store, classes, time: exactTime(0), onMethodError: rethrow };
     const { logEntries = 1_000 } = cluster.options;
     const settings = {
       ...loadConfig(osdConfig, {}).values,

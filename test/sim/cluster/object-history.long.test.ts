@@ -16,6 +16,7 @@ import { isMutation, plan } from "../../../osd/op/plan.ts";
 import {
   applyChange,
   EMPTY_OBJECT,
+  exactTime,
   type FakeObject,
   fakeStore,
   omapBytesOf,
@@ -102,7 +103,7 @@ class FakeServer {
         onMethodError: rethrow,
         classes: OBJECT_CLASSES,
         client: CLIENT,
-        wallMs: 0,
+        time: exactTime(0),
       },
     );
     if (planned.type === "failed") return planned;

@@ -106,7 +106,7 @@ const maintenanceMethods = {
   /** Lists old write intents, whose gateways may have crashed (invariant G4). */
   oldIntents: query(
     { bucket: id, ...agePageFields },
-    { intents: rowKeys, cursor: optional(bytes) },
+    { intents: rowKeys, postdated: rowKeys, cursor: optional(bytes) },
   ),
   /** Turns intents into deferred deletes. Their writes can no longer commit. */
   abandon: cleanup({ bucket: id, intents: rowKeys }, {}),
@@ -117,8 +117,16 @@ const maintenanceMethods = {
   /** Lists deferred deletes that are at least `ageMs` old (invariant G7). */
   oldDeletes: query(
     { bucket: id, ...agePageFields },
-    { deletes: list(pendingDelete, { max: MAX_PAGE_ITEMS }), cursor: optional(bytes) },
+    {
+      deletes: list(pendingDelete, { max: MAX_PAGE_ITEMS }),
+      postdated: rowKeys,
+      cursor: optional(bytes),
+    },
   ),
+  /** Sets the timestamps of `postdated` rows, which a fast clock has written, to the present. */
+  resetAges: cleanup({ bucket: id, kind: oneOf("intents", "deletes"), rows: rowKeys }, {}),
+  /** Returns the time by which the OSDs measure ages (invariant G20). Works on any object. */
+  clusterTime: query({}, { wallMs: u53, earliestMs: u53 }),
   /**
    * Sets an omap entry even if the OSD is full. Used for bookkeeping that is needed to free space:
    * the records that protect long-running reads from garbage collection, and the owner's entry for
@@ -152,7 +160,7 @@ export const INDEX_ERRORS = {
   PRECONDITION: "precondition failed",
   /** Nothing was changed: reload, authorize again and retry. */
   CONFLICT: "the bucket settings or the object changed after the request was authorized",
-  CLOCK_SKEW: "the clocks of the gateway and the OSD differ",
+  CLOCK_SKEW: "the OSDs' clocks do not confirm the gateway's time",
   LOCKED: "the version is protected by object lock",
   NOT_EMPTY: "shard is not empty",
   TOO_SMALL: "cannot split a shard with fewer than two keys",
@@ -257,7 +265,12 @@ const newVersionFields = {
 /** The notification to record if the mutation changes anything (invariant G17). */
 const eventFields = { event: optional(newEvent) } as const;
 /** Fields that version 2 of a mutation's input adds for a new version. */
-const extrasFields = { extras: optional(versionExtras), ...eventFields } as const;
+const extrasFields = {
+  extras: optional(versionExtras),
+  /** Set if the retention date was computed from the gateway's clock. */
+  hasDefaultRetention: optional(bool),
+  ...eventFields,
+} as const;
 
 /** Fields of a mutation of an existing version. */
 const amendFields = {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { exactTime } from "../../../osd/op/fake-object.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,
@@ -89,6 +90,36 @@ describe("G12: a locked version", () => {
     expect((await alice.delete(path)).outcome).toBe(DENIED);
     fixture.cluster.skewMs = 0;
     expect((await alice.delete(path)).outcome).toBe("204");
+  });
+
+  test.each([
+    ["a second host disagrees", { earliestMs: Date.parse(day(0)) }],
+    ["no second host has responded", { isConfirmed: false }],
+  ])("outlasts a clock that the gateway and the OSD share if %s", async (_, time) => {
+    const { fixture, alice, path } = await start(retain("COMPLIANCE", 30));
+    fixture.clock.advance(60 * DAY_MS);
+    fixture.cluster.readTime = (wallMs) => ({ ...exactTime(wallMs), ...time });
+    expect((await alice.delete(path)).outcome).toBe(DENIED);
+    expect((await alice.put(`${path}&retention`, retentionXml("GOVERNANCE", 61))).outcome).toBe(
+      DENIED,
+    );
+  });
+
+  test.each([
+    ["behind", { wallMs: Date.parse(day(60)) }],
+    ["ahead", { earliestMs: Date.parse(day(-60)) }],
+    ["unconfirmed", { isConfirmed: false }],
+  ])("gets no default retention from a clock that is %s", async (_, time) => {
+    const { fixture, alice } = await start();
+    await alice.put(
+      "/bucket?object-lock",
+      configurationXml("<Mode>COMPLIANCE</Mode><Days>30</Days>"),
+    );
+    fixture.cluster.readTime = (wallMs) => ({ ...exactTime(wallMs), ...time });
+    expect((await alice.put("/bucket/default", "data")).outcome).toBe("503 ServiceUnavailable");
+    expect((await alice.put("/bucket/dated", "data", retain("COMPLIANCE", 90))).outcome).toBe(
+      "200",
+    );
   });
 
   test("survives a delete that was sent before its legal hold", async () => {

@@ -108,7 +108,7 @@ describe("a command", () => {
   });
 
   test("is rejected if its message type is unsupported", () => {
-    const callId = harness.send("osd.1", { type: "probed", nonce: 1, records: [] });
+    const callId = harness.send("osd.1", { type: "probed", nonce: 1, wallMs: 0, records: [] });
     expect(harness.responseTo(callId)).toMatchObject({
       type: "rejected",
       message: "the controller does not handle probed messages",

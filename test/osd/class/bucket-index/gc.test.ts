@@ -101,3 +101,12 @@ test("reads deferred deletes that were written without a size", () => {
   const row = encode(versioned(1, deferredDeleteV1), old);
   expect(decode(deferredRow, row)).toEqual({ ...old, bytes: 2 * STRIPE_BYTES });
 });
+
+test("a listing without a minimum age includes deletes that are dated in the future", async () => {
+  await fixture.recordIntent("a", "s1");
+  await fixture.put("a", "large", { data: striped("s1", 1), size: 1 });
+  await fixture.put("a", "small");
+  fixture.wallMs = 0;
+  const query = { bucket: BUCKET, limit: 10, ageMs: 0 };
+  expect((await fixture.callOk(indexClass.oldDeletes, query)).deletes).toHaveLength(1);
+});
