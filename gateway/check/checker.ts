@@ -99,12 +99,8 @@ export class S3Checker implements Checker {
       const backup = await readBackup(scan, CATALOG_OBJECT).catch(ignoreUnreadable);
       for (const { key } of backup ?? []) yield decodeUtf8(key);
     }
-    try {
-      yield* listObjectNames(scan.listing);
-    } catch (error) {
-      if (!(await scan.writer.marker.isSet())) throw error;
-      ignoreUnreadable(error);
-    }
+    const hasCatalog = await scan.writer.marker.isSet();
+    yield* listObjectNames(hasCatalog ? scan.partialListing : scan.listing);
   }
 
   async #findLost(scan: Scan, name: BucketName) {

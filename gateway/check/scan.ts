@@ -26,6 +26,8 @@ export interface Scan
   readonly context: CheckContext;
   readonly dataPool: PoolId;
   readonly listing: PoolListing;
+  /** Omits the objects of unavailable PGs, so a repair must not use it. */
+  readonly partialListing: PoolListing;
   readonly writer: RootedPool;
 }
 
@@ -54,6 +56,12 @@ export function startScan(
     marker: ALWAYS_SET,
     dataPool: pools.data,
     listing: { client: context.client, pool: pools.index },
+    partialListing: {
+      client: {
+        list: (pool, page) => context.client.list(pool, { ...page, skipsUnavailable: true }),
+      },
+      pool: pools.index,
+    },
     writer: { client, pool: pools.index, marker },
   };
 }

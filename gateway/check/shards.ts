@@ -24,7 +24,7 @@ import {
 } from "../store/bucket-index.ts";
 import type { BucketRecord } from "../store/bucket-record.ts";
 import { NEW_SHARD } from "../store/buckets.ts";
-import { callIndex, isIndexError } from "../store/operation.ts";
+import { callIndex, isIndexError, type PoolListing } from "../store/operation.ts";
 import { ignoreUnreadable, type Problem, type Scan, toProblem } from "./scan.ts";
 
 /** No shard assigns sequence numbers this fast, so the time bounds those of a lost shard. */
@@ -72,13 +72,14 @@ export async function* surveyShards(
   bucket: string,
 ): AsyncGenerator<Shard | (ShardRange & { to: IndexPosition | undefined; problem: Problem })> {
   let searchProblem: Problem | undefined;
+  const searchIn = (listing: PoolListing) =>
+    searchShards({ ...scan, bucket }, listing, ignoreUnreadableShard);
   const search = () =>
-    searchShards({ ...scan, bucket }, scan.listing, ignoreUnreadableShard).catch(
-      (error: unknown) => {
-        searchProblem = toProblem(error);
-        return [];
-      },
-    );
+    searchIn(scan.listing).catch((error: unknown) => {
+      // Any gap may now contain shards that are only unavailable.
+      searchProblem = toProblem(error);
+      return searchIn(scan.partialListing);
+    });
   for await (const item of walk(scan, bucket, search)) {
     if ("header" in item) yield item;
     else {

@@ -91,4 +91,10 @@ test("no OSD stores plaintext, and the keys survive the loss of the monitors", a
     const stored = await (await recovered.getObject(name)).Body?.transformToByteArray();
     expect(Body.equals(stored ?? Buffer.of()), name.Key).toBe(true);
   }
+
+  await kelp.run("object", "rm", "gateway.index", "keystore");
+  await expect(kelp.run("kms", "create", "other")).rejects.toThrow("key store is missing");
+  const put = () => recovered.putObject({ Bucket, Key: "new", Body: "x", ...MODES["SSE-S3"] });
+  const wait = { timeout: 60_000 };
+  await expect.poll(() => put().catch((error) => error.name), wait).toBe("InternalError");
 }, 300_000);

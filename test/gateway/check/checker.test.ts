@@ -59,8 +59,12 @@ async function start(...boundaries: string[]) {
       readBackup: async ({ object }) => backups.get(object),
       ...overrides,
     });
-    for await (const subject of checker.listSubjects(context))
-      await checker[action](subject, context);
+    for await (const subject of checker.listSubjects(context)) {
+      const count = context.findings.length;
+      await checker.check(subject, context);
+      if (action === "repair" && context.findings.length > count)
+        await checker.repair(subject, context);
+    }
     return context.findings.map(summarize);
   };
   return {
@@ -234,12 +238,16 @@ describe("index shards", () => {
 
   test("an unavailable shard is reported and never replaced", async () => {
     const { fixture, shard, lose, check, repair } = await start("b", "c");
-    const client = new FakeClient(fixture.cluster);
-    const operate = client.operate.bind(client);
+    const [healthy, client] = [fixture.gateway.client, new FakeClient(fixture.cluster)];
+    const fail = () => Promise.reject(new ClusterError("UNAVAILABLE", "the PG is down"));
     client.operate = (address, steps) =>
-      address.object === shard(1)
-        ? Promise.reject(new ClusterError("UNAVAILABLE", "down"))
-        : operate(address, steps);
+      address.object === shard(1) ? fail() : healthy.operate(address, steps);
+    client.list = async (pool, options = {}) => {
+      const { objects, cursor } = await ("skipsUnavailable" in options
+        ? healthy.list(pool)
+        : fail());
+      return { objects: objects.filter(({ name }) => name !== shard(1)), cursor };
+    };
     expect(await check(client)).toEqual(["unavailable bucket b..c"]);
     await lose(shard(0));
     await expect(repair(client)).rejects.toMatchObject({ code: "UNAVAILABLE" });
@@ -348,7 +356,7 @@ test("a repair that is interrupted at any step can be repeated", async () => {
     await lose(...ROOT_OBJECTS, "buckets.alice", "bucket.bucket", shard(0));
     const client = new FakeClient(fixture.cluster);
     isDone = (await Promise.race([client.pauseAfter(count), repair(client)])) !== undefined;
-    if ((await check()).length > 0) await repair();
+    await repair();
     expect([count, await check(), (await alice.get("/bucket/c")).text]).toEqual([count, [], "c"]);
   }
 });
