@@ -29,6 +29,8 @@ export const PG_STATES = [
   "wait",
   "deleting",
   "recovery_toofull",
+  /** Not in Ceph: a replica has shown signs of damage and awaits a deep scrub. */
+  "unverified",
 ] as const;
 export type PgStateName = (typeof PG_STATES)[number];
 

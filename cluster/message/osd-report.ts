@@ -83,6 +83,8 @@ const osdStat = record({
   commitMs: f64,
   /** The OSD's wall clock when it sent the report. */
   wallMs: f64,
+  /** The number of recent repairs, if there were any, and the path of the OSD's directory. */
+  repairs: optional(record({ count: u53, disk: optional(str) })),
 });
 export type OsdStat = TypeOf<typeof osdStat>;
 

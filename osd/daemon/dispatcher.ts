@@ -129,7 +129,17 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     const osd = peers.identify(from, message.sender);
     if (osd === undefined) return { message: this.#staleResponse() };
     const pg = await this.#resolvePg(osd, message);
-    if (pg === undefined) return { message: respondWithoutPg(message) ?? this.#staleResponse() };
+    if (pg === undefined) {
+      // Peering must not mistake a copy that has lost its info for one that never saw a write (O12).
+      const dormant = pgs.get(message.pg);
+      if (
+        dormant?.hasLostLog &&
+        (message.type === "queryInfo" || message.type === "acceptLostLog")
+      ) {
+        return await dormant.handleRequest(osd, message, payload);
+      }
+      return { message: respondWithoutPg(message) ?? this.#staleResponse() };
+    }
     if (!pg.isCurrent(message.since)) return { message: this.#staleResponse() };
     const holder = `${osd} ${pg.local.name}`;
     if (message.type === "reserve") {
@@ -299,6 +309,14 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     context: RequestContext,
   ): Promise<OsdResponse> {
     await this.#options.maps.waitForEpoch(epoch, context);
+    const isGivingUp = command === "revert-unfound" || command === "delete-unfound";
+    const blocked = this.#options.pgs.get(id)?.primary;
+    if (isGivingUp && blocked !== undefined && blocked.blockingLostLogs.length > 0) {
+      return await blocked.acceptLostLogs().then(
+        (text) => ({ message: { type: "pgCommandDone", text } }),
+        (error: unknown) => this.#retargetAfter(error),
+      );
+    }
     return await this.#withActivePrimary({ pg: id, epoch }, context, async (primary) => ({
       message: { type: "pgCommandDone", text: await primary.runCommand(command) },
     }));

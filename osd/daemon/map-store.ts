@@ -68,7 +68,11 @@ export class MapStore {
   }
 }
 
-/** Loads the newest stored map, if there is one. Throws STORE_CORRUPT. */
+/**
+ * Loads the newest stored map, if there is one. Throws STORE_CORRUPT if the checkpoint or a later
+ * incremental is damaged. Resuming from an older epoch is not safe: if the monitors have trimmed it,
+ * the OSD would discard its PGs as obsolete.
+ */
 export async function loadMap(
   store: ObjectStore,
 ): Promise<{ readonly map: OsdMap | undefined; readonly mapStore: MapStore }> {
@@ -76,35 +80,42 @@ export async function loadMap(
   let checkpointEpoch = 0;
   const epochs: number[] = [];
   try {
-    for await (const [key, value] of store.scanRows(ALL_KEYS)) {
+    for await (const [key, value] of store.scanRowsLenient(ALL_KEYS)) {
       if (key[1] === CHECKPOINT_KEY[1]) {
+        if (value === undefined) throw corruptMapError("its checkpoint is unreadable");
         map = decodeCheckpoint(value);
         checkpointEpoch = map.epoch;
         continue;
       }
-      const next = decode(epochRecord, Uint8Array.from(value));
-      epochs.push(next.epoch);
-      if (map !== undefined && next.epoch > checkpointEpoch) map = applyRecord(map, next);
+      if (map === undefined) throw corruptMapError("its checkpoint is missing");
+      const epoch = Number(Buffer.from(key).readBigUInt64BE(INCREMENTAL_PREFIX.length));
+      epochs.push(epoch);
+      if (epoch <= checkpointEpoch) continue;
+      if (value === undefined || epoch !== map.epoch + 1) {
+        throw corruptMapError(`epoch ${map.epoch + 1} is unreadable`);
+      }
+      map = applyRecord(map, decode(epochRecord, Uint8Array.from(value)));
     }
   } catch (error) {
-    throw error instanceof CodecError ? corruptMapError(error) : error;
+    if (error instanceof UnknownFeatureError) throw error.toClusterError();
+    throw error instanceof CodecError ? corruptMapError(error.message) : error;
   }
   return { map, mapStore: new MapStore(epochs, checkpointEpoch) };
 }
 
-/** Returns the stored incrementals, oldest first. Call `loadMap` first, which verifies them. */
+/** Returns the stored incrementals that follow the last corrupt one, oldest first. */
 export async function loadIncrementals(store: ObjectStore): Promise<EpochRecord[]> {
   const records: EpochRecord[] = [];
-  for await (const [, value] of store.scanRows({ ...ALL_KEYS, gte: INCREMENTAL_PREFIX })) {
-    records.push(decode(epochRecord, Uint8Array.from(value)));
+  for await (const [, value] of store.scanRowsLenient({ ...ALL_KEYS, gte: INCREMENTAL_PREFIX })) {
+    if (value === undefined) records.length = 0;
+    else records.push(decode(epochRecord, Uint8Array.from(value)));
   }
   return records;
 }
 
-function corruptMapError(cause: CodecError): ClusterError {
-  if (cause instanceof UnknownFeatureError) return cause.toClusterError();
-  const message = `the cluster map in the OSD's store is corrupt: ${cause.message}`;
-  return new ClusterError("STORE_CORRUPT", message, { cause });
+function corruptMapError(problem: string): ClusterError {
+  const message = `the cluster map in the OSD's store is corrupt: ${problem}`;
+  return new ClusterError("STORE_CORRUPT", message);
 }
 
 export function encodeCheckpoint(map: OsdMap): Uint8Array {

@@ -210,6 +210,7 @@ async function start(
   const running = await Osd.start({
     classes: OBJECT_CLASSES,
     ...resources,
+    diskName: options.disk.name,
     ...machine,
     nonce: randomInt(1, MAX_NONCE),
     host,

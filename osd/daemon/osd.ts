@@ -23,8 +23,7 @@ import type { OsdMessage } from "../message/peer-messages.ts";
 import { createPlanner } from "../op/plan.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
 import type { Primary } from "../pg/primary.ts";
-import { type LocalPg, loadLocalPgs } from "../pg/state/local-pg.ts";
-import { ALL_PG_KEYS } from "../pg/state/pg-keys.ts";
+import type { LocalPg } from "../pg/state/local-pg.ts";
 import { OPERATION_COST_BYTES } from "../scheduler/background.ts";
 import { acquireReservations, Reservations } from "../scheduler/reservations.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
@@ -33,13 +32,14 @@ import { DiskWatchdog } from "./disk-watchdog.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { LEASE_MS, LeaseTable } from "./leases.ts";
 import { MapQueue } from "./map-queue.ts";
-import { loadMap, type MapStore } from "./map-store.ts";
 import { OsdMembership, type OsdProcessOptions } from "./membership.ts";
 import { OsdActivity } from "./osd-activity.ts";
 import { MapTracker, PeerClient } from "./peer-client.ts";
 import { PgRegistry } from "./pg-registry.ts";
 import { buildPgStat } from "./pg-status.ts";
+import type { RepairHistory } from "./repair-history.ts";
 import { SpaceReclaimer } from "./space-reclaimer.ts";
+import { loadStoredState, type StoredState } from "./stored-state.ts";
 
 const TICK_MS = 250;
 const RENEW_MS = LEASE_MS / 2;
@@ -55,6 +55,8 @@ const MIN_EARLY_REPORT_BYTES = 4 << 20;
 
 export interface OsdOptions extends OsdProcessOptions {
   readonly store: ObjectStore;
+  /** Where the store is on this host, for health checks. */
+  readonly diskName?: string;
   /** The object classes whose methods clients can call. */
   readonly classes: ClassRegistry;
   /** Installs the handler for the heartbeat port. Called once. */
@@ -64,13 +66,6 @@ export interface OsdOptions extends OsdProcessOptions {
   /** Installs the handler for the data port. Called once. */
   readonly attach: (handler: TransportHandler<OsdMessage>) => Transport<OsdMessage> & Connectivity;
   readonly settings: OsdSettings;
-}
-
-interface StoredState {
-  readonly map: OsdMap | undefined;
-  readonly mapStore: MapStore;
-  readonly localPgs: readonly LocalPg[];
-  readonly space: StoreSpace;
 }
 
 export class Osd {
@@ -84,6 +79,7 @@ export class Osd {
   readonly #clusterClock: ClusterClock;
   readonly #requests: ControllerRequests;
   readonly #watchdog: DiskWatchdog;
+  readonly #repairs: RepairHistory;
   readonly #reclaimer: SpaceReclaimer;
   /** Local reservations: those held by PGs for which this OSD is the primary. */
   readonly #localReservations: Record<"backfill" | "scrub", Reservations>;
@@ -109,15 +105,15 @@ export class Osd {
 
   /** Loads the map and the PGs from the store. The OSD then boots in the background. */
   static async start(options: OsdOptions): Promise<Osd> {
-    const { store, clock } = options;
-    const { map, mapStore } = await loadMap(store);
-    const localPgs = await loadLocalPgs(store.scanRows(ALL_PG_KEYS), clock.nowMs());
-    return new Osd(options, { map, mapStore, localPgs, space: await store.space() });
+    const { store, clock, log } = options;
+    return new Osd(options, await loadStoredState(store, clock, log), await store.space());
   }
 
-  private constructor(options: OsdOptions, { map, mapStore, localPgs, space }: StoredState) {
+  private constructor(options: OsdOptions, stored: StoredState, space: StoreSpace) {
+    const { map, mapStore, localPgs } = stored;
     const { osd, nonce, clock, log, fail, settings } = options;
     this.#options = options;
+    this.#repairs = stored.repairs;
     this.#settings = settings;
     this.#maps = new MapTracker(map ?? EMPTY_MAP, clock);
     this.#clusterClock = new ClusterClock(clock, options.host);
@@ -319,7 +315,9 @@ export class Osd {
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
-    const stat = { ...this.activity.report(), ...space, wallMs: clock.wallMs() };
+    const { count } = this.#repairs;
+    const repairs = count === 0 ? undefined : { count, disk: this.#options.diskName };
+    const stat = { ...this.activity.report(), ...space, wallMs: clock.wallMs(), repairs };
     const pgs = this.#pgStats(isFullReport);
     try {
       const response = await this.membership.controller.request(
@@ -414,6 +412,7 @@ export class Osd {
       admit: (kind, bytes, signal) => this.activity.scheduler.admit(kind, bytes, signal),
       charge: (kind, bytes) => this.activity.scheduler.charge(kind, bytes),
       recordRecovery: (objects, bytes) => this.activity.recordRecovery(objects, bytes),
+      recordRepair: () => void this.#repairs.add(1).catch(fail),
       recordCommit: (bytes, latencyMs) => {
         this.activity.recordCommit(bytes, latencyMs);
         // `bytes` does not include omap entries, which hold small S3 objects.

@@ -12,6 +12,7 @@ import type { ScrubbedObject } from "../message/peer-messages.ts";
 import type { PgPeer } from "../pg/backend/pg-peer.ts";
 import type { Primary } from "../pg/primary.ts";
 import type { LocalPg } from "../pg/state/local-pg.ts";
+import { countScrubErrors } from "../pg/state/pg-damage.ts";
 import { positionsOfPg } from "../store/position.ts";
 
 export interface PrimaryPg {
@@ -36,7 +37,7 @@ export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
     bytes: Math.min(Math.max(0, counts.bytes), Number.MAX_SAFE_INTEGER),
     ...redundancy,
     unfound: primary.unfoundCount,
-    scrubErrors: primary.scrubScheduler?.errorCount ?? 0,
+    scrubErrors: countScrubErrors(local.damage.scrubErrors),
     transfers: listTransfers(pg),
   };
 }
@@ -55,7 +56,7 @@ function listTransfers({ local, primary }: PrimaryPg): Transfer[] {
 }
 
 function listStates(
-  { primary, isCreating }: PrimaryPg,
+  { local, primary, isCreating }: PrimaryPg,
   { degraded, misplaced }: RedundancyCounts,
 ): PgStateName[] {
   const { acting, up, size } = primary.interval.mapping;
@@ -63,6 +64,7 @@ function listStates(
   const states: PgStateName[] = [phase];
   if (isCreating) states.push("creating");
   if (blocker !== undefined) states.push(blocker.type);
+  if (countScrubErrors(local.damage.scrubErrors) > 0) states.push("inconsistent");
   if (phase === "peering" || phase === "activating") return states;
   if (primary.isClean) states.push("clean");
   if (membersOf(acting).length < size) states.push("undersized");
@@ -78,7 +80,7 @@ function listStates(
     states.push(backfillTargets(primary).length > 0 ? "backfill_unfound" : "recovery_unfound");
   }
   const { scrubScheduler } = primary;
-  if ((scrubScheduler?.errorCount ?? 0) > 0) states.push("inconsistent");
+  if (scrubScheduler?.hasUnverifiedCopy) states.push("unverified");
   if (scrubScheduler?.runningScrub !== undefined) states.push("scrubbing");
   if (scrubScheduler?.runningScrub?.isDeep) states.push("deep");
   if (scrubScheduler?.runningScrub?.trustPrimary) states.push("repair");
@@ -157,6 +159,7 @@ export function describePg(pg: PrimaryPg): object {
     log: { from: formatVersion(info.logTail), to: formatVersion(info.lastUpdate) },
     // The equivalent of Ceph's blocked_by.
     waitsFor: blocker?.type === "down" ? [...blocker.blockedBy].map((osd) => `osd.${osd}`) : [],
+    isLogLost: primary.blockingLostLogs.length > 0,
     missing: local.missing.size,
     members: primary.peers.map(({ osd, isComplete, missing }) => ({
       osd,
@@ -164,13 +167,14 @@ export function describePg(pg: PrimaryPg): object {
       missing: missing.size,
     })),
     unfound: truncateList(primary.unfound),
+    mightHaveUnfound: primary.unqueriedOsds.map((osd) => `osd.${osd}`),
     pastIntervals: info.pastIntervals,
     lastScrub: info.lastScrub,
     isScrubRequested: scrubScheduler?.isRequested ?? false,
     inconsistent: truncateList(
-      (scrubScheduler?.lastResult?.inconsistent ?? []).map(({ object, copies }) => ({
+      local.damage.scrubErrors.listed.map(({ object, copies }) => ({
         object,
-        copies: Array.from(copies, ([osd, copy]) => ({ osd, ...describeCopy(copy) })),
+        copies: copies.map(({ osd, copy }) => ({ osd, ...describeCopy(copy) })),
       })),
     ),
   };

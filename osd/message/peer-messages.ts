@@ -21,12 +21,12 @@ import {
   type TypeOf,
   u32,
   u53,
-  u64,
 } from "../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { duplicate, MAX_DUPLICATES } from "../pg/state/duplicates.ts";
 import { missingObject } from "../pg/state/missing-set.ts";
+import { lostLog, pgDamage, scrubbedObject, scrubErrors } from "../pg/state/pg-damage.ts";
 import { pgCounts, pgHistory, pgInfo } from "../pg/state/pg-info.ts";
 import { logEntry } from "../types/log-entry.ts";
 import { objectChange } from "../types/object-change.ts";
@@ -54,17 +54,6 @@ export type RecoveryChunk = TypeOf<typeof recoveryChunk>;
 const scannedObject = record({ name: str, hash: u32, version: objectVersion });
 export type ScannedObject = TypeOf<typeof scannedObject>;
 
-const scrubbedObject = record({
-  name: str,
-  hash: u32,
-  version: objectVersion,
-  size: u53,
-  /** Covers the attributes and the omap. */
-  metadataDigest: u64,
-  /** Set only by a deep scrub. */
-  dataDigest: optional(u64),
-  isCorrupt: bool,
-});
 export type ScrubbedObject = TypeOf<typeof scrubbedObject>;
 
 const sender = record({ nonce: u53, epoch: epochCodec });
@@ -86,7 +75,14 @@ const PEER_MESSAGES = {
   // Peering.
   queryInfo: { id: 0x0500, body: message(pgHeader) },
   /** Response to `queryInfo`. `info` is undefined if the OSD does not have the PG. */
-  info: { id: 0x0501, body: message({ info: optional(pgInfo), leaseRemainingMs: f64 }) },
+  info: {
+    id: 0x0501,
+    body: message({
+      info: optional(pgInfo),
+      leaseRemainingMs: f64,
+      lostLog: optional(lostLog),
+    }),
+  },
   /** Requests the log entries that follow the newest version at or before `after`. */
   queryLog: { id: 0x0502, body: message({ ...pgHeader, after: objectVersion }) },
   log: {
@@ -110,7 +106,7 @@ const PEER_MESSAGES = {
       backfillFrom: optional(bytes),
     }),
   },
-  activated: { id: 0x0505, body: message({ missingCount: u32 }) },
+  activated: { id: 0x0505, body: message({ missingCount: u32, damage: pgDamage }) },
   queryMissing: { id: 0x0506, body: message({ ...pgHeader, after: str }) },
   missing: {
     id: 0x0507,
@@ -217,6 +213,22 @@ const PEER_MESSAGES = {
   },
   reserved: { id: 0x052c, body: message({ isGranted: bool }) },
   release: { id: 0x052a, body: message({ ...pgHeader, kind: oneOf("backfill", "scrub") }) },
+
+  // Damage.
+  queryVersion: { id: 0x0540, body: message({ ...pgHeader, object: str, hash: u32 }) },
+  /** `version` is VERSION_ZERO if the object does not exist, and undefined if it is corrupt. */
+  storedVersion: { id: 0x0541, body: message({ version: optional(objectVersion) }) },
+  /** Tells a replica that the primary is repairing one of its objects. One-way, best effort. */
+  repairing: { id: 0x0542, body: message({ ...pgHeader, needsScrub: bool }) },
+  /** Asks the primary for a deep scrub. One-way, and repeated until `scrubStatus` reports it. */
+  scrubWanted: { id: 0x0543, body: message({ ...pgHeader, faults: u53 }) },
+  /** Updates a replica's damage record. `sequence` orders the updates of an interval. */
+  scrubStatus: {
+    id: 0x0544,
+    body: message({ ...pgHeader, sequence: u53, scrubErrors, scrubbedFaults: u53 }),
+  },
+  /** Relays an operator's decision to continue without the receiver's lost log. */
+  acceptLostLog: { id: 0x0545, body: message(pgHeader) },
 
   // Read leases. One lease covers all PGs that two OSDs share (invariant O2).
   lease: { id: 0x0530, body: message({ sender }) },

@@ -99,7 +99,7 @@ export class OmapDraft {
   /** The size of the stored entries that this draft is not known to replace or remove. */
   #keptBytes: number;
   #declaredBytes: number | undefined;
-  #hasStoreFailed = false;
+  #storeFailure: { readonly error: unknown } | undefined;
 
   constructor(object: OpenObject, store: OmapReader) {
     this.#object = object;
@@ -182,9 +182,9 @@ export class OmapDraft {
     checkLimit("omap removal too large", this.#removedRanges.length, MAX_OPERATION_STEPS, "ranges");
   }
 
-  /** Whether a store read has failed. Distinguishes store errors from bugs in class methods. */
-  get hasStoreFailed(): boolean {
-    return this.#hasStoreFailed;
+  /** Rethrows the error of a failed store read, which a class method may have caught. */
+  throwIfStoreFailed(): void {
+    if (this.#storeFailure !== undefined) throw this.#storeFailure.error;
   }
 
   get removesRanges(): boolean {
@@ -313,7 +313,7 @@ export class OmapDraft {
   }
 
   readonly #onStoreError = (error: unknown): never => {
-    this.#hasStoreFailed = true;
+    this.#storeFailure ??= { error };
     throw error;
   };
 

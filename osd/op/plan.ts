@@ -131,7 +131,7 @@ export async function plan(
   const drafted = draft.finish();
   // A write that merges a corrupt extent cannot commit until the object is repaired. Find out before
   // logging it, so that the write fails cleanly if no replica has a good copy (invariant O8).
-  const canApply = context.store.canApply(object, drafted.change);
+  const canApply = drafted.change.resetsObject || context.store.canApply(object, drafted.change);
   if (canApply !== true && !(await canApply)) return { type: "corrupt" };
   return {
     type: "change",
@@ -196,11 +196,14 @@ async function callMethod(
   if (method === undefined) return fail("NO_CLASS", `unknown class method ${JSON.stringify(name)}`);
   const context = new DraftContext(draft, { client, time, isMutation: method.isMutation });
   try {
-    return { type: "output", output: await method.run(context, step.input) };
+    const output = await method.run(context, step.input);
+    draft.omap.throwIfStoreFailed();
+    return { type: "output", output };
   } catch (error) {
+    draft.omap.throwIfStoreFailed();
     // The input, or a value that the method found in the object, is malformed.
     if (error instanceof CodecError) fail("INVALID", `${name}: ${error.message}`);
-    if (error instanceof StepFailure || draft.omap.hasStoreFailed) throw error;
+    if (error instanceof StepFailure) throw error;
     // The method has changed only the draft, so the OSD can continue. If it crashed instead, the
     // client would resend the operation and crash the next primary too.
     onMethodError(name, error);

@@ -7,6 +7,9 @@
  * No response depends on a write that could still be lost (invariant O3). A write is acknowledged
  * once it has committed. Reads and errors derived from object state wait for the writes that they
  * observed, and require a read lease (invariant O2).
+ *
+ * A write is planned only against a version that the PG log or a majority of the members confirms
+ * (invariant O10).
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
@@ -14,7 +17,11 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { isFenceable, type OsdId, type PeerName } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
-import { type ObjectVersion, VERSION_ZERO } from "../../cluster/message/object-version.ts";
+import {
+  isSameVersion,
+  type ObjectVersion,
+  VERSION_ZERO,
+} from "../../cluster/message/object-version.ts";
 import type { Failure, Operate } from "../../cluster/message/osd-op.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
@@ -22,8 +29,11 @@ import type { Plan } from "../op/plan.ts";
 import type { ListedObject, ObjectHead, OpenObject, Position } from "../store/object-store.ts";
 import { type PositionRange, positionOf } from "../store/position.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
+import { findCorruptHeads } from "./backend/chunk.ts";
+import { openReadable } from "./recovery/push-builder.ts";
 import type { ActiveContext } from "./recovery/recovery.ts";
 import { mayHaveBeenDiscarded } from "./recovery/unfound.ts";
+import { confirmVersion } from "./recovery/version-vote.ts";
 import type { RecordedResult } from "./state/duplicates.ts";
 import type { MissingObject } from "./state/missing-set.ts";
 
@@ -77,17 +87,24 @@ export class ClientOperations {
 
   /** Lists one page of objects. It reflects every write acknowledged before the request. */
   async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"objectList">> {
-    const { host, local, interval, recovery, replication } = this.#context;
+    const { host, local, interval, locks, recovery, replication } = this.#context;
     const { pool } = local.pg;
     const { from } = range;
     let { until } = range;
-    if (local.missing.size > 0) {
+    const hadMissing = local.missing.size > 0;
+    let found = await host.store.list({ pool, from, until, limit });
+    const corrupt = findCorruptHeads(found);
+    for (const object of corrupt) {
+      await locks.acquire(object.object, true);
+      await recovery.markCorrupt(object).finally(() => locks.release(object.object));
+    }
+    if (hadMissing || local.missing.size > 0 || corrupt.length > 0) {
       // Recover missing objects first, or the listing would omit them. Only this page's range
       // matters.
-      until = nextCursor(await host.store.list({ pool, from, until, limit }), limit) ?? until;
+      until = nextCursor(found, limit) ?? until;
       await recovery.recoverRange({ from, until });
+      found = await host.store.list({ pool, from, until, limit });
     }
-    const found = await host.store.list({ pool, from, until, limit });
     const listed = withUnfound(found, local.missing.within({ from, until }), limit);
     await replication.untilAllCommitted();
     await waitForLease(this.#context);
@@ -169,6 +186,8 @@ class RunningOperation {
   readonly #request: ClientRequest;
   readonly #isMutation: boolean;
   readonly #object: ObjectRef;
+  /** The members have voted on the object's version during this operation. */
+  #hasVoted = false;
 
   constructor(context: ActiveContext, request: ClientRequest, isMutation: boolean) {
     this.#isMutation = isMutation;
@@ -185,9 +204,9 @@ class RunningOperation {
     for (;;) {
       const unfound = this.#isRecovered() ? undefined : await this.#waitForRecovery();
       if (unfound !== undefined) {
-        // The unfound version may have been written by this very request.
-        if (isMutation && this.#findRecordedResult() !== undefined) return this.#askToRetry();
-        return { message: { type: "failed", ...unfound } };
+        const response = await this.#handleUnfound(unfound === "lost");
+        if (response !== undefined) return response;
+        continue;
       }
       const recorded = isMutation ? this.#replayDuplicate() : undefined;
       if (recorded !== undefined) return await recorded;
@@ -195,6 +214,8 @@ class RunningOperation {
       const object = host.store.openNow(key) ?? (await this.#open(key));
       if (object === undefined) continue;
       try {
+        const isCurrent = this.#verifyVersion(object);
+        if (isCurrent !== true && !(await isCurrent)) continue;
         const plan = await host.planner.plan(object, operation.steps, payload, client);
         interval.throwIfEnded();
         if (plan.type === "corrupt") {
@@ -221,23 +242,92 @@ class RunningOperation {
   }
 
   /**
-   * Recovers the object on the OSDs that this operation needs. Returns a failure if the object
-   * stays unfound.
+   * Checks the stored version against the log, and before a write also against the replicas if the
+   * log does not cover the object. Returns false if the operation must start over after a repair.
    */
-  async #waitForRecovery(): Promise<Failure | undefined> {
-    const { recovery, interval } = this.#context;
-    const { object } = this.#object;
+  #verifyVersion({ head }: OpenObject): true | Promise<boolean> {
+    const { local, recovery } = this.#context;
+    const stored = head?.version ?? VERSION_ZERO;
+    const logged = local.log.expectedVersionOf(this.#object.object);
+    if (logged !== undefined) {
+      return isSameVersion(logged, stored) || recovery.markCorrupt(this.#object).then(() => false);
+    }
+    return !this.#isMutation || this.#hasVoted || this.#confirmWithReplicas(stored);
+  }
+
+  async #confirmWithReplicas(stored: ObjectVersion): Promise<boolean> {
+    if (await confirmVersion(this.#context, this.#object, stored)) return true;
+    await this.#context.recovery.resolveVersion(this.#object);
+    this.#hasVoted = true;
+    return false;
+  }
+
+  /**
+   * Recovers the object on the OSDs that this operation needs. If that fails, returns "unfound" if
+   * an OSD that is down may have the object, and otherwise "lost".
+   */
+  async #waitForRecovery(): Promise<"unfound" | "lost" | undefined> {
+    const { host, recovery, interval } = this.#context;
     while (!this.#isRecovered()) {
+      const { map } = host;
       if ((await recovery.recover(this.#object)) === "unfound") {
-        if (interval.ageMs >= UNFOUND_GRACE_MS) {
-          const detail = `object ${object} is unfound: no OSD that is up has its latest version`;
-          return { code: "UNFOUND", step: 0, detail };
-        }
+        // The search has skipped any OSD that came up in the meantime.
+        if (host.map === map && recovery.unqueriedOsds.size === 0) return "lost";
+        if (interval.ageMs >= UNFOUND_GRACE_MS) return "unfound";
         await interval.sleep(UNFOUND_RETRY_MS);
       }
       interval.throwIfEnded();
     }
     return undefined;
+  }
+
+  /** Returns undefined if the operation must start over. */
+  async #handleUnfound(isLost: boolean): Promise<OsdResponse | undefined> {
+    // The unfound version may have been written by this very request.
+    if (this.#isMutation && this.#findRecordedResult() !== undefined) return this.#askToRetry();
+    const { object, steps } = this.#request.operation;
+    if (isLost && (steps[0]?.type === "remove" || steps[0]?.type === "writeFull")) {
+      return await (this.#replayDuplicate() ?? this.#replaceLostObject());
+    }
+    const detail = isLost
+      ? `object ${object} has no usable replica; overwrite or delete it, or run kelp pg give-up-unfound ${this.#context.local.name}`
+      : `object ${object} is unfound: no OSD that is up has its latest version`;
+    return { message: { type: "failed", code: "UNFOUND", step: 0, detail } };
+  }
+
+  /** Executes the operation as if the object were empty. Returns undefined to start over. */
+  async #replaceLostObject(): Promise<OsdResponse | undefined> {
+    const { host, local, interval, recovery, writeBlocker } = this.#context;
+    const { operation, client, payload } = this.#request;
+    const { object: name, hash } = this.#object;
+    const key = { pool: local.pg.pool, hash, name };
+    // Load the old head if it is readable, so that its space is freed.
+    const old = await openReadable(host.store, key);
+    try {
+      // Planning reads nothing from the store for an object without a head.
+      const absent = { key, head: undefined, close: () => {} };
+      const steps = [{ type: "create", isExclusive: false } as const, ...operation.steps];
+      const plan = await host.planner.plan(absent, steps, payload, client);
+      interval.throwIfEnded();
+      if (plan.type === "failed") {
+        return {
+          message: { type: "failed", ...plan.failure, step: Math.max(0, plan.failure.step - 1) },
+        };
+      }
+      assert(plan.type === "change", "replacing an object must not read it");
+      const unblocked = writeBlocker.untilUnblocked(this.#object);
+      if (unblocked !== undefined || !local.missing.has(name))
+        return await unblocked?.then(() => undefined);
+      const object = old ?? host.store.openForReplace(key);
+      const written = this.#write(object, { ...plan, results: plan.results.slice(1) }, () => {});
+      if (old === undefined) object.close();
+      const response = await written;
+      if (response.message.type !== "operationResult") return response;
+      // Replicas that were missing the object have only logged the write.
+      return (await recovery.recover(this.#object)) === "recovered" ? response : this.#askToRetry();
+    } finally {
+      old?.close();
+    }
   }
 
   #isRecovered(): boolean {
@@ -302,7 +392,7 @@ class RunningOperation {
   }
 
   async #write(object: OpenObject, plan: WritePlan, release: () => void): Promise<OsdResponse> {
-    const { host, local, interval, locks, replication } = this.#context;
+    const { host, local, interval, locks, recovery, replication } = this.#context;
     assert(interval.hasMinSize, "a PG below min_size must not accept writes");
     assert(
       locks.isHeld(this.#object.object),
@@ -317,9 +407,10 @@ class RunningOperation {
     const { sequence, oldestInFlight } = operation;
     const version = { epoch: host.map.epoch, number: local.log.head.number + 1 };
     const change = { version, ...plan.change };
+    const lost = local.missing.get(operation.object);
     const entry: LogEntry = {
       version,
-      prior: head?.version ?? VERSION_ZERO,
+      prior: lost?.need ?? head?.version ?? VERSION_ZERO,
       object: operation.object,
       hash,
       isRemoval: !change.exists,
@@ -327,11 +418,12 @@ class RunningOperation {
       // Copy to drop the array's spare capacity, because the log retains many entries.
       results: results.slice(),
       omapKeys: changedOmapKeys,
-      objectCountDelta: Number(change.exists) - Number(head !== undefined),
+      objectCountDelta: Number(change.exists) - Number((lost ?? head) !== undefined),
       sizeDelta:
         (change.exists ? totalBytes(change) : 0) - (head === undefined ? 0 : totalBytes(head)),
     };
     const committed = replication.submit({ object, entry, change, payload });
+    if (lost !== undefined) recovery.unfound.delete(operation.object);
     release();
     await committed;
     if (this.#isUnfound()) return this.#askToRetry();

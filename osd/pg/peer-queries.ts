@@ -35,6 +35,7 @@ export interface QueryContext {
  */
 export function respondWithoutPg(message: OsdMessage): OsdMessage | undefined {
   if (message.type === "queryInfo") return { type: "info", info: undefined, leaseRemainingMs: 0 };
+  if (message.type === "queryVersion") return { type: "storedVersion", version: undefined };
   if (message.type === "pull") return { type: "pulled", chunk: undefined };
   if (message.type === "scan") return { type: "scanned", objects: [], until: message.until };
   return undefined;

@@ -6,6 +6,7 @@
  * (invariant O5). This corresponds to Ceph's PG class.
  */
 import { assert } from "../../cluster/base/assert.ts";
+import { successorOf } from "../../cluster/base/bytes.ts";
 import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -16,6 +17,7 @@ import {
   pgMappingOf,
 } from "../../cluster/map/pg-interval.ts";
 import { childSeedsOf } from "../../cluster/map/pool.ts";
+import { MAX_PG_COUNT } from "../../cluster/map/validate.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage } from "../message/peer-messages.ts";
@@ -32,6 +34,7 @@ import {
   readRecoveryChunk,
 } from "./peer-queries.ts";
 import { Primary } from "./primary.ts";
+import { readStoredVersion } from "./recovery/version-vote.ts";
 import { Replica } from "./replica.ts";
 import { buildScrubMap } from "./scrub/scrub.ts";
 import type { LocalPg } from "./state/local-pg.ts";
@@ -80,11 +83,16 @@ export class Pg {
   }
 
   /**
-   * Whether same_interval_since is known. False after a gap in the map history, until a peer
-   * supplies it.
+   * Whether same_interval_since is known. False after a gap in the map history or the loss of the
+   * PG info, until a peer supplies it.
    */
   get knowsInterval(): boolean {
     return this.local.sameIntervalSince !== UNKNOWN_EPOCH;
+  }
+
+  /** Whether the PG's metadata on this OSD has been found damaged (invariant O12). */
+  get hasLostLog(): boolean {
+    return this.local.damage.lostLog !== undefined;
   }
 
   /**
@@ -100,7 +108,10 @@ export class Pg {
     this.endInterval();
     const { sameIntervalSince: since } = this.local;
     if (since >= map.epoch) return Promise.resolve();
-    if (since === UNKNOWN_EPOCH) return this.#saveInterval({}, old);
+    if (since === UNKNOWN_EPOCH) {
+      // A damaged copy may be the last one, so it cannot wait for a peer to supply the interval.
+      return this.#saveInterval(this.hasLostLog ? { sameIntervalSince: map.epoch } : {}, old);
+    }
     const { pastIntervals, history } = this.local.info;
     const pastInterval = old && toPastInterval(before, old, since);
     const primary = old?.acting.primary;
@@ -182,9 +193,11 @@ export class Pg {
       mapping !== undefined || !this.#host.map.pools.has(this.local.pg.pool),
       `PG ${this.local.name} was split off in an epoch that is not in the map history`,
     );
-    const isMember = mapping !== undefined && isMemberOf(mapping, this.#host.self);
-    if (since === UNKNOWN_EPOCH && isMember) return;
-    const { pgNum } = this.local.info;
+    const isNeeded =
+      mapping !== undefined && (this.hasLostLog || isMemberOf(mapping, this.#host.self));
+    if (since === UNKNOWN_EPOCH && isNeeded) return;
+    // If both the pool and the PG info are gone, only the narrowest range is known to be this PG's.
+    const pgNum = this.local.info.pgNum || MAX_PG_COUNT;
     const interval = new Interval(since, mapping ?? { ...UNMAPPED, pgNum }, this.#host.clock);
     this.#interval = interval;
     assert(
@@ -215,6 +228,7 @@ export class Pg {
     const old = this.#mapping;
     this.#mapping = pgMappingOf(map, this.local.pg);
     const rows = this.local.reset(EMPTY_STATE);
+    if (this.hasLostLog) rows.push(this.local.updateDamage({ lostLog: undefined }));
     return this.#saveInterval({ sameIntervalSince: UNKNOWN_EPOCH, pastIntervals: [] }, old, rows);
   }
 
@@ -239,12 +253,20 @@ export class Pg {
             type: "info",
             info: this.local.info,
             leaseRemainingMs: this.#leaseRemainingMs(),
+            lostLog: this.local.damage.lostLog,
           },
         };
+      case "acceptLostLog":
+        await this.#writer.write([this.local.acceptLostLog()]);
+        return { message: { type: "done" } };
       case "queryLog":
         return { message: await readLogPage(context, message) };
       case "queryMissing":
         return { message: readMissingPage(context, message) };
+      case "queryVersion": {
+        const version = await readStoredVersion({ host: this.#host, local: this.local }, message);
+        return { message: { type: "storedVersion", version } };
+      }
       case "pull": {
         const result = await readRecoveryChunk(context, message);
         return {
@@ -272,12 +294,16 @@ export class Pg {
 
   receive(from: OsdId, message: OsdMessage, payload: Uint8Array): void {
     if (message.type === "replicated") this.primary?.handleAck(from, message);
+    if (message.type === "scrubWanted")
+      this.primary?.scrubScheduler?.noteFaults(from, message.faults);
     if (from !== this.#mapping?.acting.primary) return;
     if (message.type === "replicate") this.replica?.replicate(message, payload);
+    if (message.type === "repairing") this.replica?.recordDamage(message.needsScrub);
   }
 
   tick(nowMs: number): void {
     this.primary?.tick(nowMs);
+    this.replica?.tick(nowMs);
   }
 
   /** Handles the requests that only the primary may send. */
@@ -294,6 +320,8 @@ export class Pg {
         if (message.type === "backfillProgress")
           return { message: await replica.advanceBackfill(message) };
         if (message.type === "history") return { message: await replica.updateHistory(message) };
+        if (message.type === "scrubStatus")
+          return { message: await replica.updateScrubStatus(message) };
       }
     } catch (error) {
       if (!(error instanceof IntervalEnded)) throw error;
@@ -379,7 +407,7 @@ const EMPTY_STATE = {
   lastBackfill: NOTHING_BACKFILLED,
   counts: { objects: 0, bytes: 0 },
 };
-/** Value of `sameIntervalSince` after a gap in the map history. */
+/** Value of `sameIntervalSince` after a gap in the map history or the loss of the PG info. */
 const UNKNOWN_EPOCH = epoch(0);
 
 /** Mapping of a PG whose pool has been deleted. */
@@ -408,10 +436,10 @@ async function removePg({ host, local, writer, interval }: PgContext): Promise<v
     interval.throwIfEnded();
     const objects = listed.map(({ key: { name, hash } }) => ({ object: name, hash }));
     await writer.remove(objects, []);
-    from = last.position;
+    from = successorOf(last.position);
   }
   const rows = [];
-  for await (const [key] of host.store.scanRows(new PgKeys(local.pg).range)) {
+  for await (const [key] of host.store.scanRowsLenient(new PgKeys(local.pg).range)) {
     rows.push({ type: "delete", key: Uint8Array.from(key) } as const);
   }
   interval.throwIfEnded();

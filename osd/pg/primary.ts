@@ -35,6 +35,7 @@ import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
 import { type ActiveContext, Recovery } from "./recovery/recovery.ts";
 import { markUnfoundLost } from "./recovery/unfound.ts";
 import { ScrubScheduler } from "./scrub/scrub-scheduler.ts";
+import type { LostLog } from "./state/pg-damage.ts";
 import { NOTHING_BACKFILLED, type PgInfo } from "./state/pg-info.ts";
 
 const RETRY_MS = 1_000;
@@ -58,6 +59,7 @@ export class Primary {
   readonly #context: PeeringContext;
   /** OSDs that have sent a notify in this interval. */
   readonly #notifiers = new Set<OsdId>();
+  readonly #lostLogs = new Map<OsdId, LostLog>();
   readonly #locks = new ObjectLocks();
   /** Woken when the PG becomes active or the interval ends. */
   readonly #waiting = new Waiters();
@@ -103,14 +105,38 @@ export class Primary {
     return [...(this.#services?.recovery.unfound ?? [])];
   }
 
+  /** OSDs that are down and may have the unfound objects. */
+  get unqueriedOsds(): readonly OsdId[] {
+    return [...(this.#services?.recovery.unqueriedOsds ?? [])];
+  }
+
   get unfoundCount(): number {
     return this.#services?.recovery.unfound.size ?? 0;
+  }
+
+  /** The running OSDs whose lost logs block peering. Empty while it also waits for a down OSD. */
+  get blockingLostLogs(): readonly OsdId[] {
+    const { osds } = this.#context.host.map;
+    const blockedBy = this.blocker?.type === "down" ? [...this.blocker.blockedBy] : [];
+    return blockedBy.every((osd) => this.#lostLogs.has(osd) && osds.get(osd)?.up) ? blockedBy : [];
+  }
+
+  /** Lets peering continue without `blockingLostLogs`. Returns a message for the operator. */
+  async acceptLostLogs(): Promise<string> {
+    const { host, local, writer, interval } = this.#context;
+    const request = { type: "acceptLostLog", ...requestHeader(this.#context) } as const;
+    for (const osd of this.blockingLostLogs) {
+      interval.throwIfEnded();
+      if (osd === host.self) await writer.write([local.acceptLostLog()]);
+      else await host.call(interval, osd, request, "done");
+    }
+    return `PG ${local.name} will continue with the best remaining copy`;
   }
 
   /** Runs until the interval ends, then throws IntervalEnded. */
   async run(): Promise<void> {
     const peering = await runPeering(
-      { ...this.#context, extraOsds: this.#notifiers },
+      { ...this.#context, extraOsds: this.#notifiers, lostLogs: this.#lostLogs },
       (blocker) => {
         this.blocker = blocker;
       },
@@ -119,6 +145,7 @@ export class Primary {
     const peers = await this.#activateAll(peering);
     const services = this.#createServices(peers);
     this.#services = services;
+    await services.scrubScheduler.adoptErrors();
     await this.#untilLeasesEnd(peering);
     if (this.interval.hasMinSize) {
       await this.#recordActivation(peers);
@@ -290,6 +317,7 @@ export class Primary {
     for (;;) {
       const message = { type: "activate", ...header, info: local.info, backfillFrom } as const;
       const response = await host.call(interval, osd, message, "activated");
+      peer.damage = response?.message.damage ?? peer.damage;
       const missingCount = response?.message.missingCount;
       if (missingCount !== undefined && (await this.#fetchMissing(peer, missingCount))) return peer;
       // The peer is down, so a new map is about to end the interval.
@@ -353,9 +381,17 @@ export class Primary {
     for (;;) {
       if (await this.#recoverOnce(services)) await this.#finishRecovery(services);
       if (this.#context.local.info.counts.isEstimate) await recountPg(services);
-      if (this.isClean) await services.scrubScheduler.runDue();
+      if (this.#canScrub(services)) await services.scrubScheduler.runDue();
       await this.#waitForMap();
     }
+  }
+
+  /** Unfound objects keep a PG unclean indefinitely, but its other objects still need scrubbing. */
+  #canScrub({ peers, recovery }: ActiveServices): boolean {
+    if (this.isClean) return true;
+    const hasAllCopies =
+      peers.length + 1 >= this.interval.mapping.size && peers.every((peer) => peer.isComplete);
+    return hasAllCopies && recovery.unfound.size > 0 && !recovery.hasWork;
   }
 
   /**

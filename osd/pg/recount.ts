@@ -8,13 +8,14 @@
 import { successorOf } from "../../cluster/base/bytes.ts";
 import type { Position } from "../store/object-store.ts";
 import { positionOf, positionsOfPg } from "../store/position.ts";
+import { findCorruptHeads } from "./backend/chunk.ts";
 import type { ActiveContext } from "./recovery/recovery.ts";
 
 const PAGE_SIZE = 512;
 
 /** Leaves the estimate in place if objects are missing or the log is trimmed too fast. */
 export async function recountPg(context: ActiveContext): Promise<void> {
-  const { host, local, writer, interval, writeBlocker } = context;
+  const { host, local, writer, interval, recovery, writeBlocker } = context;
   const { from: start, until } = positionsOfPg(local.pg, interval.mapping.pgNum);
   let [objects, bytes] = [0, 0];
   /** The totals cover the objects before this position, as of log entry `number`. */
@@ -28,7 +29,9 @@ export async function recountPg(context: ActiveContext): Promise<void> {
     await writer.flush();
     const listed = await host.store.list({ pool: local.pg.pool, from, until, limit: PAGE_SIZE });
     interval.throwIfEnded();
-    if (local.log.tail.number > number) return false;
+    const corrupt = findCorruptHeads(listed);
+    for (const object of corrupt) await recovery.markCorrupt(object);
+    if (corrupt.length > 0 || local.log.tail.number > number) return false;
     for (const { object: name, hash, objectCountDelta, sizeDelta } of local.log.after({ number })) {
       if (Buffer.compare(positionOf({ hash, name }), from) >= 0) continue;
       objects += objectCountDelta;

@@ -8,18 +8,22 @@
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Write } from "../../cluster/kv/store.ts";
-import { isSameVersion } from "../../cluster/message/object-version.ts";
+import { isSameVersion, VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import type { OpenObject } from "../store/object-store.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
 import { type Interval, IntervalEnded } from "./backend/interval.ts";
-import { type PgContext, requestHeader } from "./backend/pg-context.ts";
+import { type PgContext, recordDamage, requestHeader } from "./backend/pg-context.ts";
 import type { PgHost } from "./backend/pg-host.ts";
 import type { PgWriter } from "./backend/pg-writer.ts";
 import { fetchLog, mergeFetchedLog } from "./peering/peering.ts";
 import { PushReceiver } from "./recovery/push-receiver.ts";
 import type { LocalPg } from "./state/local-pg.ts";
+import { isUnverified } from "./state/pg-damage.ts";
 import { mergeHistory, NOTHING_BACKFILLED } from "./state/pg-info.ts";
+
+/** Delay between requests for a deep scrub. */
+const SCRUB_REQUEST_MS = 1_000;
 
 export class Replica {
   readonly #host: PgHost;
@@ -39,6 +43,8 @@ export class Replica {
   readonly #corrupt = new Map<string, ObjectRef & { readonly number: number }>();
   /** A write arrived out of sequence. This triggers one immediate ack per gap. */
   #hasGap = false;
+  #nextScrubRequestAtMs = 0;
+  #scrubStatusSequence = 0;
 
   constructor({ host, local, writer, interval }: PgContext, primary: OsdId) {
     assert(primary !== host.self, "an OSD must not be its own replica");
@@ -49,6 +55,10 @@ export class Replica {
     this.#primary = primary;
     this.#receiver = new PushReceiver(host.store, local, writer);
     interval.onEnd(() => this.#receiver.clear());
+  }
+
+  get #context(): PgContext {
+    return { host: this.#host, local: this.#local, writer: this.#writer, interval: this.#interval };
   }
 
   /** Whether the primary has sent an activate request in this interval. */
@@ -66,7 +76,8 @@ export class Replica {
       this.#activation = undefined;
       return { type: "staleInterval", epoch: this.#host.map.epoch };
     }
-    return { type: "activated", missingCount: this.#local.missing.size };
+    const { missing, damage } = this.#local;
+    return { type: "activated", missingCount: missing.size, damage };
   }
 
   async #activate({ info, backfillFrom }: OsdMessageOf<"activate">): Promise<void> {
@@ -83,7 +94,7 @@ export class Replica {
       this.#interval.throwIfEnded();
     }
     if (!isSameVersion(local.log.head, info.lastUpdate)) {
-      const context = { host: this.#host, local, interval: this.#interval, writer: this.#writer };
+      const context = this.#context;
       const log = await fetchLog(context, this.#primary);
       this.#interval.throwIfEnded();
       if (log === undefined) throw new IntervalEnded("the primary is down");
@@ -136,6 +147,7 @@ export class Replica {
     const { number } = local.log.head;
     rows.push(...local.trimTo(trimTo, nowMs));
     const { object: name, hash } = entry;
+    const wasMissing = local.missing.has(name);
     if (entry.isRemoval) rows.push(...local.clearMissing(name));
     const isMissing =
       local.isBackfilled(entry) && (change === undefined || local.missing.has(name));
@@ -147,13 +159,18 @@ export class Replica {
         isChanged ? [{ pool: local.pg.pool, hash, name }] : [],
         ([object]) => {
           if (!isChanged) return { rows };
-          if (isCorrupt) return { rows: [...rows, ...this.#markCorrupt(entry)] };
+          // The log or a majority has confirmed `prior`, so a copy that differs is wrong (O10).
+          isCorrupt ||= !isSameVersion(object?.head?.version ?? VERSION_ZERO, entry.prior);
+          if (isCorrupt && !entry.isRemoval && !change.resetsObject) {
+            return { rows: [...rows, ...this.#markCorrupt(entry)] };
+          }
           const changes = writes.map((write) => ({
             object: object as OpenObject,
             change: assertDefined(write.change, "the change of a batched write"),
             payload,
           }));
           const onCorruptData = (): void => {
+            isCorrupt = true;
             // The PG may have split by now. The next read or scrub finds the corruption again.
             if (!local.owns(entry)) return;
             this.#writer.write(this.#markCorrupt(entry)).catch(() => {}); // PgWriter has reported the failure.
@@ -163,7 +180,7 @@ export class Replica {
         {
           isNew: entry.prior.number === 0,
           onCorrupt: () => {
-            isCorrupt = !entry.isRemoval && !change?.resetsObject;
+            isCorrupt = true;
           },
         },
       )
@@ -171,6 +188,9 @@ export class Replica {
         () => {
           this.#host.recordCommit(payload.byteLength, this.#host.clock.nowMs() - nowMs);
           this.#durableNumber = Math.max(this.#durableNumber, number);
+          // Pipelined writes to one damaged object count once.
+          const isFirst = (this.#corrupt.get(name)?.number ?? number) >= entry.version.number;
+          if (isCorrupt && isFirst && !wasMissing) this.recordDamage(true);
           // A removed object needs no repair.
           if (entry.isRemoval) this.#corrupt.delete(name);
           this.#scheduleAck();
@@ -224,6 +244,31 @@ export class Replica {
     return { type: "done" };
   }
 
+  recordDamage(needsScrub: boolean): void {
+    if (this.#isActive && !this.#interval.hasEnded) recordDamage(this.#context, needsScrub);
+  }
+
+  async updateScrubStatus({
+    sequence,
+    scrubErrors,
+    scrubbedFaults,
+  }: OsdMessageOf<"scrubStatus">): Promise<OsdMessage> {
+    const isLate = sequence <= this.#scrubStatusSequence;
+    if (!isLate) this.#scrubStatusSequence = sequence;
+    await this.#writer.write(
+      isLate ? [] : [this.#local.updateDamage({ scrubErrors, scrubbedFaults })],
+    );
+    return { type: "done" };
+  }
+
+  tick(nowMs: number): void {
+    const { damage } = this.#local;
+    if (!this.#isActive || !isUnverified(damage) || nowMs < this.#nextScrubRequestAtMs) return;
+    this.#nextScrubRequestAtMs = nowMs + SCRUB_REQUEST_MS;
+    const header = requestHeader(this.#context);
+    this.#host.send(this.#primary, { type: "scrubWanted", faults: damage.faults, ...header });
+  }
+
   /**
    * Records that a write found its object corrupt. The entry stays in the log, but the write is not
    * acknowledged as applied until the primary has pushed the full object.
@@ -263,7 +308,7 @@ export class Replica {
     const loggedUpTo = this.#durableNumber;
     this.#host.send(this.#primary, {
       type: "replicated",
-      ...requestHeader({ host: this.#host, local: this.#local, interval: this.#interval }),
+      ...requestHeader(this.#context),
       appliedUpTo: Math.min(loggedUpTo, ...corrupt.map((object) => object.number - 1)),
       loggedUpTo,
       hasGap: this.#hasGap,

@@ -340,6 +340,14 @@ export class KvObjectStore implements ObjectStore {
     }
   }
 
+  async *scanRowsLenient(range: KeyRange): ReturnType<ObjectStore["scanRowsLenient"]> {
+    this.#requireUsable();
+    await this.#wal.flush();
+    for await (const [key, value] of this.#meta.iterateLenient(callerRange(range))) {
+      yield [stripCallerPrefix(key), value];
+    }
+  }
+
   async space(): Promise<StoreSpace> {
     const space = await this.#space();
     if (this.#compactor === undefined) return space;

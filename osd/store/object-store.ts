@@ -12,6 +12,7 @@
 
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import type { LenientRow } from "../../cluster/kv/checksummed-store.ts";
 import type { KeyRange, KeyValue, Write } from "../../cluster/kv/store.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
@@ -186,6 +187,8 @@ export interface ObjectStore {
   list(range: ObjectRange): Promise<readonly ListedObject[]>;
   /** Scans the committed key-value pairs that were written through `Transaction.rows`. */
   scanRows(range: KeyRange): AsyncIterableIterator<KeyValue>;
+  /** Like `scanRows`, but yields an undefined value for a corrupt record instead of throwing. */
+  scanRowsLenient(range: KeyRange): AsyncIterableIterator<LenientRow>;
 
   /**
    * Reports the space of the underlying disk, including what other programs use. Rejects if the

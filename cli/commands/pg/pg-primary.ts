@@ -49,6 +49,8 @@ export interface PgDescription {
   readonly log: { readonly from: string; readonly to: string };
   /** Down OSDs that block peering (Ceph's blocked_by). */
   readonly waitsFor: readonly string[];
+  /** The OSDs in `waitsFor` are running, but their logs of the PG were corrupt. */
+  readonly isLogLost?: boolean;
   readonly missing: number;
   /** The primary's peers (Ceph's peer_info). */
   readonly members: readonly {
@@ -78,6 +80,12 @@ export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): st
     ["last clean", pg.lastClean === 0 ? "never" : `epoch ${pg.lastClean}`],
   ];
   if (pg.waitsFor.length > 0) fields.push(["blocked by", pg.waitsFor.join(", ")]);
+  if (pg.isLogLost) {
+    fields.push([
+      "",
+      `corrupt PG log; to continue without it, run kelp pg give-up-unfound ${pg.pg}`,
+    ]);
+  }
   if (pg.missing > 0) fields.push([`osd.${primary} missing`, `${pg.missing} objects`]);
   for (const { osd, isFilled, missing } of pg.members) {
     if (!isFilled) fields.push([`osd.${osd}`, "backfilling"]);
@@ -137,7 +145,7 @@ export function registerPgPrimaryCommands(pg: Command): void {
       await print(flags, await queryPg(id, flags), formatPgQuery);
     },
   );
-  addPgCommand(pg, "inconsistent", "list objects that the last scrub found inconsistent").action(
+  addPgCommand(pg, "inconsistent", "list inconsistent objects that have not been repaired").action(
     async (id: PgId, flags: OsdFlags) => {
       const { inconsistent, pg: name } = await queryPg(id, flags);
       await print(flags, inconsistent, (objects, options) =>
@@ -151,7 +159,7 @@ export function registerPgPrimaryCommands(pg: Command): void {
     .action((id: PgId, flags: OsdFlags & { readonly repair: boolean }) =>
       sendToPrimary(id, flags.repair ? "deep-scrub" : "deep-scrub-no-repair", flags),
     );
-  addScrubCommand(pg, "repair", "deep-scrub and repair; the primary wins if replicas tie");
+  addScrubCommand(pg, "repair", "deep-scrub and repair; the newest copy wins if replicas tie");
   // The equivalent of `ceph pg <pgid> mark_unfound_lost revert|delete`.
   addConfirmOption(addPgCommand(pg, "give-up-unfound", "revert or delete a PG's unfound objects"))
     .option("--delete", "delete the objects even if an older version exists")

@@ -60,7 +60,8 @@ export function findDestroyRisk(
     return `${pgNames(hostedPgs)} ${isOrAre(hostedPgs.length)} on ${osdNames(osds)}`;
   // A remapped or recovering PG may still need a stray copy on these OSDs.
   const unclean = reports.filter(
-    ({ state }) => !isInState(state, "active") || !isInState(state, "clean"),
+    ({ state }) =>
+      !isInState(state, "active") || !isInState(state, "clean") || isInState(state, "unverified"),
   );
   if (unclean.length === 0) return undefined;
   return `${pgNames(unclean)} ${isOrAre(unclean.length)} not active+clean`;
@@ -96,6 +97,10 @@ export function findStopRisk(
   );
   if (unhealthy.length > 0) {
     return `${pgNames(unhealthy)} ${isOrAre(unhealthy.length)} already degraded or inactive`;
+  }
+  const unverified = affected.filter(({ state }) => isInState(state, "unverified"));
+  if (unverified.length > 0) {
+    return `${pgNames(unverified)} may have a damaged replica; wait for the deep scrub to finish`;
   }
   const belowMinSize = affected.filter(({ pg, acting }) => {
     const remaining = acting.filter(

@@ -125,6 +125,12 @@ export const HEALTH_CODES = {
     explanation: "Scrubbing found inconsistent replicas.",
     command: "kelp pg ls --state inconsistent",
   },
+  OSD_TOO_MANY_REPAIRS: {
+    severity: WARN,
+    explanation:
+      "A disk has repeatedly corrupted data and may be failing. The warning ends when the OSD is replaced, or after 30 days without a repair.",
+    command: "kelp osd tree",
+  },
   OSDMAP_FLAGS: {
     severity: WARN,
     explanation:
@@ -204,6 +210,12 @@ export const HEALTH_CODES = {
     severity: ERR,
     explanation: "Some objects have corrupt or missing replicas and need repair.",
     command: "kelp pg ls --state inconsistent",
+  },
+  PG_UNVERIFIED: {
+    severity: WARN,
+    explanation:
+      "An OSD found damage on its disk. The affected PGs are being deep-scrubbed and repaired automatically.",
+    command: "kelp pg ls --state unverified",
   },
   PG_RECOVERY_FULL: {
     severity: ERR,

@@ -22,6 +22,7 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   yield* fullChecks(input);
   yield* membershipChecks(input);
   yield* slowChecks(input);
+  yield* repairChecks(input);
   yield* clockChecks(input);
   const silent = findSilentOsds(input.pgStats);
   if (silent.length > 0) {
@@ -145,6 +146,26 @@ function* membershipChecks({ map, membership }: HealthInput): Generator<HealthCh
     const summary = `${[...map.flags].join(",")} ${map.flags.size === 1 ? "flag" : "flags"} set`;
     yield healthCheck("OSDMAP_FLAGS", { summary, count: map.flags.size, details: [] });
   }
+}
+
+/** The default of Ceph's mon_osd_warn_num_repaired. */
+const TOO_MANY_REPAIRS = 10;
+
+function* repairChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
+  const details: string[] = [];
+  let count = 0;
+  for (const [osd, { stat }] of osdStats.entries) {
+    const { repairs } = stat;
+    if (repairs === undefined || repairs.count < TOO_MANY_REPAIRS) continue;
+    count += repairs.count;
+    const disk = repairs.disk === undefined ? "its disk" : `the disk that holds ${repairs.disk}`;
+    details.push(
+      `osd.${osd}${locationSuffix(map, osd)} needed ${repairs.count} repairs; check ${disk}`,
+    );
+  }
+  if (count === 0) return;
+  const summary = `Too many repairs on ${plural(details.length, "osd")}`;
+  yield healthCheck("OSD_TOO_MANY_REPAIRS", { summary, count, details });
 }
 
 function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthCheck> {

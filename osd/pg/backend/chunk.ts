@@ -8,7 +8,7 @@
 import { assert } from "../../../cluster/base/assert.ts";
 import { successorOf } from "../../../cluster/base/bytes.ts";
 import type { ScannedObject } from "../../message/peer-messages.ts";
-import type { ObjectRange, ObjectStore, Position } from "../../store/object-store.ts";
+import type { ListedObject, ObjectRange, ObjectStore, Position } from "../../store/object-store.ts";
 import { isWithin, type PositionRange, positionOf } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import type { LocalPg } from "../state/local-pg.ts";
@@ -43,6 +43,13 @@ export async function findChunkEnd(
 export function rangeOfObject({ object: name, hash }: ObjectRef): PositionRange {
   const from = positionOf({ hash, name });
   return { from, until: successorOf(from) };
+}
+
+/** Returns the listed objects whose heads are corrupt. They may have been deleted long ago. */
+export function findCorruptHeads(listed: readonly ListedObject[]): ObjectRef[] {
+  return listed
+    .filter(({ version }) => version.number === 0)
+    .map(({ key: { name, hash } }) => ({ object: name, hash }));
 }
 
 export interface ScannedRange {

@@ -15,3 +15,12 @@ export interface PgContext {
 export function requestHeader({ host, local, interval }: Omit<PgContext, "writer">) {
   return { sender: host.sender, pg: local.pg, since: interval.since };
 }
+
+/**
+ * Records that an object is damaged on this OSD. Damage tends to affect neighbouring records, so the
+ * PG needs a deep scrub, unless one is what found the object.
+ */
+export function recordDamage({ host, local, writer }: PgContext, needsScrub: boolean): void {
+  host.recordRepair();
+  if (needsScrub) writer.write([local.addFault()]).catch(() => {}); // PgWriter reports failures.
+}

@@ -74,6 +74,8 @@ export interface PgHost {
   charge(kind: BackgroundWork, bytes: number): void;
   /** Updates the recovery statistics. */
   recordRecovery(objects: number, bytes: number): void;
+  /** Counts a damaged object on this OSD towards the OSD_TOO_MANY_REPAIRS health check. */
+  recordRepair(): void;
   /**
    * Records that a client write is durable on this OSD. The scheduler derives client load from it.
    */

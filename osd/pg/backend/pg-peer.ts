@@ -4,6 +4,7 @@ import type { Position } from "../../store/object-store.ts";
 import { positionOf } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import { MissingSet } from "../state/missing-set.ts";
+import { NO_DAMAGE, type PgDamage } from "../state/pg-damage.ts";
 
 export class PgPeer {
   readonly osd: OsdId;
@@ -11,6 +12,8 @@ export class PgPeer {
   readonly missing = new MissingSet();
   /** Backfill progress, or undefined if the peer is complete (invariant O6). */
   lastBackfill: Position | undefined;
+  /** The peer's damage record, as far as the primary knows it. */
+  damage: PgDamage = NO_DAMAGE;
 
   constructor(osd: OsdId, lastBackfill: Position | undefined) {
     this.osd = osd;

@@ -232,10 +232,11 @@ export class Replication {
       this.#local.log.tail.number <= this.#committedNumber,
       "uncommitted log entries must not be trimmed",
     );
-    // The object can still be missing here only if this write reverts or deletes an unfound object.
+    // The object can still be missing here only if this write supersedes an unfound version.
     rows.push(...this.#local.clearMissing(entry.object));
     for (const peer of this.#peers) {
       if (entry.isRemoval) peer.missing.delete(entry.object);
+      else if (peer.missing.has(entry.object)) peer.missing.addEntry(entry);
       const sendsData = peer.isBackfilled(entry) && !peer.missing.has(entry.object);
       const write = sendsData
         ? { entry, change, payload: bytes, trimTo }

@@ -25,6 +25,7 @@ import type { Duplicate } from "../state/duplicates.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import type { AuthoritativeLog } from "../state/merge-log.ts";
 import { buildPriorSet, findLostOsds, type PriorSetInput } from "../state/past-intervals.ts";
+import type { LostLog } from "../state/pg-damage.ts";
 import { EMPTY_PG_INFO, mergeHistory, type PgInfo } from "../state/pg-info.ts";
 import {
   type ActingChoice,
@@ -47,6 +48,11 @@ export interface PeeringContext extends PgContext {
   readonly extraOsds?: ReadonlySet<OsdId>;
 }
 
+interface PeeringState extends PeeringContext {
+  /** Grows as peers respond. See `PriorSetInput`. */
+  readonly lostLogs: Map<OsdId, LostLog>;
+}
+
 export interface PeeringResult {
   readonly choice: ActingChoice;
   readonly infos: ReadonlyMap<OsdId, PgInfo>;
@@ -65,7 +71,7 @@ export type PeeringBlocker =
  * `onBlocked` is called with the reason whenever peering has to wait. Throws IntervalEnded.
  */
 export async function runPeering(
-  context: PeeringContext,
+  context: PeeringState,
   onBlocked: (blocker: PeeringBlocker | undefined) => void,
 ): Promise<PeeringResult> {
   const { host, local, interval } = context;
@@ -75,7 +81,8 @@ export async function runPeering(
     if (authoritativeOsd === undefined) {
       const { hasLostOsd, down } = findLostOsds(priorSetInput(context));
       if (!hasLostOsd || down.size > 0) {
-        onBlocked(hasLostOsd ? { type: "down", blockedBy: down } : { type: "incomplete" });
+        const isDown = hasLostOsd || [...down].some((osd) => context.lostLogs.has(osd));
+        onBlocked(isDown ? { type: "down", blockedBy: down } : { type: "incomplete" });
         await waitForMap(context);
         continue;
       }
@@ -120,15 +127,15 @@ async function forceComplete(
     host.log.warn(
       `PG ${local.name}: every OSD with a complete copy is marked lost; continuing with the partial copy on this OSD`,
     );
-    await interval.waitFor(writer.write(local.forceComplete()));
+    await interval.waitFor(writer.write(local.forceComplete(host.map.epoch)));
     return;
   }
   host.requestPgTemp(local.pg, [osd]);
   await interval.sleep(RETRY_MS);
 }
 
-function priorSetInput({ host: { map }, local }: PeeringContext): PriorSetInput {
-  return { map, history: local.info.history, intervals: local.info.pastIntervals };
+function priorSetInput({ host: { map }, local, lostLogs }: PeeringState): PriorSetInput {
+  return { map, lostLogs, history: local.info.history, intervals: local.info.pastIntervals };
 }
 
 interface CollectedInfos {
@@ -138,22 +145,24 @@ interface CollectedInfos {
 
 /** Collects the infos of the up set, the acting set and the prior set. */
 async function collectInfos(
-  context: PeeringContext,
+  context: PeeringState,
   onBlocked: (blocker: PeeringBlocker | undefined) => void,
 ): Promise<CollectedInfos> {
-  const { host, local, writer, interval, extraOsds = new Set() } = context;
+  const { host, local, writer, interval, lostLogs, extraOsds = new Set() } = context;
   await interval.waitFor(writer.flush());
   /** An undefined value means that the OSD does not have the PG. */
   const infos = new Map<OsdId, PgInfo | undefined>();
   let leasesExpireAtMs = host.clock.nowMs() + context.leaseRemainingMs();
   for (;;) {
     const { history } = local.info;
+    if (local.damage.lostLog !== undefined) lostLogs.set(host.self, local.damage.lostLog);
     const priorSet = buildPriorSet(priorSetInput(context));
     const { up, acting } = interval.mapping;
     const probe = new Set([
       ...membersOf(up),
       ...membersOf(acting),
       ...priorSet.probe,
+      ...lostLogs.keys(),
       ...extraOsds,
     ]);
     probe.delete(host.self);
@@ -165,9 +174,14 @@ async function collectInfos(
       }),
     );
     let merged = history;
+    let hasNewLostLog = false;
     for (const [osd, response] of responses) {
       if (response === undefined) continue;
-      const { info, leaseRemainingMs } = response.message;
+      const { info, leaseRemainingMs, lostLog } = response.message;
+      if (lostLog !== undefined) {
+        hasNewLostLog ||= lostLog.epoch !== lostLogs.get(osd)?.epoch;
+        lostLogs.set(osd, lostLog);
+      }
       leasesExpireAtMs = Math.max(leasesExpireAtMs, host.clock.nowMs() + leaseRemainingMs);
       infos.set(osd, info);
       if (info !== undefined) merged = mergeHistory(merged, info.history);
@@ -176,6 +190,8 @@ async function collectInfos(
       merged.lastIntervalStarted > history.lastIntervalStarted ||
       merged.lastIntervalClean > history.lastIntervalClean;
     if (hasNewerHistory) local.updateInfo({ history: merged });
+    // The prior set may have counted that OSD as a survivor.
+    if (hasNewLostLog) continue;
     const isBlocked = priorSet.blockedBy.size > 0 && !hasNewerHistory;
     if (isBlocked) {
       onBlocked({ type: "down", blockedBy: priorSet.blockedBy });

@@ -6,17 +6,26 @@
  * `lastBackfill` moves past the chunk. The target receives writes below `lastBackfill` like a
  * replica; for other writes it receives only the log entry.
  *
+ * The primary first compares its listing with the log and with a complete replica. Otherwise an
+ * object that its disk has lost would be absent from the target too, and so from a majority
+ * (invariant O11).
+ *
  * Unfound objects do not block backfill. Both OSDs keep whatever version they have, and the target
  * adds the object to its missing set.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
+import {
+  isSameVersion,
+  type ObjectVersion,
+  VERSION_ZERO,
+} from "../../../cluster/message/object-version.ts";
 import type { ScannedObject } from "../../message/peer-messages.ts";
 import type { Position } from "../../store/object-store.ts";
 import {
   compareEnds,
+  isWithin,
   type PositionRange,
   positionOf,
   positionsOfPg,
@@ -32,6 +41,7 @@ import type { ActiveContext } from "./recovery.ts";
 const MAX_MISSING_PER_CHUNK = 256;
 
 interface ChunkListing {
+  readonly own: readonly ScannedObject[];
   readonly remote: readonly ScannedObject[];
   readonly missing: readonly MissingObject[];
 }
@@ -62,7 +72,7 @@ export class Backfill {
   }
 
   async #backfillChunk(peer: PgPeer, lastBackfill: Position): Promise<boolean> {
-    const { host, local, interval, writeBlocker } = this.#context;
+    const { host, local, interval, peers, writeBlocker } = this.#context;
     const pgNum = interval.mapping.pgNum;
     const all = positionsOfPg(local.pg, pgNum);
     const from = Buffer.compare(lastBackfill, all.from) > 0 ? lastBackfill : all.from;
@@ -72,15 +82,23 @@ export class Backfill {
     const until = limitByMissing(local.missing.within({ from, until: localEnd })) ?? localEnd;
     const header = requestHeader(this.#context);
     const request = { type: "scan", ...header, from, until } as const;
-    const response = await host.call(interval, peer.osd, request, "scanned");
+    const replica = peers.find(({ isComplete }) => isComplete);
+    const reference =
+      replica && (await host.call(interval, replica.osd, request, "scanned"))?.message;
+    const limited = { ...request, until: reference?.until ?? until };
+    const response = await host.call(interval, peer.osd, limited, "scanned");
     if (response === undefined) return false;
     const { objects: remote, until: chunkEnd } = response.message;
     const chunk = { from, until: chunkEnd };
     await host.admit("backfill", 0, interval.signal);
     interval.throwIfEnded();
     return await writeBlocker.withWritesBlocked(chunk, async () => {
-      const missing = local.missing.within(chunk);
-      const removed = await this.#reconcile(peer, chunk, { remote, missing });
+      let listing = await this.#listChunk(chunk, remote);
+      if (await this.#repairSource(chunk, listing, reference?.objects)) {
+        listing = await this.#listChunk(chunk, remote);
+      }
+      const { missing } = listing;
+      const removed = await this.#reconcile(peer, listing);
       if (removed === undefined) return false;
       const isLast = compareEnds(chunkEnd, all.until) === 0;
       const to = isLast ? undefined : chunkEnd;
@@ -93,19 +111,50 @@ export class Backfill {
     });
   }
 
+  async #listChunk(chunk: PositionRange, remote: readonly ScannedObject[]): Promise<ChunkListing> {
+    const { host, local } = this.#context;
+    const missing = local.missing.within(chunk);
+    return { remote, missing, own: await scanAll({ store: host.store, local }, chunk) };
+  }
+
+  /**
+   * Repairs the objects for which the log or a replica's listing contradicts the primary's. Returns
+   * whether there were any.
+   */
+  async #repairSource(
+    chunk: PositionRange,
+    { own, remote, missing }: ChunkListing,
+    reference: readonly ScannedObject[] | undefined,
+  ): Promise<boolean> {
+    const { local, recovery } = this.#context;
+    const [ownByName, referenceByName] = [byName(own), byName(reference ?? own)];
+    let isOutdated = false;
+    for (const { name, hash } of byName([...own, ...remote, ...(reference ?? [])]).values()) {
+      if (!isWithin(positionOf({ hash, name }), chunk)) continue;
+      if (missing.some(({ object }) => object === name)) continue;
+      const object = { object: name, hash };
+      const stored = ownByName.get(name)?.version;
+      const expected = local.log.expectedVersionOf(name) ?? referenceByName.get(name)?.version;
+      if (stored?.number === 0) await recovery.markCorrupt(object);
+      else if (isSameVersion(stored ?? VERSION_ZERO, expected ?? VERSION_ZERO)) continue;
+      else await recovery.resolveVersion(object);
+      await recovery.recover(object, "recovery");
+      isOutdated = true;
+    }
+    return isOutdated;
+  }
+
   /**
    * Pushes the objects that differ and returns those to remove. Returns undefined if a push failed.
    */
   async #reconcile(
     peer: PgPeer,
-    chunk: PositionRange,
-    { remote, missing }: ChunkListing,
+    { own, remote, missing }: ChunkListing,
   ): Promise<readonly ObjectRef[] | undefined> {
-    const { host, local, interval, writeBlocker } = this.#context;
+    const { local, interval, writeBlocker } = this.#context;
     assert(writeBlocker.isBlocking, "writes must be blocked while a chunk is backfilled");
     const unfound = new Set(missing.map(({ object }) => object));
-    const all = await scanAll({ store: host.store, local }, chunk);
-    const localObjects = all.filter(({ name }) => !unfound.has(name));
+    const localObjects = own.filter(({ name }) => !unfound.has(name));
     interval.throwIfEnded();
     assert(local.info.lastBackfill === undefined, "the source of a backfill must be complete");
     const remoteVersions = new Map(remote.map((object) => [object.name, object.version]));
@@ -130,7 +179,7 @@ export class Backfill {
   async #pushObject(peer: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
     const { recovery } = this.#context;
     if (await recovery.push(peer, object, "backfill")) return true;
-    await recovery.markCorrupt(object, version);
+    await recovery.markCorrupt(object, version.number > 0 ? version : undefined);
     await recovery.recover(object, "backfill");
     return false;
   }
@@ -147,6 +196,10 @@ function limitByMissing(missing: readonly MissingObject[]): Position | undefined
   if (missing.length <= MAX_MISSING_PER_CHUNK) return undefined;
   const positions = missing.map(({ object: name, hash }) => positionOf({ hash, name }));
   return positions.sort(Buffer.compare)[MAX_MISSING_PER_CHUNK];
+}
+
+function byName(objects: readonly ScannedObject[]): Map<string, ScannedObject> {
+  return new Map(objects.map((object) => [object.name, object]));
 }
 
 async function scanAll(

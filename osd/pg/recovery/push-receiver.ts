@@ -45,7 +45,7 @@ export class PushReceiver {
   ): Promise<PushResult> {
     const { object: name, hash, change, next, isPartial } = chunk;
     const key: ObjectKey = { pool: this.#local.pg.pool, hash, name };
-    if (need !== undefined && !isSameVersion(need, change.version)) return "unexpected";
+    if (need !== undefined && !meetsNeed(change.version, need)) return "unexpected";
     const incoming = this.#incoming.get(name);
     if (incoming === undefined || change.resetsObject || isPartial) {
       this.#drop(name);
@@ -88,34 +88,30 @@ export class PushReceiver {
   ): Promise<PushResult> {
     // A partial chunk needs its base version, which may have been found corrupt since the chunk was
     // requested.
-    const isApplicable = isPartial
-      ? this.#local.missing.get(key.name)?.have !== undefined
-      : change.resetsObject;
+    const base = this.#local.missing.get(key.name)?.have;
+    const isApplicable = isPartial ? base !== undefined : change.resetsObject;
     if (!isApplicable) return "unexpected";
     let isCorrupt = false;
     await this.#writer.apply(
       [key],
       ([object]) => {
-        if (isCorrupt) return {};
         const { head } = object as OpenObject;
+        isCorrupt = isPartial && !(head && base && isSameVersion(head.version, base));
+        if (isCorrupt) return {};
         const finalChange = isPartial ? withoutOldAttributes(change, head) : change;
         return {
           changes: [{ object: object as OpenObject, change: finalChange, payload }],
           rows: this.#clearMissing(key.name, change.version),
         };
       },
-      {
-        onCorrupt: () => {
-          isCorrupt = isPartial;
-        },
-      },
+      IGNORE_CORRUPTION,
     );
     return isCorrupt ? "unexpected" : "complete";
   }
 
   #clearMissing(name: string, version: ObjectVersion): Write[] {
     const missing = this.#local.missing.get(name);
-    return missing && isSameVersion(missing.need, version) ? this.#local.clearMissing(name) : [];
+    return missing && meetsNeed(version, missing.need) ? this.#local.clearMissing(name) : [];
   }
 
   #commit(change: Change): Promise<void> {
@@ -126,4 +122,9 @@ export class PushReceiver {
     this.#incoming.get(name)?.temporary.close();
     this.#incoming.delete(name);
   }
+}
+
+/** If the needed version is undecided, the primary sends the one that won the vote. */
+function meetsNeed(version: ObjectVersion, need: ObjectVersion): boolean {
+  return need.number === 0 || isSameVersion(need, version);
 }

@@ -5,21 +5,25 @@
  * Callers hold the object's lock, so the object cannot change during a transfer. Recovery that a
  * client is waiting for bypasses the background scheduler.
  */
+
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { ObjectLocks } from "../../../cluster/base/object-locks.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { RecoveryCursor } from "../../message/peer-messages.ts";
 import type { PositionRange } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import { rangeOfObject, type WriteBlocker } from "../backend/chunk.ts";
-import { type PgContext, requestHeader } from "../backend/pg-context.ts";
+import type { WriteBlocker } from "../backend/chunk.ts";
+import { type PgContext, recordDamage, requestHeader } from "../backend/pg-context.ts";
 import type { BackgroundWork } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
 import { removalChange } from "../backend/pg-writer.ts";
 import type { Replication } from "../backend/replication.ts";
-import type { MissingObject } from "../state/missing-set.ts";
+import { isUndecided, type MissingObject } from "../state/missing-set.ts";
+import { findLostOsds } from "../state/past-intervals.ts";
 import { buildRecoveryChunk, chunkBytes, openReadable } from "./push-builder.ts";
 import { PushReceiver } from "./push-receiver.ts";
+import { decideVersion, isVoteFor, listHolders, type Vote } from "./version-vote.ts";
 
 export interface RecoveryContext extends PgContext {
   readonly locks: ObjectLocks;
@@ -82,36 +86,95 @@ export class Recovery {
     return outcome;
   }
 
-  /** Adds an object that is corrupt on the primary to the missing set. */
-  async markCorrupt(object: ObjectRef, knownVersion?: ObjectVersion): Promise<void> {
-    const { local, host, writer, interval } = this.#context;
-    if (local.missing.has(object.object)) return;
-    // A listing reports version zero for a corrupt object. If no version is known, the object ends
-    // up unfound.
-    const isKnown = knownVersion !== undefined && knownVersion.number > 0;
-    const newest = isKnown ? knownVersion : local.log.latestVersionOf(object.object);
-    const need = newest ?? (await this.#findVersionOnPeers(object)) ?? VERSION_ZERO;
-    interval.throwIfEnded();
-    host.log.warn(`PG ${local.name}: local copy of ${object.object} is corrupt; repairing`);
-    await writer.write([local.markMissing(object, need)]);
+  /** Former members that are down, and may therefore still have the unfound objects. */
+  get unqueriedOsds(): ReadonlySet<OsdId> {
+    const { host, local } = this.#context;
+    const { history, pastIntervals: intervals } = local.info;
+    return findLostOsds({ map: host.map, history, intervals }).down;
   }
 
   /**
-   * Removes an object that should not exist from all members. The caller has blocked writes to it.
+   * Adds an object that is corrupt on the primary to the missing set. `stored` is the version in its
+   * head, if that is readable. The head may be stale, so it counts only as a vote.
    */
-  async removeEverywhere(object: ObjectRef): Promise<boolean> {
-    const { host, local, writer, peers, interval } = this.#context;
-    await writer.remove([object], local.clearMissing(object.object));
-    this.unfound.delete(object.object);
+  async markCorrupt(object: ObjectRef, stored?: Vote): Promise<void> {
+    const { host, local, writer, interval } = this.#context;
     interval.throwIfEnded();
+    if (local.missing.has(object.object)) return;
+    this.reportDamage(host.self, object, true);
+    const need = local.log.latestVersionOf(object.object);
+    await writer.write([
+      need ? local.markMissing(object, need) : local.markUndecided(object, stored),
+    ]);
+  }
+
+  /** Logs a damaged copy, and has its OSD record it. */
+  reportDamage(osd: OsdId, { object }: ObjectRef, needsScrub: boolean): void {
+    const { host, local } = this.#context;
+    host.log.warn(`PG ${local.name}: the copy of ${object} on osd.${osd} is corrupt; repairing`);
+    if (osd === host.self) recordDamage(this.#context, needsScrub);
+    else host.send(osd, { type: "repairing", needsScrub, ...requestHeader(this.#context) });
+  }
+
+  /** Marks the object as needing a full copy of version `need` on the given members. */
+  async markMissingOn(
+    osds: readonly OsdId[],
+    object: ObjectRef,
+    need: ObjectVersion,
+  ): Promise<void> {
+    const { host, local, writer, peers, interval } = this.#context;
+    interval.throwIfEnded();
+    for (const { osd, missing } of peers) {
+      if (osds.includes(osd)) missing.set({ ...object, need, have: undefined, omapKeys: [] });
+    }
+    if (osds.includes(host.self)) await writer.write([local.markMissing(object, need)]);
+    interval.throwIfEnded();
+  }
+
+  /**
+   * Decides the object's correct version. Copies that differ are marked missing, or removed if the
+   * object should not exist. Without a decision, every copy is kept, the object becomes missing on
+   * the primary, and the result is false (invariant O11).
+   *
+   * The caller holds the object's lock or has blocked writes to it.
+   */
+  async resolveVersion(object: ObjectRef): Promise<boolean> {
+    const { host, local, writer } = this.#context;
+    const { version, votes } = await decideVersion(this.#context, object);
+    if (version === undefined) {
+      if (local.missing.has(object.object)) return false;
+      host.log.error(
+        `PG ${local.name}: the replicas of ${object.object} disagree, and none has a majority; run kelp pg query ${local.name}`,
+      );
+      await writer.write([local.markUndecided(object, votes.get(host.self))]);
+      return false;
+    }
+    const wrong: OsdId[] = [];
+    for (const { osd, missing } of listHolders(this.#context, object)) {
+      const entry = missing.get(object.object);
+      const isOutvoted =
+        entry === undefined && votes.has(osd) && !isVoteFor(votes.get(osd), version);
+      if (isOutvoted) this.reportDamage(osd, object, true);
+      if (isOutvoted || isUndecided(entry)) wrong.push(osd);
+    }
+    if (version.number === 0) await this.#removeFrom(wrong, object);
+    else await this.markMissingOn(wrong, object, version);
+    return true;
+  }
+
+  /** Removes an object that should not exist from the given members. */
+  async #removeFrom(osds: readonly OsdId[], object: ObjectRef): Promise<void> {
+    const { host, local, peers, interval } = this.#context;
     const change = { ...removalChange(VERSION_ZERO), resetsObject: true };
     const chunk = { ...object, change, next: undefined, isPartial: false };
     const header = requestHeader(this.#context);
-    const push = { type: "push", ...header, logPosition: local.log.head.number, chunk } as const;
-    const responses = await Promise.all(
-      peers.map(({ osd }) => host.call(interval, osd, push, "pushed")),
-    );
-    return responses.every((response) => response?.message.result === "complete");
+    for (const { osd, missing } of peers.filter((peer) => osds.includes(peer.osd))) {
+      const push = { type: "push", ...header, logPosition: local.log.head.number, chunk } as const;
+      const response = await host.call(interval, osd, push, "pushed");
+      interval.throwIfEnded();
+      if (response?.message.result === "complete") missing.delete(object.object);
+    }
+    if (osds.includes(host.self)) await this.#receiver.receive({ chunk, payload: EMPTY_BYTES });
   }
 
   /**
@@ -129,7 +192,7 @@ export class Recovery {
     const need = local.log.latestVersionOf(object);
     // The latest write removed the object.
     if (need === undefined) return;
-    if (peer === undefined) await this.markCorrupt({ object, hash }, need);
+    if (peer === undefined) await this.markCorrupt({ object, hash });
     else peer.missing.set({ object, hash, need, have: undefined, omapKeys: [] });
     const { missing } = peer ?? local;
     while (missing.has(object) && !this.unfound.has(object)) {
@@ -151,18 +214,6 @@ export class Recovery {
     interval.throwIfEnded();
     const older = { object, hash, need: version, have: undefined, omapKeys: [] };
     return await this.#pullFrom(osd, older, "client");
-  }
-
-  /** Returns the version of the object that `osd` stores, if any. */
-  async queryVersion(osd: OsdId, object: ObjectRef): Promise<ObjectVersion | undefined> {
-    const { host, interval } = this.#context;
-    const request = {
-      type: "scan",
-      ...requestHeader(this.#context),
-      ...rangeOfObject(object),
-    } as const;
-    const response = await host.call(interval, osd, request, "scanned");
-    return response?.message.objects[0]?.version;
   }
 
   /** Recovers the objects that the primary is missing in a range, on behalf of a client. */
@@ -225,6 +276,7 @@ export class Recovery {
     const opened = await openReadable(store, key);
     if (opened === undefined) return false;
     try {
+      if (missing !== undefined && !isVoteFor(opened.head?.version, missing.need)) return false;
       let cursor: RecoveryCursor | undefined;
       for (;;) {
         const next = await buildRecoveryChunk(store, opened, cursor, delta);
@@ -285,9 +337,17 @@ export class Recovery {
   async #runPullAndPush(object: ObjectRef, kind: RecoveryCause): Promise<RecoveryOutcome> {
     const { local, interval, peers } = this.#context;
     const { object: name } = object;
+    const needsVote = (): boolean =>
+      listHolders(this.#context, object).some(({ missing }) => isUndecided(missing.get(name)));
     for (;;) {
+      const isDecided = !needsVote() || (await this.resolveVersion(object));
+      if (isDecided && needsVote()) {
+        // A peer has not removed its copy, or a concurrent read has marked the object again.
+        await interval.sleep(RETRY_MS);
+        continue;
+      }
       const missing = local.missing.get(name);
-      if (missing !== undefined && !(await this.#pull(missing, kind))) {
+      if (!isDecided || (missing !== undefined && !(await this.#pull(missing, kind)))) {
         this.unfound.add(name);
         return "unfound";
       }
@@ -341,16 +401,6 @@ export class Recovery {
       if (result === "unexpected") isPartial = false;
       cursor = result === "unexpected" ? undefined : chunk.next;
     }
-  }
-
-  /** Returns the object's version on the first complete peer that has it. */
-  async #findVersionOnPeers(object: ObjectRef): Promise<ObjectVersion | undefined> {
-    for (const { osd, isComplete, missing } of this.#context.peers) {
-      if (!isComplete || missing.has(object.object)) continue;
-      const version = await this.queryVersion(osd, object);
-      if (version !== undefined) return version;
-    }
-    return undefined;
   }
 
   /** Yields missing objects, except those that would have to be written to a full OSD. */

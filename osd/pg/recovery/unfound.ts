@@ -17,6 +17,7 @@ import type { LocalPg } from "../state/local-pg.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
 import type { ActiveContext } from "./recovery.ts";
+import { queryVersion } from "./version-vote.ts";
 
 export interface LostCounts {
   readonly reverted: number;
@@ -132,12 +133,11 @@ async function findSurvivingVersions(
   context: ActiveContext,
   object: ObjectRef,
 ): Promise<SurvivingVersion[]> {
-  const { host, local, recovery, peers, mightHaveUnfound } = context;
-  const stored = await host.store.list({ pool: local.pg.pool, ...rangeOfObject(object), limit: 1 });
-  const found: SurvivingVersion[] = stored.map(({ version }) => ({ osd: host.self, version }));
-  for (const osd of new Set([...peers.map((peer) => peer.osd), ...mightHaveUnfound()])) {
-    const version = await recovery.queryVersion(osd, object);
-    if (version !== undefined) found.push({ osd, version });
+  const { host, peers, mightHaveUnfound } = context;
+  const found: SurvivingVersion[] = [];
+  for (const osd of new Set([host.self, ...peers.map((peer) => peer.osd), ...mightHaveUnfound()])) {
+    const version = await queryVersion(context, osd, object);
+    if (version !== undefined && version.number > 0) found.push({ osd, version });
   }
   return found.sort((left, right) => compareVersions(right.version, left.version));
 }

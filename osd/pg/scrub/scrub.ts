@@ -11,8 +11,10 @@ import { EMPTY_BYTES, successorOf, utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
+  compareVersions,
   formatVersion,
   isSameVersion,
+  type ObjectVersion,
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
 import { xxh64, xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
@@ -25,24 +27,18 @@ import { requestHeader } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import type { ActiveContext } from "../recovery/recovery.ts";
 import type { LocalPg } from "../state/local-pg.ts";
+import { type InconsistentObject, MAX_LISTED_INCONSISTENT } from "../state/pg-damage.ts";
 
-/** Maximum inconsistent objects listed per PG. Further ones are only counted. */
-const MAX_LISTED_INCONSISTENT = 1_000;
 /** Maximum total size of the names in a scrub map, so that the map fits in one message. */
 const MAX_NAME_BYTES = 2 << 20;
 
 export interface ScrubOptions {
   /** Also compare object data. */
   readonly isDeep: boolean;
-  /** If the correct copy cannot be determined, use the primary's (`kelp pg repair`). */
+  /** Break ties in favour of the newest version, and then of the primary (`kelp pg repair`). */
   readonly trustPrimary: boolean;
   /** Repair nothing, and report all differences as inconsistent. */
   readonly isReportOnly?: boolean;
-}
-
-export interface InconsistentObject {
-  readonly object: string;
-  readonly copies: ObjectCopies;
 }
 
 export interface ScrubResult {
@@ -75,7 +71,7 @@ export class Scrub {
       const maxBytes = options.isDeep ? MAX_CHUNK_BYTES : Number.POSITIVE_INFINITY;
       const next = await findChunkEnd(host.store, range, maxBytes);
       const chunk = { from, until: next ?? all.until };
-      const found = await this.#scrubChunk(chunk, options);
+      const found = await this.scrubChunk(chunk, options);
       if (found === undefined) return undefined;
       result.objects += found.objects;
       result.repaired += found.repaired;
@@ -88,11 +84,13 @@ export class Scrub {
     }
   }
 
-  async #scrubChunk(
+  /** Returns undefined if a member is down. */
+  async scrubChunk(
     chunk: PositionRange,
-    { isDeep, trustPrimary, isReportOnly }: ScrubOptions,
+    options: ScrubOptions,
   ): Promise<Omit<ScrubResult, "inconsistentCount"> | undefined> {
-    const { host, interval, writeBlocker } = this.#context;
+    const { host, local, interval, recovery, writeBlocker } = this.#context;
+    const { isDeep } = options;
     await host.admit("scrub", 0, interval.signal);
     interval.throwIfEnded();
     return await writeBlocker.withWritesBlocked(chunk, async () => {
@@ -105,14 +103,18 @@ export class Scrub {
       let repaired = 0;
       for (const [name, { hash }] of names) {
         const copies = new Map(Array.from(maps, ([osd, map]) => [osd, map.get(name)] as const));
-        const verdict = compareCopies(copies);
+        const verdict = compareCopies(copies, local.log.expectedVersionOf(name));
         if (verdict.type === "consistent") continue;
-        const authoritative =
-          verdict.type === "repairable" ? verdict.authoritative : trustPrimary ? [host.self] : [];
-        const isRepaired =
-          !isReportOnly && (await this.#repair({ object: name, hash }, copies, authoritative));
-        if (isRepaired) repaired += 1;
-        else inconsistent.push({ object: name, copies });
+        // Recovery is responsible for a missing object. Its outdated copies must not win a vote.
+        const isMissing = recovery.isDegraded(name);
+        if (isMissing && ![...copies.values()].every((copy) => copy?.isCorrupt)) continue;
+        const object = { object: name, hash };
+        if (!isMissing && (await this.#repair(object, copies, verdict, options))) repaired += 1;
+        else
+          inconsistent.push({
+            ...object,
+            copies: Array.from(copies, ([osd, copy]) => ({ osd, copy })),
+          });
       }
       return { objects: names.size, repaired, inconsistent };
     });
@@ -146,21 +148,20 @@ export class Scrub {
   async #repair(
     object: ObjectRef,
     copies: ObjectCopies,
-    authoritative: readonly OsdId[],
+    verdict: ScrubVerdict,
+    { isDeep, trustPrimary, isReportOnly }: ScrubOptions,
   ): Promise<boolean> {
-    const { host, local, peers, recovery, interval } = this.#context;
-    const [source] = authoritative;
-    const good = source === undefined ? undefined : copies.get(source);
-    if (source === undefined || good?.isCorrupt === true) return false;
-    host.log.warn(`PG ${local.name}: repairing ${object.object} from osd.${source}`);
-    if (good === undefined) return await recovery.removeEverywhere(object);
-    const need = good.version;
-    for (const peer of peers) {
-      if (authoritative.includes(peer.osd)) continue;
-      peer.missing.set({ ...object, need, have: undefined, omapKeys: [] });
-    }
-    if (!authoritative.includes(host.self)) await recovery.markCorrupt(object, need);
+    const { local, recovery, interval } = this.#context;
+    const authoritative =
+      verdict.type === "repairable" ? verdict.authoritative : trustPrimary && breakTie(copies);
+    if (isReportOnly || !authoritative) return false;
+    const good = [...copies].find(([osd]) => authoritative.includes(osd))?.[1];
+    // Version zero makes recovery confirm the object's absence before it removes any copy.
+    const need = local.log.expectedVersionOf(object.object) ?? good?.version ?? VERSION_ZERO;
+    const wrong = [...copies.keys()].filter((osd) => !authoritative.includes(osd));
     interval.throwIfEnded();
+    for (const osd of wrong) recovery.reportDamage(osd, object, !isDeep);
+    await recovery.markMissingOn(wrong, object, need);
     // A repair replaces existing data, so it runs even on a full OSD.
     return (await recovery.recover(object, "scrub")) === "recovered";
   }
@@ -284,21 +285,30 @@ export type ScrubVerdict =
   | { readonly type: "inconsistent" };
 
 /**
- * Compares the copies of an object. A copy that fails its checksums is wrong. The others are
- * correct if they all agree, or if they form a majority of the members.
+ * Compares the copies of an object. A copy is wrong if it fails its checksums or differs from the
+ * `logged` version. The others are correct if they form a majority of the members, or if they exist
+ * and all agree (invariant O11).
  */
-export function compareCopies(copies: ObjectCopies): ScrubVerdict {
+export function compareCopies(copies: ObjectCopies, logged?: ObjectVersion): ScrubVerdict {
   const groups = new Map<string, OsdId[]>();
-  const corrupt: OsdId[] = [];
   for (const [osd, copy] of copies) {
-    if (copy?.isCorrupt) corrupt.push(osd);
-    else groups.set(fingerprint(copy), [...(groups.get(fingerprint(copy)) ?? []), osd]);
+    const contradictsLog =
+      logged !== undefined && !isSameVersion(copy?.version ?? VERSION_ZERO, logged);
+    if (copy?.isCorrupt || contradictsLog) continue;
+    groups.set(fingerprint(copy), [...(groups.get(fingerprint(copy)) ?? []), osd]);
   }
-  if (corrupt.length === 0 && groups.size === 1) return { type: "consistent" };
   const [largest = []] = [...groups.values()].sort((left, right) => right.length - left.length);
-  const isDecided = groups.size === 1 || largest.length * 2 > copies.size;
-  if (!isDecided || largest.length === 0) return { type: "inconsistent" };
-  return { type: "repairable", authoritative: largest };
+  if (largest.length === copies.size) return { type: "consistent" };
+  const isUnopposed = groups.size === 1 && !groups.has(fingerprint(undefined));
+  const isDecided = logged?.number === 0 || isUnopposed || largest.length * 2 > copies.size;
+  return isDecided ? { type: "repairable", authoritative: largest } : { type: "inconsistent" };
+}
+
+/** Selects the OSD with the newest readable copy. Among equal versions, the first one wins. */
+function breakTie(copies: ObjectCopies): OsdId[] | undefined {
+  const readable = [...copies.values()].flatMap((copy) => (copy?.isCorrupt === false ? copy : []));
+  const [best] = readable.sort((left, right) => compareVersions(right.version, left.version));
+  return best && [...copies.keys()].filter((osd) => copies.get(osd) === best);
 }
 
 function fingerprint(copy: ScrubbedObject | undefined): string {

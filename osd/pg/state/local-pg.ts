@@ -1,16 +1,20 @@
 /**
- * The persistent state of a PG on one OSD, apart from its objects: info, log, missing set and
- * duplicate table. Each item is stored as one key-value record ("row") in the object store.
+ * The persistent state of a PG on one OSD, apart from its objects: info, log, missing set,
+ * duplicate table and known damage. Each item is one key-value record ("row") in the object store.
  *
  * Each mutator updates memory and returns the writes that persist the change. The caller must
  * commit them in the same transaction as the related object changes.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { Epoch } from "../../../cluster/base/ids.ts";
-import type { KeyValue, Write } from "../../../cluster/kv/store.ts";
+import type { Write } from "../../../cluster/kv/store.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { childSeedsOf, hashBitsOf, stableMod } from "../../../cluster/map/pool.ts";
-import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
+import {
+  compareVersions,
+  type ObjectVersion,
+  VERSION_ZERO,
+} from "../../../cluster/message/object-version.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
@@ -20,14 +24,16 @@ import { type LogEntry, logEntry } from "../../types/log-entry.ts";
 import { type Duplicate, DuplicateTable, duplicate, type RecordedResult } from "./duplicates.ts";
 import { type AuthoritativeLog, mergeLog } from "./merge-log.ts";
 import { MissingSet, missingObject } from "./missing-set.ts";
+import { NO_DAMAGE, type PgDamage, pgDamage } from "./pg-damage.ts";
 import { EMPTY_PG_INFO, type PgCounts, type PgInfo, pgInfo } from "./pg-info.ts";
-import { PG_KEY_KINDS, PgKeys, parsePgKey } from "./pg-keys.ts";
+import { PgKeys } from "./pg-keys.ts";
 import { PgLog } from "./pg-log.ts";
 
 export const infoRow = versioned(1, pgInfo);
 export const entryRow = versioned(1, logEntry);
-const missingCodec = versioned(1, missingObject);
-const duplicateCodec = versioned(1, duplicate);
+export const missingCodec = versioned(1, missingObject);
+export const duplicateCodec = versioned(1, duplicate);
+export const damageCodec = versioned(1, pgDamage);
 
 /** Minimum number of entries trimmed at once, because each trim also rewrites the info. */
 const TRIM_STEP = 64;
@@ -38,6 +44,7 @@ export interface PgContents {
   readonly log: PgLog;
   readonly missing: MissingSet;
   readonly duplicates: DuplicateTable;
+  readonly damage?: PgDamage;
 }
 
 export class LocalPg {
@@ -47,6 +54,8 @@ export class LocalPg {
   readonly log: PgLog;
   readonly missing: MissingSet;
   readonly duplicates: DuplicateTable;
+  /** Inconsistent objects that have been neither written nor recovered since they were compared. */
+  readonly confirmedErrors = new Set<string>();
   readonly #keys: PgKeys;
   /** The PG's log entries share slabs only with each other, so trimming frees whole slabs. */
   readonly #entryWriter = new Writer(ENTRY_SLAB_SIZE);
@@ -55,6 +64,7 @@ export class LocalPg {
    * log.
    */
   #info: PgInfo;
+  #damage: PgDamage;
 
   constructor(pg: PgId, contents?: PgContents) {
     this.pg = pg;
@@ -64,10 +74,15 @@ export class LocalPg {
     this.log = contents?.log ?? new PgLog();
     this.missing = contents?.missing ?? new MissingSet();
     this.duplicates = contents?.duplicates ?? new DuplicateTable();
+    this.#damage = contents?.damage ?? NO_DAMAGE;
   }
 
   get info(): PgInfo {
     return { ...this.#info, lastUpdate: this.log.head, logTail: this.log.tail };
+  }
+
+  get damage(): PgDamage {
+    return this.#damage;
   }
 
   get sameIntervalSince(): Epoch {
@@ -101,10 +116,26 @@ export class LocalPg {
     return { type: "put", key: this.#keys.info, value: encode(infoRow, this.info) };
   }
 
+  updateDamage(changes: Partial<PgDamage>): Write {
+    this.#damage = { ...this.#damage, ...changes };
+    return { type: "put", key: this.#keys.damage, value: encode(damageCodec, this.#damage) };
+  }
+
+  acceptLostLog(): Write {
+    const { lostLog } = this.#damage;
+    return this.updateDamage({ lostLog: lostLog && { ...lostLog, isAccepted: true } });
+  }
+
+  /** Marks this copy of the PG as needing a deep scrub. */
+  addFault(): Write {
+    return this.updateDamage({ faults: this.#damage.faults + 1 });
+  }
+
   append(entry: LogEntry, nowMs: number): Write {
     const write = this.#putEntry(entry);
     // The entry's bytes are slices of a network message, which the log must not keep in memory.
     this.log.append(decode(entryRow, write.value));
+    this.confirmedErrors.delete(entry.object);
     if (entry.request !== undefined) this.duplicates.noteRequest(entry.request, nowMs);
     this.#info = { ...this.#info, counts: addToCounts(this.#info.counts, entry) };
     return write;
@@ -174,8 +205,12 @@ export class LocalPg {
   /**
    * Declares a partly backfilled PG complete. Logged objects beyond `lastBackfill` become missing.
    */
-  forceComplete(): Write[] {
+  forceComplete(epoch: Epoch): Write[] {
     assert(this.#info.lastBackfill !== undefined, "only an incomplete PG may be forced complete");
+    if (this.#damage.lostLog !== undefined && this.log.size === 0) {
+      // No log continues the lost one. A tail in the current epoch makes every other OSD backfill.
+      this.log.reset({ epoch, number: this.log.head.number });
+    }
     const notBackfilled = this.log
       .after(this.log.tail)
       .filter((entry) => this.owns(entry) && !this.isBackfilled(entry));
@@ -204,6 +239,11 @@ export class LocalPg {
       return new LocalPg({ pool, seed: childSeed }, contents);
     });
     const rows = [this, ...children].map((part) => part.#narrow(seed, pgNum));
+    const damage = this.#damage;
+    for (const part of damage === NO_DAMAGE ? [] : [this, ...children]) {
+      const listed = damage.scrubErrors.listed.filter((each) => part.owns(each));
+      rows.push(part.updateDamage({ ...damage, scrubErrors: { ...damage.scrubErrors, listed } }));
+    }
     for (const child of children) {
       for (const entry of entries) rows.push(child.#putEntry(entry));
       for (const result of child.duplicates) rows.push(child.#putDuplicate(result));
@@ -233,6 +273,7 @@ export class LocalPg {
 
   /** Call when the object has been recovered or removed. */
   clearMissing(object: string): Write[] {
+    this.confirmedErrors.delete(object);
     return this.missing.delete(object) ? [this.#writeMissing(object)] : [];
   }
 
@@ -246,6 +287,12 @@ export class LocalPg {
   markMissing(object: ObjectRef, need: ObjectVersion): Write {
     this.missing.set({ ...object, need, have: undefined, omapKeys: [] });
     return this.#writeMissing(object.object);
+  }
+
+  /** Marks an object as missing until a vote has decided its version. */
+  markUndecided({ object, hash }: ObjectRef, vote: ObjectVersion | undefined): Write {
+    this.missing.set({ object, hash, need: VERSION_ZERO, have: vote, omapKeys: [] });
+    return this.#writeMissing(object);
   }
 
   #putEntry(entry: LogEntry) {
@@ -271,68 +318,6 @@ export class LocalPg {
   }
 }
 
-function addToCounts({ objects, bytes, isEstimate }: PgCounts, entry: LogEntry): PgCounts {
+export function addToCounts({ objects, bytes, isEstimate }: PgCounts, entry: LogEntry): PgCounts {
   return { objects: objects + entry.objectCountDelta, bytes: bytes + entry.sizeDelta, isEstimate };
-}
-
-/** Loads all PGs from their metadata, which must be in key order. */
-export async function loadLocalPgs(
-  rows: AsyncIterable<KeyValue>,
-  nowMs: number,
-): Promise<LocalPg[]> {
-  const pgs: LocalPg[] = [];
-  let loader: PgLoader | undefined;
-  for await (const [key, value] of rows) {
-    const { pg, kind } = parsePgKey(key);
-    if (loader === undefined || loader.pg.pool !== pg.pool || loader.pg.seed !== pg.seed) {
-      if (loader !== undefined) pgs.push(loader.finish(nowMs));
-      loader = new PgLoader(pg);
-    }
-    loader.add(kind, value);
-  }
-  if (loader !== undefined) pgs.push(loader.finish(nowMs));
-  return pgs;
-}
-
-class PgLoader {
-  readonly pg: PgId;
-  #info: PgInfo | undefined;
-  readonly #entries: LogEntry[] = [];
-  readonly #missing = new MissingSet();
-  readonly #duplicates: Duplicate[] = [];
-
-  constructor(pg: PgId) {
-    this.pg = pg;
-  }
-
-  add(kind: number, value: Uint8Array): void {
-    // Copy the value: it may be a view of a larger buffer, and log entries are long-lived.
-    const bytes = Uint8Array.from(value);
-    if (kind === PG_KEY_KINDS.info) this.#info = decode(infoRow, bytes);
-    else if (kind === PG_KEY_KINDS.entry) this.#entries.push(decode(entryRow, bytes));
-    else if (kind === PG_KEY_KINDS.missing) this.#missing.set(decode(missingCodec, bytes));
-    else if (kind === PG_KEY_KINDS.duplicate) this.#duplicates.push(decode(duplicateCodec, bytes));
-  }
-
-  finish(nowMs: number): LocalPg {
-    const info = this.#info;
-    assert(info !== undefined, `PG ${formatPgId(this.pg)} must have a stored info`);
-    const log = new PgLog(info.logTail, this.#entries);
-    for (const missing of [...this.#missing]) {
-      const { need, object } = missing;
-      // A corrupt object is marked as needing its newest write. If a crash has lost that write,
-      // fall back to the newest version still in the log.
-      if (need.number <= log.tail.number || log.contains(need)) continue;
-      this.#missing.set({ ...missing, need: log.latestVersionOf(object) ?? need });
-    }
-    const duplicates = new DuplicateTable(this.#duplicates, nowMs);
-    let { counts } = info;
-    for (const entry of this.#entries) {
-      if (entry.request !== undefined) duplicates.noteRequest(entry.request, nowMs);
-      // The info is not rewritten on every append, so add the deltas of newer entries.
-      if (compareVersions(entry.version, info.lastUpdate) > 0) counts = addToCounts(counts, entry);
-    }
-    const counted = { ...info, counts };
-    return new LocalPg(this.pg, { info: counted, log, missing: this.#missing, duplicates });
-  }
 }

@@ -20,16 +20,21 @@ import { type LogEntry, MAX_LOGGED_OMAP_KEYS } from "../../types/log-entry.ts";
 export const missingObject = record({
   object: str,
   hash: u32,
-  /** The version to recover. */
+  /** The version to recover, or VERSION_ZERO until a vote has decided it (version-vote.ts). */
   need: objectVersion,
   /**
    * The locally stored version, which differs from `need` only in attributes and in the omap keys
    * listed in `omapKeys`. Undefined if a full copy is needed.
+   * While `need` is undecided, this is the OSD's vote instead.
    */
   have: optional(objectVersion),
   omapKeys: list(bytes, { max: MAX_LOGGED_OMAP_KEYS }),
 });
 export type MissingObject = TypeOf<typeof missingObject>;
+
+export function isUndecided(missing: MissingObject | undefined): boolean {
+  return missing?.need.number === 0;
+}
 
 export class MissingSet {
   readonly #objects = new Map<string, MissingObject>();
@@ -69,7 +74,8 @@ export class MissingSet {
     const known = this.#objects.get(object);
     const have = known === undefined ? prior : known.have;
     const changed = known === undefined ? omapKeys : mergeKeys(known.omapKeys, omapKeys);
-    const isPartial = have !== undefined && have.number > 0 && changed !== undefined;
+    const isPartial =
+      have !== undefined && have.number > 0 && changed !== undefined && !isUndecided(known);
     this.#objects.set(object, {
       object,
       hash,

@@ -8,6 +8,7 @@ import { assert } from "../../../cluster/base/assert.ts";
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
+import type { LostLog } from "./pg-damage.ts";
 import { MAX_PAST_INTERVALS, type PastInterval, type PgHistory } from "./pg-info.ts";
 
 /** Beyond this many intervals, those older than `lastIntervalStarted` are dropped. */
@@ -99,10 +100,13 @@ export interface PriorSetInput {
   readonly map: OsdMap;
   readonly history: PgHistory;
   readonly intervals: readonly PastInterval[];
+  /** The OSDs that are known to have lost their logs of the PG. */
+  readonly lostLogs?: ReadonlyMap<OsdId, LostLog>;
 }
 
 /** Returns the OSDs that the primary must query to find all acknowledged writes. */
-export function buildPriorSet({ map, history, intervals }: PriorSetInput): PriorSet {
+export function buildPriorSet(input: PriorSetInput): PriorSet {
+  const { history, intervals } = input;
   const probe = new Set<OsdId>();
   const blockedBy = new Set<OsdId>();
   for (const interval of intervals) {
@@ -112,7 +116,7 @@ export function buildPriorSet({ map, history, intervals }: PriorSetInput): Prior
     const downMembers: OsdId[] = [];
     let hasSurvivor = false;
     for (const osd of interval.acting) {
-      const state = classifyMember(map, osd, interval);
+      const state = classifyMember(input, osd, interval);
       if (state === "down") downMembers.push(osd);
       if (state !== "up") continue;
       probe.add(osd);
@@ -131,12 +135,17 @@ export interface LostOsds {
 }
 
 /** Used to decide whether an incomplete PG may continue with the data that is left. */
-export function findLostOsds({ map, intervals }: PriorSetInput): LostOsds {
+export function findLostOsds(input: PriorSetInput): LostOsds {
+  // An OSD may have lost its past intervals together with its log.
+  const forgotten = [...(input.lostLogs ?? [])]
+    .filter(([, { epoch }]) => epoch >= input.history.lastIntervalClean)
+    .map(([osd, { epoch }]) => ({ first: epoch, last: epoch, acting: [osd], primary: osd }));
+  const intervals = [...input.intervals, ...forgotten];
   const down = new Set<OsdId>();
   let hasLostOsd = false;
   for (const interval of intervals) {
     for (const osd of interval.acting) {
-      const state = classifyMember(map, osd, interval);
+      const state = classifyMember(input, osd, interval);
       if (state === "down") down.add(osd);
       hasLostOsd ||= state === "lost";
     }
@@ -147,14 +156,16 @@ export function findLostOsds({ map, intervals }: PriorSetInput): LostOsds {
 /**
  * Classifies a member of a past interval. Peering does not wait for a lost OSD. An OSD whose store
  * was created (epoch `born`) after the interval began has none of its data and counts as down
- * (invariant C6).
+ * (invariant C6). So does an OSD that has lost its log since then (invariant O12).
  */
 function classifyMember(
-  map: OsdMap,
+  { map, lostLogs }: PriorSetInput,
   osd: OsdId,
   { first, last }: PastInterval,
 ): "up" | "down" | "lost" {
   const info = map.osds.get(osd);
+  const lostLog = info?.up ? lostLogs?.get(osd) : undefined;
+  if (lostLog !== undefined && lostLog.epoch >= first) return lostLog.isAccepted ? "lost" : "down";
   if (info?.up === true && info.born <= first) return "up";
   return info === undefined || info.lostAt > last ? "lost" : "down";
 }

@@ -14,7 +14,7 @@ import {
   u53,
 } from "../../../cluster/wire/codec.ts";
 
-const MAX_ACTING = 64;
+export const MAX_ACTING = 64;
 export const MAX_PAST_INTERVALS = 1_024;
 
 /** A past interval that may have accepted writes. Other intervals are not recorded. */

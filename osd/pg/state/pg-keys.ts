@@ -7,6 +7,7 @@
  *   kind 1  log entry       | u64 number
  *   kind 2  missing object  | name in UTF-8
  *   kind 3  duplicate       | client in UTF-8 | 0 | u64 request sequence
+ *   kind 4  damage
  *
  * Integers are big-endian, so a scan returns log entries in order.
  */
@@ -22,7 +23,7 @@ import type { KeyRange } from "../../../cluster/kv/store.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { RequestId } from "../../types/log-entry.ts";
 
-export const PG_KEY_KINDS = { info: 0, entry: 1, missing: 2, duplicate: 3 } as const;
+export const PG_KEY_KINDS = { info: 0, entry: 1, missing: 2, duplicate: 3, damage: 4 } as const;
 export type PgKeyKind = (typeof PG_KEY_KINDS)[keyof typeof PG_KEY_KINDS];
 
 const TAG = 0x70;
@@ -49,6 +50,10 @@ export class PgKeys {
   /** Covers all metadata of this PG. */
   get range(): KeyRange {
     return prefixRange(this.#prefix);
+  }
+
+  get damage(): Uint8Array {
+    return this.#key(PG_KEY_KINDS.damage);
   }
 
   entry(number: number): Uint8Array {

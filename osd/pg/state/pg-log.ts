@@ -18,6 +18,8 @@ export class PgLog {
   #entries: LogEntry[];
   /** Entries indexed by client name and request sequence number. */
   readonly #byRequest = new Map<string, Map<number, LogEntry>>();
+  /** The newest entry of each object. */
+  readonly #byObject = new Map<string, LogEntry>();
 
   constructor(tail: ObjectVersion = VERSION_ZERO, entries: readonly LogEntry[] = []) {
     this.#tail = tail;
@@ -46,6 +48,7 @@ export class PgLog {
       "a log entry must not be from an earlier epoch than its predecessor",
     );
     this.#entries.push(entry);
+    this.#byObject.set(entry.object, entry);
     if (entry.request === undefined) return;
     const { client, sequence } = entry.request;
     const clientEntries = this.#byRequest.get(client);
@@ -62,11 +65,14 @@ export class PgLog {
 
   /** Returns the object's newest logged version, or undefined if it has no entry or was removed. */
   latestVersionOf(object: string): ObjectVersion | undefined {
-    for (let index = this.#entries.length - 1; index >= 0; index--) {
-      const entry = this.#entries[index] as LogEntry;
-      if (entry.object === object) return entry.isRemoval ? undefined : entry.version;
-    }
-    return undefined;
+    const entry = this.#byObject.get(object);
+    return entry?.isRemoval ? undefined : entry?.version;
+  }
+
+  /** Like `latestVersionOf`, but returns VERSION_ZERO for a removed object. */
+  expectedVersionOf(object: string): ObjectVersion | undefined {
+    const entry = this.#byObject.get(object);
+    return entry?.isRemoval ? VERSION_ZERO : entry?.version;
   }
 
   at(number: number): LogEntry | undefined {
@@ -114,6 +120,7 @@ export class PgLog {
     const removed = this.after(version);
     this.#entries.length -= removed.length;
     this.#unindex(removed);
+    for (const entry of this.#entries) this.#byObject.set(entry.object, entry);
     return removed;
   }
 
@@ -121,6 +128,7 @@ export class PgLog {
     this.#tail = tail;
     this.#entries = [];
     this.#byRequest.clear();
+    this.#byObject.clear();
   }
 
   /** Removes and returns the entries up to and including `number`. */
@@ -131,9 +139,10 @@ export class PgLog {
     return removed;
   }
 
-  /** Removes entries from the request index, which holds only the newest entry of each request. */
+  /** Removes entries from the indexes, which hold only the newest entry for each key. */
   #unindex(entries: readonly LogEntry[]): void {
     for (const entry of entries) {
+      if (this.#byObject.get(entry.object) === entry) this.#byObject.delete(entry.object);
       if (entry.request === undefined) continue;
       const { client, sequence } = entry.request;
       const clientEntries = this.#byRequest.get(client);

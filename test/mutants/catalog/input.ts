@@ -38,8 +38,8 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     name: "input/class-method-masks-store-error",
     invariant: "A store error inside a class method is handled as a store error.",
     file: "osd/op/plan.ts",
-    find: " || draft.omap.hasStoreFailed",
-    replace: "",
+    find: "(error) {\n    draft.omap.throwIfStoreFailed();",
+    replace: "(error) {",
     killedBy: { test: "test/osd/op/plan.test.ts", title: "does not mask a store error" },
   },
   {

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { EPOCHS_KEPT, loadIncrementals, loadMap } from "../../../osd/daemon/map-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
@@ -93,5 +93,20 @@ test("loadMap returns no map for an empty store and rejects a corrupt one", asyn
     sequencer: "map",
     rows: [{ type: "put", key, value: Uint8Array.of(1, 2, 3) }],
   });
+  await expect(loadMap(store)).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+});
+
+test("loadMap tolerates a corrupt incremental only if the checkpoint covers it", async () => {
+  const store = await createMemoryObjectStore();
+  const map = startMap();
+  await persist(store, [{ map, record: undefined }], 1);
+  const corruptEpoch = (epoch: number) =>
+    vi.spyOn(store, "scanRowsLenient").mockImplementation(async function* (range) {
+      yield* store.scanRows(range);
+      yield [Uint8Array.of(0x6d, 1, 0, 0, 0, 0, 0, 0, 0, epoch), undefined];
+    });
+  corruptEpoch(map.epoch);
+  expect((await loadMap(store)).map?.digest).toBe(map.digest);
+  corruptEpoch(map.epoch + 1);
   await expect(loadMap(store)).rejects.toMatchObject({ code: "STORE_CORRUPT" });
 });

@@ -138,10 +138,9 @@ test("a PG description fits in a message even with long object names", async () 
   const { primary } = pg;
   // As JSON, each of these characters takes six bytes.
   const objects = Array.from({ length: 1_000 }, (_, index) => `${index}`.padEnd(2_000, "\u0001"));
-  const inconsistent = objects.map((object) => ({ object, copies: new Map() }));
-  const lastResult = { objects: 0, repaired: 0, inconsistent, inconsistentCount: 1_000 };
+  const listed = objects.map((object) => ({ object, hash: 0, copies: [] }));
+  pg.local.updateDamage({ scrubErrors: { listed, unlistedCount: 0 } });
   vi.spyOn(primary, "unfound", "get").mockReturnValue(objects);
-  vi.spyOn(primary, "scrubScheduler", "get").mockReturnValue({ lastResult } as never);
   const json = JSON.stringify(describePg(pg));
   const message = { type: "pgDescription", json } as const;
   expect(messageSize(osdRegistry, { message })).toBeGreaterThan(2_000_000);

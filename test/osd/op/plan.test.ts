@@ -210,6 +210,19 @@ describe("a class method", () => {
     expect(onMethodError.mock.calls).toEqual([["fake.change", expect.any(Error)]]);
   });
 
+  test("cannot treat a corrupt omap entry as absent by catching the error", async () => {
+    const classes = classOf((context) =>
+      context.getRows([from]).then(
+        () => from,
+        () => from,
+      ),
+    );
+    const store = { getRows: () => Promise.reject(new ClusterError("STORE_CORRUPT", "bad row")) };
+    expect(await planFake(EMPTY_OBJECT, [call("change")], { classes, store })).toEqual({
+      type: "corrupt",
+    });
+  });
+
   test.each(["getRows", "getRange"] as const)("does not mask a store error in %s", async (read) => {
     const classes = classOf(async (context) => {
       await context.getRows([from]);

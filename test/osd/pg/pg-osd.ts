@@ -25,20 +25,19 @@ import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { Dispatcher } from "../../../osd/daemon/dispatcher.ts";
 import { LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
 import { MapQueue } from "../../../osd/daemon/map-queue.ts";
-import { loadMap } from "../../../osd/daemon/map-store.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { OsdActivity } from "../../../osd/daemon/osd-activity.ts";
 import { MapTracker, PeerClient } from "../../../osd/daemon/peer-client.ts";
 import { PgRegistry } from "../../../osd/daemon/pg-registry.ts";
+import { loadStoredState, type StoredState } from "../../../osd/daemon/stored-state.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { isMutation, plan } from "../../../osd/op/plan.ts";
 import type { PgHost } from "../../../osd/pg/backend/pg-host.ts";
-import { loadLocalPgs } from "../../../osd/pg/state/local-pg.ts";
-import { ALL_PG_KEYS } from "../../../osd/pg/state/pg-keys.ts";
 import { Reservations } from "../../../osd/scheduler/reservations.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { Incarnation } from "../../sim/engine/incarnation.ts";
 import type { Scheduler } from "../../sim/engine/scheduler.ts";
+import { virtualClock } from "../../support/virtual-clock.ts";
 import { exactTime, rethrow } from "../op/fake-object.ts";
 import { storedJournalFile } from "../store/stored-journal-file.ts";
 
@@ -58,6 +57,7 @@ export class FakeDisk {
   readonly witness: SlowStore;
   readonly extents: SlowStore;
   readonly journal: SlowStore;
+  fileRepairCount = 0;
 
   constructor(scheduler: Scheduler) {
     this.meta = new SlowStore(scheduler);
@@ -134,6 +134,7 @@ export class PgOsd {
   readonly incarnation: Incarnation;
   readonly leases = new LeaseTable();
   readonly activity: OsdActivity;
+  readonly repairs: StoredState["repairs"];
   /** Background work that PGs have reported to the scheduler. */
   chargedBytes = 0;
   /** The newest epoch passed to `advanceMap`. A split can delay its application. */
@@ -154,17 +155,16 @@ export class PgOsd {
       blobs: new KvBlobStore(extents),
       journal,
       space,
+      fileRepairCount: disk.fileRepairCount,
     });
-    const { map, mapStore } = await loadMap(store);
-    const { nowMs } = cluster.scheduler;
-    const localPgs = await loadLocalPgs(store.scanRows(ALL_PG_KEYS), nowMs);
-    return new PgOsd(options, store, { map: map ?? EMPTY_MAP, mapStore, localPgs });
+    const stored = await loadStoredState(store, virtualClock(cluster.scheduler), SILENT_LOG);
+    return new PgOsd(options, store, { ...stored, map: stored.map ?? EMPTY_MAP });
   }
 
   private constructor(
     options: PgOsdOptions,
     store: KvObjectStore,
-    stored: Pick<ConstructorParameters<typeof PgRegistry>[0], "map" | "mapStore" | "localPgs">,
+    stored: StoredState & { readonly map: OsdMap },
   ) {
     const { cluster, id: self, nonce } = options;
     const clock = new Incarnation({
@@ -176,6 +176,7 @@ export class PgOsd {
     this.#options = options;
     this.id = self;
     this.store = store;
+    this.repairs = stored.repairs;
     this.#name = peerName(`osd.${self}`);
     const maps = new MapTracker(stored.map, clock);
     this.#maps = maps;
@@ -336,6 +337,7 @@ export class PgOsd {
         this.chargedBytes += bytes;
       },
       recordRecovery: () => {},
+      recordRepair: () => void this.repairs.add(1),
       reserve: async () => () => {},
       unregisterPg: (pg) => this.pgs.unregister(pg),
       fail: (error) => {

@@ -130,6 +130,12 @@ describe("osd ok-to-stop", () => {
     }
   });
 
+  test("fails while a replica awaits a deep scrub", () => {
+    const [{ acting }] = cleanReports(MAP) as [PgReport];
+    const reports = cleanReports(MAP, onlyFirst(state("active", "clean", "unverified")));
+    expect(runCheck("osdOkToStop", MAP, acting.slice(0, 1), reports)).toContain("PG 1.0");
+  });
+
   test("ignores the state of PGs on other OSDs", () => {
     const [{ acting }] = cleanReports(MAP) as [PgReport];
     const free = [...MAP.osds.keys()].find((id) => !acting.includes(id)) as OsdId;

@@ -6,8 +6,8 @@ import { ObjectLocks } from "../../../../cluster/base/object-locks.ts";
 import { findChunkEnd, MAX_CHUNK_BYTES, WriteBlocker } from "../../../../osd/pg/backend/chunk.ts";
 import { Interval, IntervalEnded } from "../../../../osd/pg/backend/interval.ts";
 import { PgWriter } from "../../../../osd/pg/backend/pg-writer.ts";
-import { LocalPg, loadLocalPgs } from "../../../../osd/pg/state/local-pg.ts";
-import { ALL_PG_KEYS } from "../../../../osd/pg/state/pg-keys.ts";
+import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
+import { loadLocalPgs } from "../../../../osd/pg/state/pg-loader.ts";
 import type { ListedObject, ObjectStore, OpenObject } from "../../../../osd/store/object-store.ts";
 import { positionOf } from "../../../../osd/store/position.ts";
 import type { ObjectRef } from "../../../../osd/types/log-entry.ts";
@@ -64,7 +64,7 @@ describe("PgWriter", () => {
     }
     open();
     await Promise.all([waiting, updated]);
-    const [loaded] = await loadLocalPgs(memory.scanRows(ALL_PG_KEYS), 0);
+    const [loaded] = (await loadLocalPgs(memory, epoch(1), 0)).localPgs;
     expect(loaded?.info).toEqual(local.info);
     expect(loaded?.log.tail).toEqual(v("1'128"));
   });

@@ -153,6 +153,8 @@ describe("a write that finds every copy corrupt after it is logged", () => {
     for (let index = 1; index <= MAX_OVERLAYS_PER_CHUNK; index++) {
       await cluster.execute("a", [{ ...OVERWRITE[0], offset: 4 * index }], { data: "two," });
     }
+    // The deep scrub that follows a repair would cache the extents.
+    cluster.publish((map) => ({ ...map, flags: new Set(["noscrub"]) }));
     // The repair leaves the primary with one extent, while the replicas keep their overlays.
     await cluster.corruptExtents(primary);
     await cluster.get("a");

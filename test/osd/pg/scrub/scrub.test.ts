@@ -184,6 +184,8 @@ test.each([
   ["a--", "repairable", [1, 2]],
   ["axx", "repairable", [0]],
   ["ax", "repairable", [0]],
+  ["-xx", "inconsistent", []],
+  ["--x", "repairable", [0, 1]],
   ["ab", "inconsistent", []],
   ["abx", "inconsistent", []],
   ["aaxb", "inconsistent", []],

@@ -6,9 +6,10 @@ import { MemoryStore } from "../../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../../cluster/kv/store.ts";
 import { VERSION_ZERO } from "../../../../cluster/message/object-version.ts";
 import type { Duplicate } from "../../../../osd/pg/state/duplicates.ts";
-import { LocalPg, loadLocalPgs } from "../../../../osd/pg/state/local-pg.ts";
+import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import { ALL_PG_KEYS, PG_KEY_KINDS, PgKeys, parsePgKey } from "../../../../osd/pg/state/pg-keys.ts";
+import { loadLocalPgs } from "../../../../osd/pg/state/pg-loader.ts";
 import type { LogEntry, RequestId } from "../../../../osd/types/log-entry.ts";
 import { entry, hashOf, v } from "../entries.ts";
 
@@ -129,7 +130,7 @@ test("a reloaded PG equals the in-memory PG after every transaction", async () =
       await store.batch([local.infoRow()]);
       for (const [index, each] of steps.entries()) {
         for (const rows of applyStep(local, each, index)) await store.batch(rows);
-        const [loaded] = await loadLocalPgs(store.iterate(ALL_PG_KEYS), index);
+        const [loaded] = await loadIntactPgs(store, index);
         expect(snapshotOf(loaded as LocalPg)).toEqual(snapshotOf(local));
       }
     }),
@@ -193,7 +194,7 @@ describe("a request's result is remembered", () => {
     expect(local.duplicates.size).toBe(90);
     await store.batch(local.trimTo(195, 0));
     expect(local.duplicates.size).toBe(6);
-    const [loaded] = await loadLocalPgs(store.iterate(ALL_PG_KEYS), 0);
+    const [loaded] = await loadIntactPgs(store, 0);
     expect(loaded?.duplicates.size).toBe(6);
   });
 });
@@ -208,7 +209,7 @@ test("loads several PGs separately, including those with empty logs", async () =
     await store.batch([local.infoRow()]);
   }
   await store.batch([(copies[1] as LocalPg).append(entry("1'1"), 0)]);
-  const loaded = await loadLocalPgs(store.iterate(ALL_PG_KEYS), 0);
+  const loaded = await loadIntactPgs(store, 0);
   expect(loaded.map(({ name, log }) => [name, log.size])).toEqual([
     ["1.1", 0],
     ["1.2", 1],
@@ -254,3 +255,9 @@ test("keys sort with the info first and the log entries in order", () => {
   const rows = [keys.info, ...numbers.map((number) => keys.entry(number))];
   expect([...rows].reverse().sort(compareBytes)).toEqual(rows);
 });
+
+async function loadIntactPgs(store: MemoryStore, nowMs: number): Promise<readonly LocalPg[]> {
+  const scanRowsLenient = () => store.iterate(ALL_PG_KEYS);
+  const commit = () => expect.unreachable("a PG was found damaged");
+  return (await loadLocalPgs({ scanRowsLenient, commit }, epoch(1), nowMs)).localPgs;
+}

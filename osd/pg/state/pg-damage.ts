@@ -1,0 +1,99 @@
+/** What an OSD remembers about damage to a PG. An undamaged PG has no such record. */
+import { epochCodec, osdIdCodec } from "../../../cluster/map/osd-info.ts";
+import { objectVersion } from "../../../cluster/message/object-version.ts";
+import {
+  bool,
+  encode,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u32,
+  u53,
+  u64,
+} from "../../../cluster/wire/codec.ts";
+import { MAX_ACTING } from "./pg-info.ts";
+
+/** Limits of a PG's list of inconsistent objects. Further ones are only counted. */
+export const MAX_LISTED_INCONSISTENT = 1_000;
+const MAX_LISTED_BYTES = 1 << 20;
+
+/** A scrub's summary of one copy of an object. */
+export const scrubbedObject = record({
+  name: str,
+  hash: u32,
+  version: objectVersion,
+  size: u53,
+  /** Covers the attributes and the omap. */
+  metadataDigest: u64,
+  /** Set only by a deep scrub. */
+  dataDigest: optional(u64),
+  isCorrupt: bool,
+});
+
+const inconsistentObject = record({
+  object: str,
+  hash: u32,
+  /** `copy` is undefined if the OSD does not have the object. */
+  copies: list(record({ osd: osdIdCodec, copy: optional(scrubbedObject) }), {
+    max: 2 * MAX_ACTING,
+  }),
+});
+export type InconsistentObject = TypeOf<typeof inconsistentObject>;
+
+/** The objects that scrubs could not repair. Every member stores them (invariant O13). */
+export const scrubErrors = record({
+  listed: list(inconsistentObject, { max: MAX_LISTED_INCONSISTENT }),
+  unlistedCount: u53,
+});
+export type ScrubErrors = TypeOf<typeof scrubErrors>;
+
+/**
+ * Records that an OSD found a PG's metadata damaged and discarded the log. The OSD knows nothing
+ * about the writes of intervals that had begun by `epoch` (invariant O12).
+ */
+export const lostLog = record({
+  epoch: epochCodec,
+  /** An operator has allowed the PG to continue without those writes. */
+  isAccepted: bool,
+});
+export type LostLog = TypeOf<typeof lostLog>;
+
+export const pgDamage = record({
+  lostLog: optional(lostLog),
+  /** Counts the signs that this copy of the PG may have undetected damage, such as corrupt reads. */
+  faults: u53,
+  /** The value of `faults` at the start of the last complete deep scrub with repair. */
+  scrubbedFaults: u53,
+  scrubErrors,
+});
+export type PgDamage = TypeOf<typeof pgDamage>;
+
+export const NO_DAMAGE: PgDamage = {
+  faults: 0,
+  scrubbedFaults: 0,
+  scrubErrors: { listed: [], unlistedCount: 0 },
+};
+
+/** Whether a copy of a PG needs a deep scrub before it can be relied on. */
+export function isUnverified(copy: Pick<PgDamage, "faults" | "scrubbedFaults">): boolean {
+  return copy.faults > copy.scrubbedFaults;
+}
+
+export function countScrubErrors({ listed, unlistedCount }: ScrubErrors): number {
+  return listed.length + unlistedCount;
+}
+
+/** Returns the union, within the limits of the list. The last entry for an object is kept. */
+export function mergeScrubErrors(sources: readonly ScrubErrors[]): ScrubErrors {
+  const all = new Map(sources.flatMap(({ listed }) => listed.map((each) => [each.object, each])));
+  let bytes = 0;
+  const listed = [...all.values()].slice(0, MAX_LISTED_INCONSISTENT).filter((each) => {
+    bytes += encode(inconsistentObject, each).byteLength;
+    return bytes <= MAX_LISTED_BYTES;
+  });
+  const count = Math.max(all.size, ...sources.map(countScrubErrors));
+  const hasUnlisted = sources.some(({ unlistedCount }) => unlistedCount > 0);
+  return { listed, unlistedCount: Math.max(count - listed.length, Number(hasUnlisted)) };
+}

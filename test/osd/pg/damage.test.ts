@@ -1,0 +1,309 @@
+/** How PGs contain and repair damage to one OSD's disk (invariants O10 to O13). */
+import { describe, expect, test } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
+import type { PgCommand } from "../../../cluster/message/osd-op.ts";
+import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
+import { callerKey } from "../../../osd/store/meta-keys.ts";
+import { positionsOfPg } from "../../../osd/store/position.ts";
+import { v } from "./entries.ts";
+import {
+  APPEND,
+  PgCluster,
+  type PgClusterOptions,
+  pgStatus,
+  type ThreeOsds,
+} from "./pg-cluster.ts";
+import { changeOf } from "./stored-objects.ts";
+
+const REMOVE = [{ type: "remove" }] as const;
+/** Large enough to be stored in an extent. */
+const LARGE = "one,".repeat(10_000);
+
+/** Starts a cluster in which "a" exists and "gone" has been deleted. */
+async function start({
+  isLogged = true,
+  ...options
+}: PgClusterOptions & { isLogged?: boolean } = {}) {
+  const cluster = await PgCluster.start({ osds: 3, logEntries: 10, ...options });
+  await cluster.putAll(["a", "gone"], "one");
+  await cluster.execute("gone", REMOVE);
+  if (!isLogged) await cluster.overflowLog();
+  return { cluster, osds: cluster.acting as ThreeOsds };
+}
+
+/** Hides a copy, or replaces it with an old version, in a way that the store cannot detect. */
+async function falsify(cluster: PgCluster, osd: OsdId, name: string, data?: string) {
+  const { store } = cluster.osd(osd);
+  const object = await cluster.waitFor(store.open(cluster.keyOf(name)));
+  const payload = Buffer.from(data ?? "");
+  const change = { ...changeOf({ data: payload, version: v("1'1") }), exists: data !== undefined };
+  await cluster.waitFor(
+    store.commit({ sequencer: "test", changes: [{ object, change, payload }] }),
+  );
+  object.close();
+}
+
+async function restart(cluster: PgCluster, osds: readonly OsdId[]) {
+  cluster.stopAtOnce(osds);
+  for (const osd of osds) await cluster.restart(osd);
+  await cluster.advance(100);
+}
+
+async function scrub(cluster: PgCluster, command: PgCommand) {
+  await cluster.runCommand(command);
+  await cluster.until("a scrub", () => cluster.primary?.scrubScheduler?.isRequested === false);
+}
+
+async function untilHealthy(cluster: PgCluster) {
+  await cluster.until(
+    "a healthy PG",
+    () => cluster.isClean && pgStatus(cluster).states === "active+clean",
+  );
+}
+
+describe.each([true, false])("O10: a write, with its object in the log: %s", (isLogged) => {
+  test.each([0, 1, 2])(
+    "repairs hidden, stale and resurfaced copies on member %i",
+    async (index) => {
+      const { cluster, osds } = await start();
+      const damaged = osds[index] as OsdId;
+      await cluster.putAll(["b", "c"], "one");
+      if (!isLogged) await cluster.overflowLog();
+      for (const name of ["a", "c"]) await falsify(cluster, damaged, name);
+      for (const name of ["b", "gone"]) await falsify(cluster, damaged, name, "old");
+      for (const [name, expected] of Object.entries({ a: "one!", b: "one!", gone: "!" })) {
+        await cluster.execute(name, APPEND, { data: "!" });
+        expect(await cluster.copiesOf(name)).toEqual(Array(3).fill(expected));
+      }
+      expect((await cluster.execute("c", REMOVE)).type).toBe("operationResult");
+      expect(osds.map((osd) => cluster.osd(osd).repairs.count)).toEqual(
+        osds.map((osd) => (osd === damaged ? 4 : 0)),
+      );
+    },
+  );
+});
+
+describe("O11: absence", () => {
+  test.each([
+    ["a", undefined, "one"],
+    ["gone", "old", undefined],
+  ])("ties with one copy of %s until a third member votes", async (name, wrong, right) => {
+    const { cluster, osds } = await start({ isLogged: false });
+    cluster.stop(osds[2]);
+    await falsify(cluster, osds[0], name, wrong);
+    expect(await cluster.execute(name, APPEND, { data: "!" })).toMatchObject({ code: "UNFOUND" });
+    expect(await cluster.copiesOf(name)).toEqual([wrong, right]);
+    await cluster.restart(osds[2]);
+    await untilHealthy(cluster);
+    expect(await cluster.copiesOf(name)).toEqual([right, right, right]);
+  });
+
+  test("does not win a vote against a corrupt copy", async () => {
+    const { cluster, osds } = await start({ size: 2, isLogged: false });
+    await falsify(cluster, osds[1], "a");
+    await cluster.flushJournal(osds[0]);
+    await cluster.corruptMetadata(osds[0], "a");
+    await restart(cluster, [osds[0]]);
+    expect(await cluster.get("a")).toBe("UNFOUND");
+  });
+
+  test("loses to the log in a scrub, even with a majority", async () => {
+    const { cluster, osds } = await start();
+    for (const osd of osds.slice(0, 2)) await falsify(cluster, osd, "a");
+    await scrub(cluster, "scrub");
+    expect(await cluster.copiesOf("a")).toEqual(["one", "one", "one"]);
+  });
+
+  test("on the primary does not win pg repair", async () => {
+    const { cluster, osds } = await start({ size: 2, isLogged: false });
+    await falsify(cluster, osds[0], "a");
+    await scrub(cluster, "repair");
+    expect(await cluster.copiesOf("a")).toEqual(["one", "one"]);
+  });
+
+  test("is not copied by backfill", async () => {
+    const { cluster, osds } = await start({ osds: 4, isLogged: false });
+    await falsify(cluster, osds[0], "a");
+    await falsify(cluster, osds[0], "gone", "old");
+    cluster.publish((map) => ({ ...map, flags: new Set(["noscrub"]) }));
+    cluster.setWeight(osds[2], 0);
+    await cluster.untilClean();
+    expect(await cluster.copiesOf("a")).toEqual(["one", "one", "one"]);
+    expect(await cluster.copiesOf("gone")).toEqual([undefined, undefined, undefined]);
+  });
+
+  test.each(["read", "listing", "scrub", "backfill"])(
+    "on a majority removes the corrupt head of a deleted object in a %s",
+    async (action) => {
+      const { cluster, osds } = await start({ osds: 4, isLogged: false });
+      await falsify(cluster, osds[0], "gone", "old");
+      await cluster.flushJournal(osds[0]);
+      for (const name of ["a", "gone"]) await cluster.corruptMetadata(osds[0], name);
+      await restart(cluster, [osds[0]]);
+      if (action === "read") expect(await cluster.get("gone")).toBe("NOT_FOUND");
+      if (action === "scrub") await scrub(cluster, "scrub");
+      if (action === "backfill") cluster.setWeight(osds[2], 0);
+      if (action === "listing") {
+        const listing = assertDefined(cluster.primary, "the primary").list(
+          positionsOfPg(cluster.pg, 1),
+          9,
+        );
+        const { objects } = await cluster.waitFor(listing);
+        expect(objects.map(({ name }) => name).sort()).toEqual(["a", "busy"]);
+      }
+      await untilHealthy(cluster);
+      expect(await cluster.copiesOf("gone")).toEqual([undefined, undefined, undefined]);
+      expect(await cluster.copiesOf("a")).toEqual(["one", "one", "one"]);
+    },
+  );
+});
+
+describe.each(["corrupt info", "missing info", "corrupt log entry", "missing log entry"])(
+  "O12: a copy with a %s",
+  (kind) => {
+    /** Leaves the OSD killed. */
+    async function damage(cluster: PgCluster, osd: OsdId) {
+      const keys = new PgKeys(cluster.pg);
+      const key = kind.endsWith("info") ? keys.info : Uint8Array.from(keys.entry(2));
+      if (kind.startsWith("missing")) {
+        await cluster.waitFor(
+          cluster.osd(osd).store.commit({ sequencer: "test", rows: [{ type: "delete", key }] }),
+        );
+      }
+      await cluster.flushJournal(osd);
+      cluster.kill(osd);
+      if (kind.startsWith("missing")) return;
+      const { meta } = assertDefined(cluster.disks.get(osd), "a disk");
+      await cluster.waitFor(meta.batch([{ type: "put", key: callerKey(key), value: EMPTY_BYTES }]));
+    }
+
+    test.each([0, 2])("is backfilled (member %i)", async (index) => {
+      const { cluster, osds } = await start();
+      const damaged = osds[index] as OsdId;
+      await damage(cluster, damaged);
+      cluster.markDown(damaged);
+      await cluster.put("a", "two");
+      await cluster.restart(damaged);
+      await untilHealthy(cluster);
+      expect(await cluster.copiesOf("a", osds)).toEqual(["two", "two", "two"]);
+    });
+
+    test.each([0, 1])("does not vouch for an outdated replica (member %i)", async (index) => {
+      const { cluster, osds } = await start({ minSize: 1 });
+      const [damaged, outdated, current] = [osds[index], osds[1 - index], osds[2]] as ThreeOsds;
+      cluster.shouldDrop = ({ type }) => type === "history";
+      cluster.stop(outdated);
+      await cluster.put("a", "two");
+      await damage(cluster, damaged);
+      cluster.stopAtOnce([damaged, current]);
+      for (const osd of [damaged, outdated]) await cluster.restart(osd);
+      await cluster.advance(5_000);
+      expect(pgStatus(cluster).states).toBe("peering+down");
+      await cluster.restart(current);
+      await untilHealthy(cluster);
+      expect(await cluster.copiesOf("a")).toEqual(["two", "two", "two"]);
+    });
+
+    test.each([false, true])(
+      "is used at an operator's request if it is the last (remapped: %s)",
+      async (isRemapped) => {
+        const { cluster, osds } = await start({ size: 1 });
+        await damage(cluster, osds[0]);
+        if (isRemapped) cluster.setWeight(osds[0], 0);
+        await restart(cluster, osds);
+        expect(cluster.primary?.blocker).toEqual({ type: "down", blockedBy: new Set(osds) });
+        const { pg, map, acting } = cluster;
+        const message = {
+          type: "pgCommand",
+          pg,
+          epoch: map.epoch,
+          command: "revert-unfound",
+        } as const;
+        void cluster.request(
+          peerName("client.a"),
+          acting[0] as OsdId,
+          { message, payload: EMPTY_BYTES },
+          1_000,
+        );
+        await cluster.execute("a", APPEND, { data: "!" });
+        await untilHealthy(cluster);
+        expect(await cluster.get("a")).toBe("one!");
+        await cluster.until("a recount", () => pgStatus(cluster).objects === 1);
+      },
+    );
+  },
+);
+
+describe("O13: an object that is corrupt on every replica", () => {
+  async function withLostObject() {
+    const { cluster, osds } = await start({ osds: 4 });
+    await cluster.put("a", LARGE);
+    for (const osd of osds) await cluster.corruptExtents(osd);
+    await scrub(cluster, "deep-scrub");
+    return { cluster, osds };
+  }
+
+  test("stays reported across shallow scrubs, restarts, primaries and splits", async () => {
+    const { cluster, osds } = await withLostObject();
+    await scrub(cluster, "scrub");
+    await restart(cluster, osds);
+    await cluster.advance(6_000);
+    cluster.stop(osds[0]);
+    await cluster.advance(100);
+    expect(pgStatus(cluster).scrubErrors).toBe(1);
+    cluster.split(4);
+    await cluster.advance(100);
+    const inconsistent = [...cluster.osd(osds[1]).pgs].filter(
+      ({ local }) => local.damage.scrubErrors.listed.length > 0,
+    );
+    expect(inconsistent.map(({ local }) => local.pg)).toEqual([cluster.pgOf("a")]);
+  });
+
+  test.each([
+    ["new", false],
+    ["new", true],
+    [undefined, false],
+    [undefined, true],
+  ])("can be set to %s, which clears the error (after a failed read: %s)", async (data, isRead) => {
+    const { cluster, osds } = await withLostObject();
+    if (isRead) {
+      const { nowMs } = cluster.scheduler;
+      expect(await cluster.get("a")).toBe("UNFOUND");
+      expect(cluster.scheduler.nowMs - nowMs).toBeLessThan(1_000);
+      await scrub(cluster, "deep-scrub");
+      // The object is now missing on a replica as well.
+      cluster.stop(osds[0]);
+      expect(await cluster.get("a")).toBe("UNFOUND");
+      await cluster.restart(osds[0]);
+    }
+    await cluster.advance(6_000);
+    expect(pgStatus(cluster).scrubErrors).toBe(1);
+    if (data !== undefined) await cluster.put("a", data);
+    else expect((await cluster.execute("a", REMOVE)).type).toBe("operationResult");
+    expect(await cluster.copiesOf("a")).toEqual([data, data, data]);
+    await untilHealthy(cluster);
+    expect(pgStatus(cluster)).toMatchObject({ objects: data ? 1 : 0, bytes: data?.length ?? 0 });
+  });
+});
+
+test.each([0, 2])(
+  "O13: a file repair on member %i leaves the PG unverified until a deep scrub",
+  async (index) => {
+    const { cluster, osds } = await start();
+    const damaged = osds[index] as OsdId;
+    await cluster.put("a", LARGE);
+    await cluster.corruptExtents(damaged);
+    assertDefined(cluster.disks.get(damaged), "a disk").fileRepairCount += 1;
+    cluster.publish((map) => ({ ...map, flags: new Set(["nodeep-scrub"]) }));
+    for (let round = 0; round < 2; round++) await restart(cluster, osds);
+    await scrub(cluster, "scrub");
+    expect(pgStatus(cluster).states).toContain("unverified");
+    cluster.publish((map) => ({ ...map, flags: new Set() }));
+    await untilHealthy(cluster);
+    expect(await cluster.dataOn(damaged, "a")).toBe(LARGE);
+    await restart(cluster, osds);
+    expect(cluster.osd(damaged).repairs.count).toBe(2);
+  },
+);
