@@ -285,14 +285,26 @@ class RunningOperation {
   async #handleUnfound(isLost: boolean): Promise<OsdResponse | undefined> {
     // The unfound version may have been written by this very request.
     if (this.#isMutation && this.#findRecordedResult() !== undefined) return this.#askToRetry();
-    const { object, steps } = this.#request.operation;
-    if (isLost && (steps[0]?.type === "remove" || steps[0]?.type === "writeFull")) {
+    const { object } = this.#object;
+    if (isLost && (await this.#replacesWholeObject())) {
       return await (this.#replayDuplicate() ?? this.#replaceLostObject());
     }
     const detail = isLost
-      ? `object ${object} has no usable replica; overwrite or delete it, or run kelp pg give-up-unfound ${this.#context.local.name}`
+      ? `object ${object} has no usable replica; delete it, or run kelp pg give-up-unfound ${this.#context.local.name}`
       : `object ${object} is unfound: no OSD that is up has its latest version`;
     return { message: { type: "failed", code: "UNFOUND", step: 0, detail } };
+  }
+
+  /** A full write keeps xattrs and omap entries, so it qualifies only if none are known to exist. */
+  async #replacesWholeObject(): Promise<boolean> {
+    const type = this.#request.operation.steps[0]?.type;
+    if (type !== "writeFull") return type === "remove";
+    const { host, local } = this.#context;
+    const { object: name, hash } = this.#object;
+    const object = await openReadable(host.store, { pool: local.pg.pool, hash, name });
+    const head = object?.head;
+    object?.close();
+    return head === undefined || (head.attributes.size === 0 && head.omapBytes === 0);
   }
 
   /** Executes the operation as if the object were empty. Returns undefined to start over. */

@@ -365,12 +365,20 @@ export class Recovery {
 
   /** Pulls the needed version from the first OSD that has it. */
   async #pull(missing: MissingObject, kind: RecoveryCause): Promise<boolean> {
-    const { peers, mightHaveUnfound } = this.#context;
+    const { peers, replication, mightHaveUnfound } = this.#context;
     const holders = peers
       .filter((peer) => peer.isBackfilled(missing) && !peer.missing.has(missing.object))
       .map(({ osd }) => osd);
+    // A holder may not have received an uncommitted version yet.
+    const isCommitted = !replication.hasUncommittedWrite(missing.object);
+    const damaged: OsdId[] = [];
     for (const osd of new Set([...holders, ...mightHaveUnfound()])) {
-      if (await this.#pullFrom(osd, missing, kind)) return true;
+      if (await this.#pullFrom(osd, missing, kind)) {
+        for (const holder of damaged) this.reportDamage(holder, missing, true);
+        await this.markMissingOn(damaged, missing, missing.need);
+        return true;
+      }
+      if (isCommitted && holders.includes(osd)) damaged.push(osd);
     }
     return false;
   }

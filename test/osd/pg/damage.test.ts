@@ -245,6 +245,15 @@ describe("O13: an object that is corrupt on every replica", () => {
     return { cluster, osds };
   }
 
+  test("does not lose its omap to a full write", async () => {
+    const { cluster } = await withLostObject();
+    const key = Uint8Array.of(1);
+    await cluster.execute("a", [{ type: "setRows", rows: [{ key, value: key }] }]);
+    await cluster.get("a");
+    const response = await cluster.execute("a", [{ type: "writeFull", length: 0 }]);
+    expect(response).toMatchObject({ code: "UNFOUND" });
+  });
+
   test("stays reported across shallow scrubs, restarts, primaries and splits", async () => {
     const { cluster, osds } = await withLostObject();
     await scrub(cluster, "scrub");
@@ -307,3 +316,13 @@ test.each([0, 2])(
     expect(cluster.osd(damaged).repairs.count).toBe(2);
   },
 );
+
+test("recovery repairs a replica that it found corrupt while pulling", async () => {
+  const { cluster, osds } = await start();
+  cluster.stop(osds[0]);
+  await cluster.put("a", LARGE);
+  await cluster.corruptExtents(osds[1]);
+  await cluster.restart(osds[0]);
+  await untilHealthy(cluster);
+  expect(await cluster.copiesOf("a")).toEqual([LARGE, LARGE, LARGE]);
+});
