@@ -3,7 +3,7 @@
 source .ci/install.sh
 
 GATE=(lint generated unit simulations)
-STAGES=("${GATE[@]}" cluster long zookeeper cloud vm interop browser mutants fuzz chaos)
+STAGES=("${GATE[@]}" cluster long zookeeper cloud vm interop browser mutants fuzz damage chaos)
 
 # These limits end a sampled run that hangs. CONTRIBUTING.md has the times that a run should take.
 MAX_STAGE_SECONDS=$((20 * 60))
@@ -14,11 +14,12 @@ sampled() {
   if $IS_FULL; then echo "${2:-}"; else echo "$1"; fi
 }
 
-run_vitest() {
+# run_tests SCRIPT ARGUMENT...: runs one of the npm scripts that start Vitest.
+run_tests() {
   local report=.ci/out/$STAGE.vitest.json
   # An empty report counts as a failure, in case Vitest exits without writing one.
   touch "$report"
-  KELP_PROPERTY_SEED=$(sampled 20001) npx vitest run --outputFile="$report" "$@"
+  KELP_PROPERTY_SEED=$(sampled 20001) npm run "$1" -- --outputFile="$report" "${@:2}"
 }
 
 # Runs the interop tests of the current stage. Every file belongs to exactly one stage.
@@ -34,7 +35,7 @@ run_interop_tests() {
     esac
     if [[ $owner == "$STAGE" ]]; then files+=("$file"); fi
   done
-  run_vitest --project interop --maxWorkers=100% "${files[@]}"
+  run_tests test:interop "${files[@]}"
 }
 
 stage_build() {
@@ -64,7 +65,7 @@ stage_generated() {
 }
 
 stage_unit() {
-  run_vitest --project unit
+  run_tests test
 }
 
 stage_simulations() {
@@ -80,12 +81,12 @@ EOF
 
 stage_cluster() {
   install_debian_packages system
-  run_vitest --project cluster .cluster.test.ts
+  run_tests test:cluster .cluster.test.ts
 }
 
 stage_long() {
   install_debian_packages system
-  run_vitest --project cluster .{long,prop,crash}.test.ts
+  run_tests test:cluster .{long,prop,crash}.test.ts
 }
 
 stage_zookeeper() {
@@ -113,7 +114,7 @@ stage_interop() {
 
 stage_browser() {
   install_debian_packages browser
-  run_vitest --project browser
+  run_tests test:browser
 }
 
 stage_mutants() {
@@ -123,6 +124,10 @@ stage_mutants() {
 
 stage_fuzz() {
   npm run fuzz -- --out .ci/out $(sampled "--minutes 1 --seed 1" "--minutes 10")
+}
+
+stage_damage() {
+  npm run damage -- $(sampled "--faults 24")
 }
 
 stage_chaos() {

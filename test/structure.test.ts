@@ -70,6 +70,8 @@ const OTHER_ENTRY_POINTS = [
   "test/cluster/kv/crash-writer.ts",
   "test/cluster/runtime/shutdown-process.ts",
   "test/cluster/runtime/worker-task.ts",
+  "test/damage/main.ts",
+  "test/damage/preload.ts",
   "test/fuzz/main.ts",
   "test/interop/s3-tests/main.ts",
   "test/interop/zookeeper/main.ts",

@@ -9,9 +9,9 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
+import { deepScrub } from "../support/cluster/scrub.ts";
 import type { TestCluster } from "../support/cluster/test-cluster.ts";
 import { type Corruption, corruptTable } from "./process/corrupt-table.ts";
-import { deepScrub } from "./process/object-audit.ts";
 import { type LoadedCluster, underLoad } from "./process/under-load.ts";
 
 const TIMEOUT_MS = 1_200_000;

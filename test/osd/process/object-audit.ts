@@ -1,16 +1,14 @@
 /**
- * Verifies that a cluster kept every acknowledged write: through a client, on each replica's disk,
- * and by deep scrub. A scrub repairs what it finds, so check the disks first.
+ * Verifies that a cluster kept every acknowledged write: through a client, and on each replica's
+ * disk.
  */
 
-import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { locate } from "../../../cluster/client/routing.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import { readIdentity, storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
@@ -22,15 +20,6 @@ import { type Content, describeContent, isSame } from "./object-record.ts";
 export type Contents = ReadonlyMap<string, Content>;
 
 const CLEAN_TIMEOUT_MS = 180_000;
-const MAX_POLLS = 1_200;
-const POLL_MS = 100;
-
-/** The fields of a `describePg` response that this module uses. */
-interface PgQueryResult {
-  readonly intervalSince: number;
-  readonly lastScrub: { readonly deepMs: number };
-  readonly inconsistent: readonly unknown[];
-}
 
 /** Call after the load has stopped. Stops the OSDs. */
 export async function expectNothingLost(
@@ -85,33 +74,6 @@ export async function expectOnDisk(
   } finally {
     await store.close();
   }
-}
-
-/** Deep-scrubs every PG of the pool and checks that no inconsistency remains. */
-export async function deepScrub(client: ClusterClient, pool: PoolId): Promise<void> {
-  const { pools } = await client.ready();
-  const { pgNum } = assertDefined(pools.get(pool), "the pool");
-  const seeds = Array.from({ length: pgNum }, (_, seed) => seed);
-  await Promise.all(seeds.map((seed) => deepScrubPg(client, { pool, seed })));
-}
-
-async function deepScrubPg(client: ClusterClient, pg: PgId): Promise<void> {
-  const queryPg = async () => JSON.parse(await client.describePg(pg)) as PgQueryResult;
-  const before = await queryPg();
-  let requestedIn: number | undefined;
-  for (let polls = 0; polls < MAX_POLLS; polls++) {
-    const { lastScrub, inconsistent, intervalSince } = await queryPg();
-    if (lastScrub.deepMs > before.lastScrub.deepMs) {
-      expect(inconsistent).toEqual([]);
-      return;
-    }
-    // A new primary does not know about the request, so repeat it in each interval.
-    if (requestedIn !== intervalSince) await client.commandPg(pg, "deep-scrub");
-    requestedIn = intervalSince;
-    await delay(POLL_MS);
-  }
-  const state = await client.describePg(pg);
-  throw new Error(`PG ${formatPgId(pg)} was not scrubbed in time: ${state}`);
 }
 
 async function readStoredContent(store: ObjectStore, key: ObjectKey): Promise<Content | "corrupt"> {

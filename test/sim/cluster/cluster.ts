@@ -147,7 +147,7 @@ class Cluster implements Workload {
     if (simulation.hasFault("full-disk")) kinds.push("full");
     if (hasMinSizeOne) return kinds;
     if (simulation.choose("replacement", 0, 1) === 1) kinds.push("replacement");
-    if (simulation.choose("rot", 0, 1) === 1) kinds.push("rot");
+    if (simulation.choose("rot", 0, 1) === 1) kinds.push("rot", "lostRecord");
     return kinds;
   }
 

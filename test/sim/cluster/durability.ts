@@ -328,7 +328,9 @@ class DurableState {
   }
 
   #readDatabase(key: Uint8Array): StoredValue {
-    const stored = this.#image.synced.get(concatBytes(META, key));
+    const diskKey = concatBytes(META, key);
+    if (this.#image.undoWrites?.get(diskKey) === "undone") return "corrupt";
+    const stored = this.#image.synced.get(diskKey);
     return stored && (verifyChecksum(key, stored) ?? "corrupt");
   }
 

@@ -33,6 +33,7 @@ const INTERVALS_MS = {
   tornWrite: 3_000,
   full: 8_000,
   rot: 700,
+  lostRecord: 700,
   replacement: 10_000,
 };
 export type OsdFault = keyof typeof INTERVALS_MS;
@@ -48,8 +49,9 @@ const FAULT_MS = 3_500;
 const FLAPS = 4;
 const REBOOT_MS = 300;
 const FULL_RATIO = 0.97;
-/** Key prefixes of the data that scrub verifies: object metadata, omap entries and extents. */
-const SCRUBBED_PREFIXES = [concatBytes(META, utf8("o")), concatBytes(META, utf8("r")), EXTENTS];
+/** Key prefixes of object heads and omap entries. */
+const OBJECT_PREFIXES = [concatBytes(META, utf8("o")), concatBytes(META, utf8("r"))];
+const SCRUBBED_PREFIXES = [...OBJECT_PREFIXES, EXTENTS];
 
 export interface OsdNemesisOptions {
   readonly simulation: Simulation;
@@ -153,6 +155,10 @@ export class OsdNemesis {
     rot: () => {
       const prefix = randomPick(this.#options.simulation.prng, SCRUBBED_PREFIXES);
       if (this.#processOf(this.faultyOsd).disk.rotValueWithPrefix(prefix)) this.rotCount += 1;
+    },
+    lostRecord: () => {
+      const prefix = randomPick(this.#options.simulation.prng, OBJECT_PREFIXES);
+      if (this.#processOf(this.faultyOsd).disk.undoWriteWithPrefix(prefix)) this.rotCount += 1;
     },
     replacement: () => this.replaceDisk(),
   };

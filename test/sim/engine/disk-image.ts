@@ -39,6 +39,8 @@ export interface LogRecord {
 export class DiskImage {
   /** Called when a batch starts, so that a fault can be injected while it is in flight. */
   onAppend: ((writes: readonly Write[]) => void) | undefined;
+  /** Once set, records for each written key the write that would bring back its previous state. */
+  undoWrites: OrderedMap<Write | "undone"> | undefined;
   #base = new OrderedMap<Uint8Array>();
   readonly #writer = new Writer();
   #log: LogRecord[] = [];
@@ -87,6 +89,7 @@ export class DiskImage {
   }
 
   wipe(): void {
+    this.undoWrites = undefined;
     this.#base = new OrderedMap<Uint8Array>();
     this.#truncateLog(() => false);
   }

@@ -8,7 +8,7 @@
  * Faults are either drawn at random (DiskFaults) or injected through the methods of SimDisk.
  */
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
-import { prefixEnd } from "../../../cluster/base/bytes.ts";
+import { equalBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import {
   type Prng,
@@ -16,7 +16,7 @@ import {
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import type { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
+import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
 import {
   type KeyValue,
   type KvStore,
@@ -197,10 +197,18 @@ class SimStore implements KvStore {
     return true;
   }
 
+  /** Applies a write permanently, unless a batch in flight changes the same key. */
+  forge(write: Write): boolean {
+    const inFlight = this.#pendingBatches.flatMap(({ logRecord }) => logRecord?.writes ?? []);
+    if (inFlight.some(({ key }) => equalBytes(key, write.key))) return false;
+    const { image } = this.#disk;
+    this.#apply(write);
+    image.complete(image.append([write]), true, this.#contents);
+    return true;
+  }
+
   keysWithPrefix(prefix: Uint8Array): Uint8Array[] {
-    const end = prefixEnd(prefix);
-    const range = end === undefined ? { gte: prefix } : { gte: prefix, lt: end };
-    return Array.from(this.#contents.entries(range), ([key]) => key);
+    return Array.from(this.#contents.entries(prefixRange(prefix)), ([key]) => key);
   }
 
   get #isClosed(): boolean {
@@ -309,6 +317,12 @@ class SimStore implements KvStore {
   }
 
   #apply(write: Write): void {
+    const { undoWrites } = this.#disk.image;
+    if (undoWrites !== undefined) {
+      const { key } = write;
+      const value = this.#contents.get(key);
+      undoWrites.set(key, value ? { type: "put", key, value } : { type: "delete", key });
+    }
     if (this.#contentBytes !== undefined) {
       const old = this.#contents.get(write.key);
       if (old !== undefined) this.#contentBytes -= sizeOf(write.key, old);
@@ -344,6 +358,11 @@ class SimStore implements KvStore {
     this.#disk.record("fault", what);
     return new ClusterError(code, `simulated disk: ${what}`);
   }
+}
+
+function prefixRange(prefix: Uint8Array): ScanOptions {
+  const end = prefixEnd(prefix);
+  return end === undefined ? { gte: prefix } : { gte: prefix, lt: end };
 }
 
 function sizeOf(key: Uint8Array, value: Uint8Array): number {
@@ -469,6 +488,23 @@ export class SimDisk {
   rotValueWithPrefix(prefix: Uint8Array): boolean {
     const keys = this.#store?.keysWithPrefix(prefix) ?? [];
     return keys.length > 0 && this.rotValue(randomPick(this.prng, keys));
+  }
+
+  /**
+   * Loses the newest write of a random key with this prefix, as a damaged LevelDB key does: the
+   * record disappears, or an overwritten or deleted value comes back. Only writes since the first
+   * call are eligible. Returns false if nothing has changed.
+   */
+  undoWriteWithPrefix(prefix: Uint8Array): boolean {
+    this.image.undoWrites ??= new OrderedMap();
+    const { undoWrites } = this.image;
+    const candidates = Array.from(undoWrites.entries(prefixRange(prefix)), ([, write]) => write);
+    if (candidates.length === 0) return false;
+    const write = randomPick(this.prng, candidates);
+    if (write === "undone" || !this.#store?.forge(write)) return false;
+    undoWrites.set(write.key, "undone");
+    this.record("fault", write.type === "put" ? "record resurfaced" : "record hidden");
+    return true;
   }
 
   /**

@@ -135,6 +135,7 @@ export interface OsdOptions {
   readonly host?: NetHost;
   /** Additional flags of `kelp osd run`. */
   readonly flags?: readonly string[];
+  readonly env?: NodeJS.ProcessEnv;
 }
 
 export interface PoolOptions {
@@ -237,7 +238,7 @@ export class TestCluster {
   }
 
   /** Starts an OSD with the next id and waits until it is serving. */
-  async addOsd({ host, flags = [] }: OsdOptions = {}): Promise<OsdProcess> {
+  async addOsd({ host, flags = [], env }: OsdOptions = {}): Promise<OsdProcess> {
     const id = osdId(this.osds.size);
     const directory = join(this.directory, `osd-${id}`);
     const args = [
@@ -245,7 +246,7 @@ export class TestCluster {
       ...["--http", "127.0.0.1:0", "--log-level", "warn", ...flags],
       ...["--session-timeout", `${this.#daemonSessionTimeoutMs}ms`],
     ];
-    const osd = new OsdProcess(this, id, directory, () => this.spawn(args, host));
+    const osd = new OsdProcess(this, id, directory, () => this.spawn(args, host, env));
     this.osds.set(id, osd);
     await osd.provision();
     await osd.start();
@@ -303,8 +304,11 @@ export class TestCluster {
   }
 
   /** Starts a `kelp` command against this cluster. The process is killed by `close`. */
-  spawn(args: readonly string[], host?: NetHost): Daemon {
-    const daemon = spawnKelp([...args, ...this.#connectionFlags], { namespace: host?.namespace });
+  spawn(args: readonly string[], host?: NetHost, env: NodeJS.ProcessEnv = {}): Daemon {
+    const daemon = spawnKelp([...args, ...this.#connectionFlags], {
+      env,
+      namespace: host?.namespace,
+    });
     this.#cleanups.push(() => daemon.kill());
     return daemon;
   }
@@ -484,8 +488,13 @@ export class OsdProcess {
     return this.#daemon?.isRunning === true;
   }
 
+  /** The current or most recent process. */
+  get daemon(): Daemon {
+    return assertDefined(this.#daemon, `the process of osd.${this.id}`);
+  }
+
   get pid(): number {
-    return assertDefined(this.#daemon, `the process of osd.${this.id}`).pid;
+    return this.daemon.pid;
   }
 
   /** Base URL of /metrics and /slow. It changes on every restart. */
