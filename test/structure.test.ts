@@ -88,8 +88,8 @@ const ASSEMBLYSCRIPT = /^(?:crush\/simd\/assembly|cluster\/wire\/crc)\//;
 /** The files that may create or rename files themselves. State files use `writeDurableFile`. */
 const FILE_WRITERS = [
   /^cluster\/kv\//,
-  // The object store's segments and its disposable copy.
-  /^osd\/(?:store\/offline-store|blob\/segment-files)\.ts$/,
+  // The object store's segments, ballast and disposable copy.
+  /^osd\/(?:store\/(?:disk-space|offline-store)|blob\/segment-files)\.ts$/,
   // Logs.
   /^(?:cli\/local-cluster\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.

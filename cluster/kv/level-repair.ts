@@ -7,9 +7,20 @@
  *
  * - the tables that the previous process found damaged after a failed read;
  * - the inputs of a compaction that failed or did not finish, according to LevelDB's LOG;
- * - after a crash, a bounded slice of all tables. Each further crash selects the next slice.
+ * - after a crash, a bounded slice of all tables. Each further crash selects the next slice;
+ * - after repeated crashes, the tables of the last reads, because a bad sector causes SIGBUS.
  */
-import { link, open, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { writeSync } from "node:fs";
+import {
+  type FileHandle,
+  link,
+  open,
+  readdir,
+  readFile,
+  rm,
+  stat,
+  writeFile,
+} from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError } from "../base/error.ts";
 import { writeDurableFile } from "./durable-file.ts";
@@ -36,6 +47,12 @@ const SLICE_BYTES = [32 << 20, 128 << 20, 512 << 20];
 const MAX_SLICE_BYTES = 1 << 30;
 /** Without `verifyFiles`, a start checks the indexes of only this many of the newest tables. */
 const MAX_INDEX_CHECKS = 128;
+/** The read trace is a ring of slots, each with a length byte and the start of a key. */
+const TRACE_FILE = "READ-TRACE";
+const TRACE_SLOTS = 32;
+const TRACE_SLOT_SIZE = 256;
+/** Tracing costs a system call per read, so it starts only after this many crashes in a row. */
+const TRACE_AFTER_CRASHES = 2;
 const LOG_TAIL_BYTES = 256 << 10;
 /** Sorts after every latin1 key. */
 const MAX_KEY = "\u0100";
@@ -65,6 +82,9 @@ export class TableRepairer {
   failure: ClusterError | undefined;
   readonly #directory: string;
   readonly #hints: RepairHints = { crashCount: 1, damagedTables: [] };
+  #shouldTrace = false;
+  #trace: FileHandle | undefined;
+  #traceSlot = 0;
   #saving: Promise<void> = Promise.resolve();
   #investigating: Promise<void> | undefined;
 
@@ -82,11 +102,13 @@ export class TableRepairer {
     const tables = [...files.tables.values()];
     const slice = selectSlice(tables, hints.crashCount);
     if (slice.length < tables.length) this.#hints.crashCount += hints.crashCount;
+    this.#shouldTrace = hints.crashCount >= TRACE_AFTER_CRASHES;
     const suspects = new Set([
       ...findMissingTables(directory, files, infoLog),
       ...tables.filter(({ name }) => hints.damagedTables.includes(name)),
       ...findCompactionInputs(files, infoLog, hints.compacted),
       ...slice,
+      ...(await readTrace(directory)).flatMap((span) => findOverlapping(tables, [span])),
     ]);
     const damage: FileDamage[] = (await checkLogs(directory, files)).map((problem) => ({
       problem,
@@ -108,6 +130,27 @@ export class TableRepairer {
     await writeDurableFile(path, salvaged);
   }
 
+  /** Call this once LevelDB has opened the database. */
+  async start(): Promise<void> {
+    await this.#saveHints();
+    const path = join(this.#directory, TRACE_FILE);
+    if (this.#shouldTrace) this.#trace = await open(path, "w");
+    else await rm(path, { force: true });
+  }
+
+  /** Records a key before LevelDB reads it. */
+  traceRead(key: Uint8Array | undefined): void {
+    if (this.#trace === undefined || key === undefined) return;
+    const prefix = key.subarray(0, TRACE_SLOT_SIZE - 1);
+    const slot = Uint8Array.of(prefix.byteLength, ...prefix);
+    try {
+      writeSync(this.#trace.fd, slot, 0, slot.byteLength, this.#traceSlot * TRACE_SLOT_SIZE);
+    } catch {
+      // Reads must keep working on a full disk.
+    }
+    this.#traceSlot = (this.#traceSlot + 1) % TRACE_SLOTS;
+  }
+
   /** Verifies the tables behind a failed read, in the background and for one read at a time. */
   investigate(ranges: readonly KeyRange[]): void {
     if (this.failure !== undefined) return;
@@ -121,11 +164,11 @@ export class TableRepairer {
 
   recordCompaction(range: KeyRange): Promise<void> {
     this.#hints.compacted = toSpan(range);
-    return this.saveHints();
+    return this.#saveHints();
   }
 
-  /** The hints need to survive only a crash of the process, so they are not synced. */
-  saveHints(): Promise<void> {
+  /** The hints have to survive only a crash of the process, so they are not synced. */
+  #saveHints(): Promise<void> {
     this.#saving = this.#saving
       .then(() => writeFile(join(this.#directory, HINTS_FILE), JSON.stringify(this.#hints)))
       .catch(() => undefined);
@@ -134,8 +177,9 @@ export class TableRepairer {
 
   async close(): Promise<void> {
     await this.#investigating;
+    await this.#trace?.close();
     if (this.failure === undefined) this.#hints.crashCount = 0;
-    await this.saveHints();
+    await this.#saveHints();
   }
 
   async #verifySpans(spans: readonly KeySpan[]): Promise<void> {
@@ -145,7 +189,7 @@ export class TableRepairer {
       if (problem === undefined) continue;
       if (!(await readDatabaseFiles(directory)).tables.has(table.name)) continue;
       this.#hints.damagedTables.push(table.name);
-      await this.saveHints();
+      await this.#saveHints();
       const message = `the store in ${directory}: ${problem}; start the OSD again to repair it`;
       this.failure = new ClusterError("STORE_FAILED", message);
       return;
@@ -253,6 +297,16 @@ async function readHints(directory: string): Promise<RepairHints> {
     // Missing or torn hints count as one crash.
   }
   return { crashCount: 1, damagedTables: [] };
+}
+
+async function readTrace(directory: string): Promise<KeySpan[]> {
+  const trace = await readFile(join(directory, TRACE_FILE), "latin1").catch(() => "");
+  const spans: KeySpan[] = [];
+  for (let at = 0; at < trace.length; at += TRACE_SLOT_SIZE) {
+    const key = trace.slice(at + 1, at + 1 + trace.charCodeAt(at));
+    spans.push({ smallest: key, largest: key });
+  }
+  return spans;
 }
 
 /** Returns the end of the previous process's LOG, or nothing if it is unreadable. */

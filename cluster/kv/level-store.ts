@@ -120,11 +120,13 @@ export class LevelStore implements KvStore {
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
     this.#requireOpen();
+    this.#repairer?.traceRead(key);
     return this.#read(this.#database.get(key), [key]);
   }
 
   readonly getNow = (key: Uint8Array): Uint8Array | undefined => {
     this.#requireOpen();
+    this.#repairer?.traceRead(key);
     try {
       return this.#database.getSync(key);
     } catch (error) {
@@ -134,6 +136,7 @@ export class LevelStore implements KvStore {
 
   async getMany(keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
     this.#requireOpen();
+    for (const key of keys) this.#repairer?.traceRead(key);
     return this.#read(this.#database.getMany([...keys]), keys);
   }
 
@@ -223,6 +226,7 @@ export class LevelStore implements KvStore {
 
   #iterator(options: ScanOptions, highWaterMarkBytes: number): EntryIterator {
     this.#requireOpen();
+    this.#repairer?.traceRead(options.gte ?? options.gt);
     const limit = Math.min(options.limit ?? NO_LIMIT, MAX_LIMIT);
     return this.#database.iterator<Uint8Array, Uint8Array>({
       ...options,
@@ -297,7 +301,7 @@ export async function openLevelStore(options: LevelStoreOptions): Promise<LevelS
     } else await prepareFiles(options, repairer);
     const database = await openDatabase(options, isNew);
     try {
-      await repairer?.saveHints();
+      await repairer?.start();
       // LevelDB does not sync its rename of CURRENT.
       await syncDirectory(directory);
       return new LevelStore(directory, database, await realpath(join(directory, "LOCK")), repairer);

@@ -26,8 +26,10 @@ import { checkBlocklist } from "../pg/client-operations.ts";
 import { respondWithoutPg } from "../pg/peer-queries.ts";
 import type { Pg } from "../pg/pg.ts";
 import type { Primary } from "../pg/primary.ts";
+import { chunkBytes } from "../pg/recovery/push-builder.ts";
 import type { Reservations } from "../scheduler/reservations.ts";
 import { compareEnds, positionsOfPg } from "../store/position.ts";
+import type { Failsafe } from "./failsafe.ts";
 import type { LeaseTable } from "./leases.ts";
 import type { ClientOperation, OsdActivity } from "./osd-activity.ts";
 import type { MapTracker, PeerClient } from "./peer-client.ts";
@@ -49,6 +51,7 @@ export interface DispatcherOptions {
   readonly peers: PeerClient;
   readonly pgs: PgRegistry;
   readonly leases: LeaseTable;
+  readonly failsafe: Pick<Failsafe, "recordNotice" | "recordWrite">;
   readonly activity: OsdActivity;
   /** Remote reservations: those that this OSD grants to other primaries. */
   readonly reservations: Readonly<Record<"backfill" | "scrub", Reservations>>;
@@ -62,6 +65,10 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   }
 
   receive({ from, message, payload }: InboundMessage<OsdMessage>): void | Promise<void> {
+    if (message.type === "failsafeFull") {
+      const osd = this.#options.peers.identify(from, message.sender);
+      if (osd !== undefined) this.#options.failsafe.recordNotice(osd);
+    }
     if (!("since" in message)) return;
     const { maps } = this.#options;
     const waiting = maps.waitForEpoch(message.sender.epoch);
@@ -153,6 +160,9 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       return { message: { type: "done" } };
     }
     const response = await pg.handleRequest(osd, message, payload);
+    if (message.type === "push") {
+      this.#options.failsafe.recordWrite(chunkBytes({ chunk: message.chunk, payload }));
+    }
     // Discard the response if the interval ended while the request was handled.
     return pg.isCurrent(message.since) && pgs.get(message.pg) === pg
       ? response

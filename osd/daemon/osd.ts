@@ -30,6 +30,7 @@ import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 import { ControllerRequests } from "./controller-requests.ts";
 import { DiskWatchdog } from "./disk-watchdog.ts";
 import { Dispatcher } from "./dispatcher.ts";
+import { Failsafe } from "./failsafe.ts";
 import { LEASE_MS, LeaseTable } from "./leases.ts";
 import { MapQueue } from "./map-queue.ts";
 import { OsdMembership, type OsdProcessOptions } from "./membership.ts";
@@ -78,6 +79,7 @@ export class Osd {
   readonly #leases = new LeaseTable();
   readonly #clusterClock: ClusterClock;
   readonly #requests: ControllerRequests;
+  readonly #failsafe: Failsafe;
   readonly #watchdog: DiskWatchdog;
   readonly #repairs: RepairHistory;
   readonly #reclaimer: SpaceReclaimer;
@@ -124,6 +126,8 @@ export class Osd {
     });
     this.#localReservations = createReservations();
     const host = this.#createPgHost();
+    const failsafe = this.#createFailsafe(host, space);
+    this.#failsafe = failsafe;
     this.pgs = new PgRegistry({
       host,
       clock,
@@ -142,7 +146,12 @@ export class Osd {
     this.#peers = new PeerClient({ self: osd, nonce, clock, log, transport, maps });
     const parts = { host, maps, peers: this.#peers, pgs: this.pgs, leases: this.#leases };
     const { activity } = this;
-    dispatcher = new Dispatcher({ ...parts, activity, reservations: createReservations() });
+    dispatcher = new Dispatcher({
+      ...parts,
+      activity,
+      failsafe,
+      reservations: createReservations(),
+    });
     const mapQueue = new MapQueue({
       pgs: this.pgs,
       apply: (newer, record) => this.#mapChanged(newer, record),
@@ -231,7 +240,9 @@ export class Osd {
     const { commits } = this.activity.counts;
     this.#watchdog.tick(elapsedMs, commits);
     const { fullness = "ok" } = this.map.osds.get(this.#options.osd) ?? {};
-    this.#reclaimer.tick(elapsedMs, { commits, isUrgent: fullness !== "ok" });
+    const isUrgent = fullness !== "ok" || this.#failsafe.isFull(this.#options.osd);
+    this.#reclaimer.tick(elapsedMs, { commits, isUrgent });
+    this.#failsafe.tick();
     this.#lastTickAtMs = nowMs;
     for (const pg of this.pgs) pg.tick(nowMs);
     if (nowMs >= this.#nextRenewalAtMs) {
@@ -307,11 +318,11 @@ export class Osd {
   }
 
   async #report(): Promise<void> {
-    const { osd, nonce, store, clock } = this.#options;
+    const { osd, nonce, clock } = this.#options;
     const { map } = this.#maps;
     const isFullReport = this.#reportCount % FULL_REPORT_EVERY === 0;
     this.#reportCount += 1;
-    const space = await store.space();
+    const space = await this.#failsafe.measure();
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
@@ -375,6 +386,19 @@ export class Osd {
     if (!this.#isClosed && !isClusterError(error)) this.#options.fail(error);
   }
 
+  #createFailsafe(host: PgHost, space: StoreSpace): Failsafe {
+    const { self, clock, store, fail } = host;
+    const fullRatio = (): number => this.map.ratios.full;
+    const notifyPeers = (): void => {
+      if (this.#isClosed) return;
+      for (const peer of this.#pgPeers()) {
+        if (this.map.osds.get(peer)?.up)
+          host.send(peer, { type: "failsafeFull", sender: host.sender });
+      }
+    };
+    return new Failsafe({ self, clock, store, fullRatio, notifyPeers, fail }, space);
+  }
+
   #createPgHost(): PgHost {
     const { osd: self, clock, log, store, fail } = this.#options;
     const osd = this;
@@ -411,11 +435,16 @@ export class Osd {
       renewLeases: (members) => this.#renew(members),
       admit: (kind, bytes, signal) => this.activity.scheduler.admit(kind, bytes, signal),
       charge: (kind, bytes) => this.activity.scheduler.charge(kind, bytes),
-      recordRecovery: (objects, bytes) => this.activity.recordRecovery(objects, bytes),
       recordRepair: () => void this.#repairs.add(1).catch(fail),
+      isFailsafeFull: (member) => this.#failsafe.isFull(member),
+      recordRecovery: (objects, bytes) => {
+        this.activity.recordRecovery(objects, bytes);
+        this.#failsafe.recordWrite(bytes);
+      },
       recordCommit: (bytes, latencyMs) => {
         this.activity.recordCommit(bytes, latencyMs);
         // `bytes` does not include omap entries, which hold small S3 objects.
+        this.#failsafe.recordWrite(bytes + OPERATION_COST_BYTES);
         this.#bytesUntilReport -= bytes + OPERATION_COST_BYTES;
         if (this.#bytesUntilReport <= 0) this.#startReport();
       },

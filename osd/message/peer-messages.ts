@@ -237,6 +237,9 @@ const PEER_MESSAGES = {
     id: 0x0531,
     body: message({ epoch: epochCodec, persistedEpoch: epochCodec, wallMs: u53 }),
   },
+
+  /** Repeated while the sender is at its failsafe full limit (invariant R10). */
+  failsafeFull: { id: 0x0538, body: message({ sender }) },
 } as const;
 
 /** All messages accepted on an OSD's data port. */

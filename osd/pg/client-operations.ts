@@ -467,13 +467,16 @@ class RunningOperation {
     // A write beside or over existing data may fill a hole, and takes a new extent in any case.
     const addsExtent = change.keepBytes > 0 && change.writes.length > 0;
     const isGrowing = change.exists && (change.size > size || setsOmapValues || addsExtent);
-    if (!isGrowing || allowedWhenFull) return undefined;
+    // An overwrite of the same size takes space too, until the old data has been reclaimed.
+    if ((!isGrowing && change.writes.length === 0) || allowedWhenFull) return undefined;
     const { acting, up } = interval.mapping;
     // Backfill targets receive writes too.
     const writers = [...membersOf(acting), ...membersOf(up)];
-    const full = writers.find((osd) => map.osds.get(osd)?.fullness === "full");
+    const full = writers.find(
+      (osd) => host.isFailsafeFull(osd) || (isGrowing && map.osds.get(osd)?.fullness === "full"),
+    );
     if (full !== undefined) return { code: "FULL", step: 0, detail: `osd.${full} is full` };
-    if (map.pools.get(local.pg.pool)?.isQuotaFull !== true) return undefined;
+    if (!isGrowing || map.pools.get(local.pg.pool)?.isQuotaFull !== true) return undefined;
     return { code: "FULL", step: 0, detail: "pool quota exceeded" };
   }
 

@@ -86,8 +86,8 @@ export class Primary {
 
   /** Whether a backfill target is too full to continue. */
   get isBackfillTooFull(): boolean {
-    const { map } = this.#context.host;
-    return this.peers.some((peer) => !peer.isComplete && !hasBackfillSpace(map, peer.osd));
+    const { host } = this.#context;
+    return this.peers.some((peer) => !peer.isComplete && !hasBackfillSpace(host, peer.osd));
   }
 
   /** Whether an OSD with missing objects is full. */
@@ -419,7 +419,7 @@ export class Primary {
     // norebalance defers backfill only if the PG is not degraded.
     const isDegraded = 1 + peers.length - targets.length < this.interval.mapping.size;
     if (flags.has("nobackfill") || (flags.has("norebalance") && !isDegraded)) return false;
-    const targetsWithSpace = targets.filter(({ osd }) => hasBackfillSpace(host.map, osd));
+    const targetsWithSpace = targets.filter(({ osd }) => hasBackfillSpace(host, osd));
     if (targetsWithSpace.length === 0) return false;
     this.recoveryState = "backfill_wait";
     const osds = targetsWithSpace.map(({ osd }) => osd);

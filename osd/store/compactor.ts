@@ -61,8 +61,8 @@ export interface CompactionTarget {
   readonly witness: LevelStore;
   readonly extents: CompactableBlobStore;
   readonly segments?: SegmentBlobStore | undefined;
-  /** Free space on the file system, including the reserve. */
-  readonly freeBytes: () => Promise<number>;
+  /** Free space on the file system, including the reserve. May release the ballast file. */
+  readonly freeBytes: (neededBytes: number) => Promise<number>;
 }
 
 /** A measured range of either database. */
@@ -147,7 +147,9 @@ export class Compactor {
 
   async #hasAwaitedSpace(): Promise<boolean> {
     const awaitedBytes = this.#awaitedFreeBytes;
-    return awaitedBytes !== undefined && (await this.#target.freeBytes()) >= awaitedBytes;
+    return (
+      awaitedBytes !== undefined && (await this.#target.freeBytes(awaitedBytes)) >= awaitedBytes
+    );
   }
 
   /** Returns the largest aligned run of segments around an extent that fits in `WINDOW_BYTES`. */
@@ -262,7 +264,7 @@ export class Compactor {
   /** A compaction that runs out of space makes the store refuse all further writes. */
   async #hasSpaceFor(outputBytes: number, { log }: ReclaimOptions): Promise<boolean> {
     const neededBytes = outputBytes + SPARE_BYTES;
-    if ((await this.#target.freeBytes()) >= neededBytes) return true;
+    if ((await this.#target.freeBytes(neededBytes)) >= neededBytes) return true;
     if (this.#awaitedFreeBytes === undefined) {
       log.warn(`compaction postponed until ${neededBytes} bytes are free on the disk`);
     }

@@ -110,6 +110,7 @@ export interface FsckOptions {
   readonly witness: KvStore;
   readonly blobs: BlobStore;
   readonly journal: JournalFile;
+  readonly fileRepairCount?: number;
   /** Delete orphaned extents and omap entries. */
   readonly shouldRepair?: boolean;
   readonly onProgress?: (progress: FsckProgress) => void;
@@ -138,11 +139,13 @@ export async function* fsck(stores: FsckOptions): AsyncGenerator<Finding> {
 }
 
 /** Replays the journal, as opening the store would. Returns the reason if that is impossible. */
-async function replayJournal({ meta, blobs, journal }: FsckOptions): Promise<string | undefined> {
-  const problem = await verifyBatchMarkers(meta);
+async function replayJournal(options: FsckOptions): Promise<string | undefined> {
+  const { meta, blobs, journal, fileRepairCount = 0 } = options;
+  const hasRepairedFiles = fileRepairCount > 0;
+  const problem = hasRepairedFiles ? undefined : await verifyBatchMarkers(meta);
   if (problem !== undefined) return problem;
   try {
-    const checksummed = await openChecksummedStore(meta, STORE_OPTIONS);
+    const checksummed = await openChecksummedStore(meta, { hasRepairedFiles, ...STORE_OPTIONS });
     await recoverJournal(journal, { meta: checksummed, blobs });
     return undefined;
   } catch (error) {

@@ -7,10 +7,10 @@
  * witness, and each extent against the record that references it (invariant R4).
  */
 
-import { readFile, stat, statfs } from "node:fs/promises";
+import { readFile, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import { ClusterError } from "../../cluster/base/error.ts";
+import type { ClusterError } from "../../cluster/base/error.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { ignoreMissing } from "../../cluster/kv/level-manifest.ts";
 import {
@@ -22,9 +22,9 @@ import type { BlobStore, BlobStoreKind } from "../blob/blob-store.ts";
 import { LevelBlobStore } from "../blob/kv-blob-store.ts";
 import { SegmentBlobStore } from "../blob/segment-blob-store.ts";
 import { SegmentDirectory } from "../blob/segment-files.ts";
+import { DiskSpace } from "./disk-space.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
-import type { StoreSpace } from "./object-store.ts";
 
 /**
  * Compression is off because object data is usually compressed already. Keys ascend, so small
@@ -49,13 +49,6 @@ const META_STORE_OPTIONS = {
   tableBytes: 32 << 20,
   verifyFiles: "indexes",
 } as const;
-
-/**
- * Space withheld from the reported capacity, so that deletes and compaction still work when the OSD
- * reaches the full ratio.
- */
-const MAX_RESERVE_BYTES = 1 << 30;
-const MAX_RESERVE_SHARE = 0.25;
 
 /** Holds `ObjectStore.fileRepairCount` in decimal. It is created by the first repair. */
 const REPAIRS_FILE = "repairs";
@@ -107,6 +100,7 @@ async function openWith<T>(
   options: LevelObjectStoreOptions,
   finish: (stores: LevelStores) => Promise<T>,
 ): Promise<T> {
+  await new DiskSpace(options.directory).releaseBallastIfFull();
   for (let attempt = 1; ; attempt++) {
     const opener = new StoreOpener(options);
     try {
@@ -176,8 +170,7 @@ class StoreOpener {
   async #openDatabase(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
     const { directory, create, verifyAll, onRepair } = this.#options;
     const beforeRepair = async (problem: string): Promise<void> => {
-      const count = (await readRepairCount(directory)) + 1;
-      await writeDurableFile(join(directory, REPAIRS_FILE), `${count}\n`);
+      await countRepair(directory);
       this.#repairedDatabases.add(name);
       onRepair?.(`${name} ${problem}`);
     };
@@ -198,6 +191,11 @@ class StoreOpener {
   }
 }
 
+export async function countRepair(directory: string): Promise<void> {
+  const count = (await readRepairCount(directory)) + 1;
+  await writeDurableFile(join(directory, REPAIRS_FILE), `${count}\n`);
+}
+
 /** A damaged counter still proves that there has been a repair. */
 async function readRepairCount(directory: string): Promise<number> {
   const text = await ignoreMissing(readFile(join(directory, REPAIRS_FILE), "latin1"));
@@ -213,6 +211,7 @@ export async function closeLevelStores(stores: LevelStores): Promise<void> {
 export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<KvObjectStore> {
   const { directory, memory } = options;
   return openWith(options, async (stores) => {
+    const disk = new DiskSpace(directory);
     const diskId = await identifyDisk(directory);
     return await openObjectStore({
       ...stores,
@@ -221,9 +220,10 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
       async space() {
         const failure = findTableFailure(stores);
         if (failure !== undefined) throw failure;
-        return { diskId, ...(await measureSpace(directory, stores)) };
+        const storeBytes = (await measureStores(stores)) + stores.journal.size;
+        return { diskId, ...(await disk.measure(storeBytes)) };
       },
-      compaction: { ...stores, freeBytes: async () => (await diskUsage(directory)).freeBytes },
+      compaction: { ...stores, freeBytes: (neededBytes) => disk.makeRoom(neededBytes) },
     });
   });
 }
@@ -244,22 +244,4 @@ export async function measureStores(stores: LevelStores): Promise<number> {
     segments?.diskBytes(),
   ]);
   return sizes.reduce<number>((sum, size = 0) => sum + size, 0);
-}
-
-async function measureSpace(directory: string, stores: LevelStores): Promise<StoreSpace> {
-  const [{ usedBytes, freeBytes }, dataBytes] = await Promise.all([
-    diskUsage(directory),
-    measureStores(stores),
-  ]);
-  const diskBytes = usedBytes + freeBytes;
-  const reserveBytes = Math.min(MAX_RESERVE_BYTES, Math.floor(diskBytes * MAX_RESERVE_SHARE));
-  const storeBytes = dataBytes + stores.journal.size;
-  return { totalBytes: diskBytes - reserveBytes, usedBytes, storeBytes };
-}
-
-async function diskUsage(directory: string): Promise<{ usedBytes: number; freeBytes: number }> {
-  const { blocks, bavail, bfree, bsize } = await statfs(directory).catch((cause: Error) => {
-    throw new ClusterError("STORE_FAILED", cause.message, { cause });
-  });
-  return { usedBytes: (blocks - bfree) * bsize, freeBytes: bavail * bsize };
 }

@@ -19,9 +19,11 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { ignoreMissing, readDatabaseFiles } from "../../cluster/kv/level-manifest.ts";
+import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import { type Finding, type FsckProgress, fsck } from "./fsck.ts";
 import {
   closeLevelStores,
+  countRepair,
   type LevelObjectStoreOptions,
   type LevelStores,
   measureStores,
@@ -70,13 +72,19 @@ export async function* fsckDirectory(options: DirectoryFsckOptions): AsyncGenera
   const copy = shouldRepair ? undefined : await createScratchCopy(options.directory);
   const fileFindings: Finding[] = [];
   const onRepair = (problem: string): void => {
-    const text = `${problem} (${shouldRepair ? "repaired" : "--repair keeps its intact parts"})`;
+    const text = `${problem} (${shouldRepair ? "repaired" : "--repair rebuilds it"})`;
     fileFindings.push({ kind: "store", text, isRepaired: shouldRepair });
   };
   let stores: LevelStores | undefined;
   try {
     const { directory } = copy ?? options;
     stores = await openLevelStores(directory, { blobStore, verifyAll: true, onRepair });
+    if ((await WitnessedStore.open(stores.meta, stores.witness)) === undefined) {
+      // This accepts the metadata unverified, so the OSD itself never does it.
+      await countRepair(directory);
+      await WitnessedStore.build(stores.meta, stores.witness);
+      onRepair("the witness database is missing or damaged");
+    }
     const deletesOrphans = shouldRepair && fileFindings.length === 0;
     yield* fileFindings.splice(0);
     const totalBytes = await measureStores(stores);

@@ -4,7 +4,7 @@
 
 import { rm, statfs, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { describe, test } from "vitest";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
@@ -77,16 +77,15 @@ describe.runIf(KELP_LONG === "1" && canMountTmpfs()).each(BLOB_STORE_KINDS)(
       }),
     );
 
-    test("the OSD exits with an explanation and the others continue", { timeout: TIMEOUT_MS }, () =>
+    test("the OSD starts again without a free byte", { timeout: TIMEOUT_MS }, () =>
       onSmallDisks(blobStore, async ({ cluster, load }, disk) => {
         const osd = cluster.osd(FULL_OSD);
+        await osd.kill("SIGKILL");
         disk.fill();
-        await load.until("the OSD's exit", () => !osd.isRunning);
         await cluster.until("the OSD is down", ({ osds }) => osds.get(FULL_OSD)?.up === false);
         await load.untilAcknowledged(100);
-        await expect(osd.start()).rejects.toThrow(/the disk is full/);
-        disk.free();
         await osd.start();
+        disk.free();
         await load.untilAcknowledged(100);
       }),
     );

@@ -72,6 +72,8 @@ export interface PgHost {
   admit(kind: BackgroundWork, bytes: number, signal: AbortSignal): Promise<void>;
   /** Charges background work that ran without admission, which delays later admissions. */
   charge(kind: BackgroundWork, bytes: number): void;
+  /** Whether this OSD or a peer is at its own full limit, whatever the map says (invariant R10). */
+  isFailsafeFull(osd: OsdId): boolean;
   /** Updates the recovery statistics. */
   recordRecovery(objects: number, bytes: number): void;
   /** Counts a damaged object on this OSD towards the OSD_TOO_MANY_REPAIRS health check. */

@@ -15,7 +15,6 @@
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import {
   isSameVersion,
   type ObjectVersion,
@@ -33,6 +32,7 @@ import {
 import type { ObjectRef } from "../../types/log-entry.ts";
 import { findChunkEnd, MAX_CHUNK_BYTES, scan } from "../backend/chunk.ts";
 import { requestHeader } from "../backend/pg-context.ts";
+import type { PgHost } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import type { ActiveContext } from "./recovery.ts";
@@ -61,7 +61,7 @@ export class Backfill {
     const { host, local, interval, recovery } = this.#context;
     let { epoch } = host.map;
     while (peer.lastBackfill !== undefined) {
-      if (!hasBackfillSpace(host.map, peer.osd)) return false;
+      if (!hasBackfillSpace(host, peer.osd)) return false;
       // An OSD that came back may hold the unfound objects, so try recovery first.
       if (local.missing.size > 0 && host.map.epoch > epoch) await recovery.run();
       ({ epoch } = host.map);
@@ -186,9 +186,9 @@ export class Backfill {
 }
 
 /** Whether an OSD is below backfillfull. A full disk would block writes and then fail the OSD. */
-export function hasBackfillSpace({ osds }: OsdMap, osd: OsdId): boolean {
-  const fullness = osds.get(osd)?.fullness;
-  return fullness !== "backfillfull" && fullness !== "full";
+export function hasBackfillSpace(host: PgHost, osd: OsdId): boolean {
+  const fullness = host.map.osds.get(osd)?.fullness;
+  return fullness !== "backfillfull" && fullness !== "full" && !host.isFailsafeFull(osd);
 }
 
 /** Returns an earlier chunk end if the chunk has too many missing objects, otherwise undefined. */

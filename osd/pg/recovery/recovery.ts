@@ -424,6 +424,7 @@ export class Recovery {
   }
 
   #isFull(osd: OsdId): boolean {
-    return this.#context.host.map.osds.get(osd)?.fullness === "full";
+    const { host } = this.#context;
+    return host.map.osds.get(osd)?.fullness === "full" || host.isFailsafeFull(osd);
   }
 }

@@ -36,7 +36,7 @@ const OSD: Table = {
   "monitor osd": `
     queryInfo info queryLog log activate activated queryMissing missing history notify notifyAck
     staleInterval replicate replicated pull pulled push pushed scan scanned backfillProgress done
-    scrub scrubbed reserve reserved release lease leased`,
+    scrub scrubbed reserve reserved release lease leased failsafeFull`,
 };
 const CLIENT: Table = {
   monitor: `operate listObjects waitForPg describePg pgCommand ${OBJECT_RESPONSES}`,

@@ -120,6 +120,16 @@ describe("a damaged table", () => {
     expect(await countIntact()).toBe(36);
   });
 
+  test("is found through the last reads after repeated crashes", async () => {
+    const hints = { crashCount: 2, damagedTables: [] };
+    await writeFile(join(directory, "REPAIR-HINTS"), JSON.stringify(hints));
+    const store = await open();
+    await store.getMany(KEYS);
+    await store.close();
+    await breakFirstBlock();
+    expect(await countIntact()).toBe(36);
+  });
+
   test("displaces the oldest of the kept originals", async () => {
     for (let number = 0; number < MAX_DAMAGED_TABLES; number++) {
       await writeFile(join(directory, `9${number}.ldb.damaged`), "");

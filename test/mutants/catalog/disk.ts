@@ -60,4 +60,23 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     replace: "0",
     killedBy: { test: STORE_TEST, title: "not taken for a torn write" },
   },
+  {
+    name: "disk/full-replica-stays-silent",
+    invariant: "R10: an OSD tells its peers as soon as it reaches its limit.",
+    file: "osd/daemon/failsafe.ts",
+    find: "this.#isFull && !wasFull",
+    replace: "false",
+    killedBy: { test: "test/osd/daemon/failsafe.test.ts", title: "stops near the limit" },
+  },
+  {
+    name: "disk/recovers-onto-full-osd",
+    invariant: "R10: recovery does not fill a disk.",
+    file: "osd/pg/recovery/recovery.ts",
+    find: "host.isFailsafeFull(osd)",
+    replace: "false",
+    killedBy: {
+      test: "test/osd/pg/recovery/backfill.test.ts",
+      title: "Recovery waits for a target",
+    },
+  },
 ];

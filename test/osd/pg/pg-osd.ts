@@ -132,6 +132,7 @@ export class PgOsd {
   readonly peers: PeerClient;
   /** The simulated process: its clock, and controls to pause and kill it. */
   readonly incarnation: Incarnation;
+  readonly failsafeFullOsds = new Set<OsdId>();
   readonly leases = new LeaseTable();
   readonly activity: OsdActivity;
   readonly repairs: StoredState["repairs"];
@@ -206,7 +207,8 @@ export class PgOsd {
     this.activity = new OsdActivity({ clock, settings: host.settings });
     const { pgs, leases, activity } = this;
     const services = { host, maps, peers, pgs, leases, activity, reservations };
-    this.dispatcher = new Dispatcher(services);
+    const failsafe = { recordNotice: () => {}, recordWrite: () => {} };
+    this.dispatcher = new Dispatcher({ failsafe, ...services });
     this.#tick();
   }
 
@@ -336,6 +338,7 @@ export class PgOsd {
       charge: (_, bytes) => {
         this.chargedBytes += bytes;
       },
+      isFailsafeFull: (osd) => this.failsafeFullOsds.has(osd),
       recordRecovery: () => {},
       recordRepair: () => void this.repairs.add(1),
       reserve: async () => () => {},

@@ -98,6 +98,13 @@ describe("offline readers", () => {
     expect(await hashFiles(directory)).toEqual(before);
   });
 
+  test("fsck rebuilds lost witnesses on request", async () => {
+    await rm(join(directory, "witness"), { recursive: true });
+    await expectRejection(open(), "STORE_CORRUPT");
+    expect(await runFsck(true)).toEqual(["store"]);
+    await expectAfterStart(4, 1);
+  });
+
   test("fsck repairs a table on request", async () => {
     await flipBit((await tableOf("extent")).path, 100);
     expect([await runFsck(true), await runFsck()]).toEqual([["store"], []]);

@@ -108,3 +108,22 @@ test("an object counts as backfilled if it is below lastBackfill", () => {
   expect(backfilled(positionOf({ hash: 2, name: "o" }))).toEqual([true, false, false]);
   expect(backfilled(undefined)).toEqual([true, true, true]);
 });
+
+test.each(["Recovery", "Backfill"] as const)(
+  "%s waits for a target at its failsafe limit",
+  async (kind) => {
+    const cluster = await PgCluster.start({ osds: 2, size: 2, minSize: 1, logEntries: 50 });
+    const [first, second] = cluster.acting as TwoOsds;
+    cluster.stop(second);
+    await cluster.put("a", "one");
+    if (kind === "Backfill") await cluster.overflowLog();
+    cluster.osd(first).failsafeFullOsds.add(second);
+    await cluster.restart(second);
+    await cluster.until("toofull", () => cluster.primary?.[`is${kind}TooFull`] === true);
+    await cluster.advance(5_000);
+    expect(await cluster.dataOn(second, "a")).toBeUndefined();
+    cluster.osd(first).failsafeFullOsds.clear();
+    await cluster.untilClean();
+    expect(await cluster.dataOn(second, "a")).toBe("one");
+  },
+);

@@ -1,0 +1,86 @@
+/**
+ * The failsafe full limit, which an OSD enforces without the monitors (invariant R10). It lies
+ * halfway between the map's full ratio and the OSD's capacity, so the map's flag normally comes first.
+ *
+ * A replica cannot refuse a write that its primary has logged. An OSD at its limit therefore keeps
+ * notifying its peers, and they refuse writes and pause recovery on its behalf.
+ */
+import type { Clock } from "../../cluster/base/clock.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
+
+/** A peer counts as full for this long after its last notice. */
+const NOTICE_VALID_MS = 3_000;
+/** The disk is measured again after writes of this share of the headroom, however fast they are. */
+const MEASURE_SHARE = 1 / 8;
+
+export interface FailsafeOptions {
+  readonly self: OsdId;
+  readonly clock: Pick<Clock, "nowMs">;
+  readonly store: Pick<ObjectStore, "space">;
+  readonly fullRatio: () => number;
+  /** Tells the OSDs that share a PG with this one that it is full. */
+  readonly notifyPeers: () => void;
+  readonly fail: (error: unknown) => void;
+}
+
+export class Failsafe {
+  readonly #options: FailsafeOptions;
+  readonly #peersFullUntilMs = new Map<OsdId, number>();
+  /** Bytes left below the limit at the last measurement. */
+  #headroomBytes: number;
+  /** Bytes written since the start of the last completed measurement. */
+  #unmeasuredBytes = 0;
+  #measuring: Promise<StoreSpace> | undefined;
+  #isFull = false;
+
+  constructor(options: FailsafeOptions, space: StoreSpace) {
+    this.#options = options;
+    this.#headroomBytes = this.#headroomOf(space);
+    this.#isFull = this.#headroomBytes < 0;
+  }
+
+  isFull(osd: OsdId): boolean {
+    if (osd === this.#options.self) return this.#isFull;
+    const untilMs = this.#peersFullUntilMs.get(osd);
+    return untilMs !== undefined && this.#options.clock.nowMs() < untilMs;
+  }
+
+  recordNotice(peer: OsdId): void {
+    this.#peersFullUntilMs.set(peer, this.#options.clock.nowMs() + NOTICE_VALID_MS);
+  }
+
+  recordWrite(bytes: number): void {
+    this.#unmeasuredBytes += bytes;
+    const isDue = !this.#isFull && this.#unmeasuredBytes > this.#headroomBytes * MEASURE_SHARE;
+    if (isDue && this.#measuring === undefined) this.measure().catch(this.#options.fail);
+    this.#update();
+  }
+
+  tick(): void {
+    if (this.#isFull) this.#options.notifyPeers();
+  }
+
+  /** Call this periodically too, to notice freed space and the writes of other programs. */
+  measure(): Promise<StoreSpace> {
+    const measuredBytes = this.#unmeasuredBytes;
+    this.#measuring ??= this.#options.store.space().then((space) => {
+      this.#measuring = undefined;
+      this.#headroomBytes = this.#headroomOf(space);
+      this.#unmeasuredBytes -= measuredBytes;
+      this.#update();
+      return space;
+    });
+    return this.#measuring;
+  }
+
+  #update(): void {
+    const wasFull = this.#isFull;
+    this.#isFull = this.#unmeasuredBytes > this.#headroomBytes;
+    if (this.#isFull && !wasFull) this.#options.notifyPeers();
+  }
+
+  #headroomOf({ totalBytes, usedBytes }: StoreSpace): number {
+    return (totalBytes * (1 + this.#options.fullRatio())) / 2 - usedBytes;
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * Measures an OSD's disk and maintains its ballast file (invariant R10).
+ *
+ * LevelDB needs free space to open and to compact. The ballast holds a part of the reserve, so that
+ * the OSD can do both on a disk that has filled up. It is released only for those two purposes,
+ * because a program that is filling the disk would otherwise take that space too.
+ */
+import { randomBytes } from "node:crypto";
+import { appendFile, rm, stat, statfs } from "node:fs/promises";
+import { join } from "node:path";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import type { StoreSpace } from "./object-store.ts";
+
+/**
+ * Space withheld from the reported capacity, so that deletes and compaction still work when the OSD
+ * reaches the full ratio.
+ */
+const MAX_RESERVE_BYTES = 1 << 30;
+const MAX_RESERVE_SHARE = 0.25;
+/** The ballast covers the replay of the logs, plus a share of the store for compactions. */
+const BALLAST_BASE_BYTES = 64 << 20;
+const BALLAST_STORE_SHARE = 1 / 8;
+/** A small store on a roomy disk has no ballast, so that short-lived clusters do not write one. */
+const SMALL_STORE_BYTES = 2 ** 30;
+const ROOMY_DISK_BYTES = 4 * 2 ** 30;
+/** Node has no fallocate, so each measurement appends up to this much. */
+const BALLAST_STEP_BYTES = 8 << 20;
+
+interface DiskUsage {
+  readonly usedBytes: number;
+  readonly freeBytes: number;
+  readonly reserveBytes: number;
+}
+
+export class DiskSpace {
+  readonly #directory: string;
+  readonly #ballastPath: string;
+  #isGrowing = false;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+    this.#ballastPath = join(directory, "ballast");
+  }
+
+  /** Reports the ballast as unused space, and adjusts it to the size of the store. */
+  async measure(storeBytes: number): Promise<StoreSpace> {
+    const ballastBytes = await this.#ballastBytes();
+    const usage = await this.#usage();
+    const { usedBytes, freeBytes, reserveBytes } = usage;
+    if (storeBytes >= SMALL_STORE_BYTES || freeBytes < ROOMY_DISK_BYTES) {
+      const wantedBytes = BALLAST_BASE_BYTES + storeBytes * BALLAST_STORE_SHARE;
+      await this.#grow(Math.min(wantedBytes, reserveBytes / 2) - ballastBytes, usage);
+    }
+    const totalBytes = usedBytes + freeBytes - reserveBytes;
+    return { totalBytes, usedBytes: Math.max(0, usedBytes - ballastBytes), storeBytes };
+  }
+
+  /** Returns the free space, after releasing the ballast if that provides `neededBytes`. */
+  async makeRoom(neededBytes: number): Promise<number> {
+    const { freeBytes } = await this.#usage();
+    const shortfall = neededBytes - freeBytes;
+    if (shortfall <= 0 || shortfall > (await this.#ballastBytes())) return freeBytes;
+    await this.#release();
+    return (await this.#usage()).freeBytes;
+  }
+
+  /** Call this before opening the store. */
+  async releaseBallastIfFull(): Promise<void> {
+    if ((await this.#ballastBytes()) === 0) return;
+    const { freeBytes, reserveBytes } = await this.#usage();
+    if (freeBytes < reserveBytes / 2) await this.#release();
+  }
+
+  async #grow(missingBytes: number, { freeBytes, reserveBytes }: DiskUsage): Promise<void> {
+    const bytes = Math.floor(Math.min(missingBytes, BALLAST_STEP_BYTES));
+    if (bytes <= 0 || freeBytes - bytes < reserveBytes || this.#isGrowing) return;
+    this.#isGrowing = true;
+    // The file system may compress zeros. After an error, the next measurement tries again.
+    await appendFile(this.#ballastPath, randomBytes(bytes)).catch(() => undefined);
+    this.#isGrowing = false;
+  }
+
+  async #release(): Promise<void> {
+    await rm(this.#ballastPath, { force: true });
+    // ext4 reuses the blocks only once the removal has been committed.
+    await syncDirectory(this.#directory);
+  }
+
+  async #ballastBytes(): Promise<number> {
+    return (await stat(this.#ballastPath).catch(() => undefined))?.size ?? 0;
+  }
+
+  async #usage(): Promise<DiskUsage> {
+    const { blocks, bavail, bfree, bsize } = await statfs(this.#directory).catch((cause: Error) => {
+      throw new ClusterError("STORE_FAILED", cause.message, { cause });
+    });
+    const [usedBytes, freeBytes] = [(blocks - bfree) * bsize, bavail * bsize];
+    const shareBytes = Math.floor((usedBytes + freeBytes) * MAX_RESERVE_SHARE);
+    return { usedBytes, freeBytes, reserveBytes: Math.min(MAX_RESERVE_BYTES, shareBytes) };
+  }
+}

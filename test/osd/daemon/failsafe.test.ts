@@ -1,0 +1,36 @@
+import { expect, test, vi } from "vitest";
+import { osdId } from "../../../cluster/base/ids.ts";
+import { Failsafe } from "../../../osd/daemon/failsafe.ts";
+import type { StoreSpace } from "../../../osd/store/object-store.ts";
+
+const self = osdId(0);
+const spaceOf = (usedBytes: number) => ({ totalBytes: 1_000, usedBytes });
+
+function createFailsafe(space: () => Promise<StoreSpace>) {
+  const [notifyPeers, fail] = [vi.fn(), vi.fn()];
+  const options = { self, clock: { nowMs: () => 0 }, store: { space }, notifyPeers, fail };
+  return { failsafe: new Failsafe({ fullRatio: () => 0.9, ...options }, spaceOf(0)), notifyPeers };
+}
+
+test("stops near the limit without a timer, even if writes take four times their size", async () => {
+  let usedBytes = 0;
+  const { failsafe, notifyPeers } = createFailsafe(async () => spaceOf(usedBytes));
+  while (!failsafe.isFull(self)) {
+    usedBytes += 4;
+    failsafe.recordWrite(1);
+    await Promise.resolve();
+  }
+  expect(usedBytes).toBe(952);
+  expect(notifyPeers).toHaveBeenCalledOnce();
+  usedBytes = 900;
+  await failsafe.measure();
+  expect(failsafe.isFull(self)).toBe(false);
+});
+
+test("counts writes against the limit while a measurement is slow", () => {
+  const { failsafe } = createFailsafe(() => new Promise(() => {}));
+  failsafe.recordWrite(950);
+  expect(failsafe.isFull(self)).toBe(false);
+  failsafe.recordWrite(1);
+  expect(failsafe.isFull(self)).toBe(true);
+});
