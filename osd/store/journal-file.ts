@@ -14,6 +14,7 @@ import { type FileHandle, open, stat } from "node:fs/promises";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { needsDriveCacheFlush } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { readDamagedFile } from "../../cluster/kv/level-check.ts";
 import { ignoreMissing } from "../../cluster/kv/level-manifest.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
 
@@ -97,7 +98,10 @@ class DiskFile implements JournalFile {
       await readFully(this.#handle, bytes, BLOCK_BYTES);
       return bytes;
     } catch (error) {
-      throw fileError(error, "read", this.#path);
+      if ((error as NodeJS.ErrnoException).code !== "EIO")
+        throw fileError(error, "read", this.#path);
+      // A bad sector matters only if it holds an unapplied entry, which replay then reports.
+      return (await readDamagedFile(this.#path, BLOCK_BYTES + this.size)).subarray(BLOCK_BYTES);
     }
   }
 

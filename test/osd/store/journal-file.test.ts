@@ -1,7 +1,7 @@
 import { constants } from "node:fs";
-import { readdir, readFile, readlink, realpath, truncate } from "node:fs/promises";
+import { open, readdir, readFile, readlink, realpath, truncate } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeEach, expect, test } from "vitest";
+import { beforeEach, expect, test, vi } from "vitest";
 import { BLOCK_BYTES, openJournalFile } from "../../../osd/store/journal-file.ts";
 import { inodeOf, syncsOnPlatform } from "../../cluster/kv/recorded-syncs.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
@@ -65,6 +65,18 @@ test("flushes the drive cache after each write on macOS only", async () => {
     darwin: [{ inode: await inodeOf(path), observed: 7 }],
     linux: [],
   });
+});
+
+test("reads a bad sector as zeros", async () => {
+  const file = await openJournalFile(path, CREATE);
+  await file.write(0, new Uint8Array(2 * BLOCK_BYTES).fill(7));
+  const handle = await open(path);
+  const read = vi.spyOn(Object.getPrototypeOf(handle), "read");
+  // Two reads of the whole file fail, and then those of the header and of the first block.
+  for (let count = 0; count < 4; count++) read.mockRejectedValueOnce({ code: "EIO" });
+  const bytes = await file.read().finally(() => read.mockRestore());
+  await Promise.all([file.close(), handle.close()]);
+  expect([bytes[0], bytes[BLOCK_BYTES]]).toEqual([0, 7]);
 });
 
 test("each file gets its own ID", async () => {
