@@ -17,7 +17,7 @@ import { CONCURRENCY, listPageNumbers, ObjectMap } from "../volume/object-map.ts
 import { restartPendingWork } from "../volume/record.ts";
 import { describeFailure, type Problem, RangeCheck } from "./ranges.ts";
 import { rebuildPages, SurvivorSearch } from "./rebuild.ts";
-import { restoreCatalog } from "./restore.ts";
+import { isCatalogStale, restoreCatalog } from "./restore.ts";
 
 export class VolumeChecker implements Checker {
   readonly #environment: BlockEnvironment;
@@ -60,7 +60,7 @@ export class VolumeChecker implements Checker {
 
   async repair({ kind, name }: Subject, context: CheckContext): Promise<void> {
     if (kind === "volume") await this.#repairVolume(name, context);
-    else if (await this.#openCatalog(context).isMissing())
+    else if ((await this.#findCatalogDamage(context)) !== undefined)
       await restoreCatalog(this.#environment, context, this.#listPools());
   }
 
@@ -69,12 +69,22 @@ export class VolumeChecker implements Checker {
     if (context.isSelected?.(catalog.requirePool(), CATALOG_OBJECT))
       return { state: "dependent", message: "the catalog, which all volumes need, is in this PG" };
     try {
-      if (!(await catalog.isMissing())) return undefined;
+      const message = await this.#findCatalogDamage(context);
+      const repair =
+        "restore the catalog, without grants, from its backup and the volumes' objects";
+      return message === undefined ? undefined : { state: "damaged", message, repair };
     } catch (error) {
       return describeFailure("the catalog", error);
     }
-    const repair = "restore the catalog, without grants, from its backup and the volumes' objects";
-    return { state: "damaged", message: "the catalog is missing", repair };
+  }
+
+  async #findCatalogDamage(context: CheckContext): Promise<string | undefined> {
+    const catalog = this.#openCatalog(context);
+    if (await catalog.isMissing()) return "the catalog is missing";
+    // A lost PG may have been recovered from an outdated replica.
+    if (!context.isLost(catalog.requirePool(), CATALOG_OBJECT)) return undefined;
+    const isStale = await isCatalogStale(context, catalog, this.#listPools());
+    return isStale ? "the catalog is older than the volumes' data" : undefined;
   }
 
   async #repairVolume(name: string, context: CheckContext): Promise<void> {

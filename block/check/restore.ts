@@ -10,7 +10,7 @@ import type { CheckContext } from "../../cluster/client/damage.ts";
 import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { Catalog } from "../volume/catalog.ts";
-import type { BlockEnvironment } from "../volume/environment.ts";
+import { type BlockEnvironment, checkResult } from "../volume/environment.ts";
 import { RESTORED_LAYER_GAP } from "../volume/layers.ts";
 import { EVICT_MS } from "../volume/lock.ts";
 import { countClones } from "../volume/maintenance.ts";
@@ -38,6 +38,7 @@ interface Footprint {
   readonly pool: PoolId;
   /** The pages that exist or have data objects. */
   readonly pages: Set<number>;
+  readonly dataPages: Set<number>;
   objectSpan: number;
   maxLayer: number;
   maxSize: number;
@@ -45,6 +46,25 @@ interface Footprint {
 
 type Records = Map<string, VolumeRecord>;
 
+/** Whether data objects prove that the catalog has been reverted to an older version. */
+export async function isCatalogStale(
+  context: CheckContext,
+  catalog: Catalog,
+  pools: readonly PoolId[],
+): Promise<boolean> {
+  const before = await readCatalog(catalog);
+  const footprints = await readFootprints(context, pools);
+  const after = await readCatalog(catalog);
+  return [...footprints].some(([id, { dataPages, maxLayer }]) => {
+    const volume = after.get(id);
+    if (dataPages.size === 0 || volume?.isRemoving) return false;
+    if (volume === undefined) return !before.has(id);
+    const map = new ObjectMap(context.client, volume);
+    return maxLayer > volume.layer || [...dataPages].some((number) => !map.usesPage(number));
+  });
+}
+
+/** Replaces a catalog that is missing or stale. */
 export async function restoreCatalog(
   environment: BlockEnvironment,
   context: CheckContext,
@@ -52,13 +72,18 @@ export async function restoreCatalog(
 ): Promise<void> {
   const { clock, client } = environment;
   const catalog = new Catalog(environment);
+  const address = { pool: catalog.requirePool(), object: CATALOG_OBJECT };
+  const backup = await context.readBackup(address);
+  const candidates = backup?.rows.map(({ value }) => decode(volumeRecord, value)) ?? [];
+  if (!(await catalog.isMissing())) {
+    for await (const volume of catalog.list()) candidates.push(volume);
+    checkResult(await client.operate(address, [{ type: "remove" }]));
+  }
   // The lock holders may be unknown, but they cannot renew their leases without the catalog.
   await sleep(clock, EVICT_MS);
   const footprints = await readFootprints(context, pools);
-  const backup = await context.readBackup({ pool: catalog.requirePool(), object: CATALOG_OBJECT });
   const records: Records = new Map();
-  for (const { value } of backup?.rows ?? []) {
-    const volume = decode(volumeRecord, value);
+  for (const volume of candidates.sort((left, right) => left.revision - right.revision)) {
     if (footprints.has(volume.id) || !wasRemoved(context, volume)) records.set(volume.id, volume);
   }
   for (const [id, footprint] of footprints) {
@@ -91,6 +116,12 @@ export async function restoreCatalog(
   await catalog.restore([...records.values()].map(resetRecord));
 }
 
+async function readCatalog(catalog: Catalog): Promise<Records> {
+  const records: Records = new Map();
+  for await (const volume of catalog.list()) records.set(volume.id, volume);
+  return records;
+}
+
 async function readFootprints(context: CheckContext, pools: readonly PoolId[]) {
   const footprints = new Map<string, Footprint>();
   for (const pool of pools)
@@ -99,12 +130,14 @@ async function readFootprints(context: CheckContext, pools: readonly PoolId[]) {
       const found = footprints.get(id) ?? {
         pool,
         pages: new Set(),
+        dataPages: new Set(),
         objectSpan: 0,
         maxLayer: 0,
         maxSize: 0,
       };
       footprints.set(id, found);
       found.pages.add(page);
+      if (data !== undefined) found.dataPages.add(page);
       found.objectSpan = Math.max(found.objectSpan, index + 1);
       found.maxLayer = Math.max(found.maxLayer, layer);
       found.maxSize = Math.max(found.maxSize, size);

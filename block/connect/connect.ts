@@ -1,7 +1,7 @@
 /** Connects the volume library to a cluster. */
 
 import type { Checker } from "../../cluster/client/damage.ts";
-import { createDamageReporter } from "../../cluster/client/damage-reports.ts";
+import { createDamageReporter, type DamageReporter } from "../../cluster/client/damage-reports.ts";
 import {
   type ConnectionOptions,
   ServiceConnection,
@@ -15,11 +15,13 @@ import { ZnodeWakeups } from "./wakeups.ts";
 export class BlockConnection extends ServiceConnection {
   readonly volumes: Volumes;
   readonly #wakeups: ZnodeWakeups;
+  readonly #reporter: DamageReporter;
 
   constructor(options: ConnectionOptions) {
     const { zookeeper, log } = options;
     const reportDamage = createDamageReporter({ client: zookeeper, role: "nbd", log });
     super(BLOCK_SERVICE, { reportDamage, ...options });
+    this.#reporter = reportDamage;
     this.#wakeups = new ZnodeWakeups(zookeeper, log);
     this.volumes = new Volumes({ ...this.fencing, wakeups: this.#wakeups });
   }
@@ -33,8 +35,8 @@ export class BlockConnection extends ServiceConnection {
   }
 
   /** Close all attachments first. */
-  override close(): Promise<void> {
+  override async close(): Promise<void> {
     this.#wakeups.stop();
-    return super.close();
+    await Promise.all([super.close(), this.#reporter.flush()]);
   }
 }

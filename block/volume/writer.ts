@@ -146,11 +146,12 @@ export class VolumeWriter {
     }
   }
 
-  /** Returns false if the object is missing or empty, as it is after a concurrent discard. */
+  /** Returns false if the object is lost, or if a concurrent discard has deleted or emptied it. */
   async #editUnlocked(index: number, { step, data }: Edit): Promise<boolean> {
     const address = this.map.dataAddress({ index, layer: this.volume.layer });
     const result = await this.#client.operate(address, [ASSERT_NOT_EMPTY, step], { data });
-    if (result.type === "failed" && result.failure.code === "MISMATCH") return false;
+    const code = result.type === "failed" && result.failure.code;
+    if (code === "MISMATCH" || code === "UNFOUND") return false;
     return checkResult(result, "NOT_FOUND") !== undefined;
   }
 
@@ -161,9 +162,12 @@ export class VolumeWriter {
     const page = await this.reader.resolver.page(pageOf(index));
     if (page.isInLayer(index, layer)) {
       // Only a write of the whole object may replace a lost one (invariant B8).
-      const steps: ObjectStep[] = isWhole ? [step] : [{ type: "assertExists" }, step];
+      const first: ObjectStep = isWhole
+        ? { type: "writeFull", length: 0 }
+        : { type: "assertExists" };
       const address = this.map.dataAddress({ index, layer });
-      if (checkResult(await this.#client.operate(address, steps, { data }), "NOT_FOUND")) return;
+      if (checkResult(await this.#client.operate(address, [first, step], { data }), "NOT_FOUND"))
+        return;
       throw new MissingObjectError(address);
     }
     if (isWhole || !page.hasData(index))

@@ -14,11 +14,14 @@ export interface DamageReporterOptions {
   readonly log: Log;
 }
 
-export function createDamageReporter({ client, role, log }: DamageReporterOptions): ReportDamage {
+/** `flush` resolves once the queued reports are recorded. A command calls it before it exits. */
+export type DamageReporter = ReportDamage & { flush(): Promise<void> };
+
+export function createDamageReporter({ client, role, log }: DamageReporterOptions): DamageReporter {
   /** When each subject may be reported again. Infinite while its report is queued. */
   const repeatAtMs = new Map<string, number>();
   let queue = Promise.resolve();
-  return (damaged, message) => {
+  const report: ReportDamage = (damaged, message) => {
     const subject = formatSubject(damaged);
     const nowMs = client.clock.nowMs();
     for (const [name, atMs] of repeatAtMs) if (atMs <= nowMs) repeatAtMs.delete(name);
@@ -33,4 +36,5 @@ export function createDamageReporter({ client, role, log }: DamageReporterOption
       repeatAtMs.set(subject, client.clock.nowMs() + REPEAT_INTERVAL_MS);
     });
   };
+  return Object.assign(report, { flush: () => queue });
 }

@@ -224,6 +224,23 @@ describe("a lost catalog", () => {
     expect(await site.remove("a", "b", "reused")).toEqual([]);
   });
 
+  test.each(["page", "layer", "volume"])(
+    "is replaced if it was reverted and lacks a %s",
+    async (change) => {
+      const { site, volumes } = await setUp();
+      const { rows } = await site.backUp();
+      if (change === "volume") await site.create("c", "c");
+      if (change === "layer") await volumes.snapshot("b", "t");
+      await site.write("b", change === "page" ? "     F" : "Y");
+      const views = await site.readAll();
+      await site.lose("catalog");
+      await site.operate("catalog", { type: "setRows", rows });
+      await site.repair();
+      expect(await site.readAll()).toEqual(views);
+      expect(await site.check()).toEqual([]);
+    },
+  );
+
   test("ends the attachment of a server, and blocklists it", async () => {
     const { site, volumes } = await setUp();
     await site.withDisk("a", async (disk) => {

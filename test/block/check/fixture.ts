@@ -105,11 +105,12 @@ export class DamageFixture {
     }
   }
 
-  async backUp(): Promise<void> {
+  async backUp(): Promise<ObjectBackup> {
     const { rows } = rowsOf(
       await this.operate("catalog", { type: "getRange", from: EMPTY_BYTES, limit: 100 }),
     );
     this.#backup = { createdMs: 0, rows, attributes: new Map() };
+    return this.#backup;
   }
 
   async check(overrides?: Partial<CheckContext>): Promise<Finding[]> {

@@ -152,8 +152,8 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     name: "volumes/lost-object-partly-recreated",
     invariant: "B8: Only a write of a whole object replaces a lost one.",
     file: "block/volume/writer.ts",
-    find: '[{ type: "assertExists" }, step]',
-    replace: "[step]",
+    find: '{ type: "assertExists" }',
+    replace: '{ type: "create", isExclusive: false }',
     killedBy: afterLoss("until its whole object"),
   },
   {

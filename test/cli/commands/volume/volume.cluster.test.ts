@@ -38,6 +38,7 @@ afterAll(() => up?.kill("SIGINT"), START_TIMEOUT_MS);
 
 test("a rejected command creates no pool", async () => {
   await kelp("pool create other 1 --application s3");
+  expect((await kelp("pool create volumes 1 --application block")).exitCode).not.toBe(0);
   for (const [options, exitCode, message] of [
     ["--size 1000", 2, "multiple of 512"],
     ["--size 1.1G", 2, "whole number"],
@@ -146,6 +147,10 @@ test("rm refuses an unknown snapshot while garbage collection is pending", async
 });
 
 test("a volume whose pool was deleted is unreadable, but can be measured and removed", async () => {
+  await withVolumes({ dir: env.KELP_DIR }, async ({ volumes }) => {
+    const disk = await volumes.attach({ name: "temp" });
+    await disk.write(0, Uint8Array.of(1)).finally(() => disk.close());
+  });
   await kelp("config set global pool-delete-allowed true");
   await expect
     .poll(() => kelp(`pool delete scratch scratch ${CONFIRM} --force`), { timeout: 30_000 })
@@ -154,4 +159,15 @@ test("a volume whose pool was deleted is unreadable, but can be measured and rem
   expect(await json("volume info temp")).not.toHaveProperty("lockHolder");
   expect(await json("volume du temp")).toMatchObject([{ totalBytes: 0 }]);
   expect(await json(`volume rm temp ${CONFIRM}`)).toEqual({ name: "temp", removed: true });
+});
+
+test("a missing page or catalog fails commands and raises a health check", async () => {
+  const { id } = await json("volume info vm2");
+  await kelp(`object rm volumes map.${id}.0`);
+  expect(await kelp(`volume export vm2 ${directory}/lost.raw`)).toMatchObject({ exitCode: 1 });
+  const readHealth = async () => (await kelp("health --json")).out;
+  await expect.poll(readHealth, { timeout: 30_000 }).toContain("DATA_DAMAGED");
+  await kelp("object rm volumes catalog");
+  for (const line of ["volume create new --size 1M", "volume ls"])
+    expect(await kelp(line)).toMatchObject({ exitCode: 1 });
 });
