@@ -141,8 +141,6 @@ export interface PendingBoot {
   readonly message: BootMessage;
   readonly callId: number;
   readonly receivedAtMs: number;
-  /** The earliest time for the next attempt, even if a new epoch is published. */
-  notBeforeMs: number;
   lastTriedAtMs: number;
 }
 

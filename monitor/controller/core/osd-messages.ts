@@ -104,7 +104,7 @@ export function retryBoots(state: ControllerState, leader: LeaderState, nowMs: n
       continue;
     }
     const isDue = isNewBase || nowMs - pendingBoot.lastTriedAtMs >= BOOT_RETRY_MS;
-    if (isDue && nowMs >= pendingBoot.notBeforeMs) tryBoot(state, leader, pendingBoot, nowMs);
+    if (isDue) tryBoot(state, leader, pendingBoot, nowMs);
   }
 }
 
@@ -156,7 +156,6 @@ function handleBoot(
     message,
     callId,
     receivedAtMs: nowMs,
-    notBeforeMs: nowMs,
     lastTriedAtMs: nowMs,
   };
   leader.boots.set(message.osd, pendingBoot);
@@ -194,7 +193,6 @@ function tryBoot(
     return;
   }
   pendingBoot.lastTriedAtMs = nowMs;
-  pendingBoot.notBeforeMs = result.retryAtMs ?? nowMs;
   if (result.prerequisite === undefined) return;
   const { map, description } = result.prerequisite;
   propose(leader.pipeline, edit(map, description), { author: from }, nowMs);

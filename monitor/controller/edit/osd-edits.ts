@@ -19,15 +19,13 @@ export interface Deferral {
   readonly reason: string;
   /** An edit that must be published before the retry. */
   readonly prerequisite: { readonly map: OsdMap; readonly description: string } | undefined;
-  /** The earliest retry time. Undefined means after the next publish. */
-  readonly retryAtMs: number | undefined;
 }
 
 export function deferred(
   reason: string,
-  when: Partial<Pick<Deferral, "prerequisite" | "retryAtMs">> = {},
+  when: Partial<Pick<Deferral, "prerequisite">> = {},
 ): Deferral {
-  return { type: "deferred", reason, prerequisite: when.prerequisite, retryAtMs: when.retryAtMs };
+  return { type: "deferred", reason, prerequisite: when.prerequisite };
 }
 
 export function findFreeOsdId({ osds }: OsdMap): OsdId {

@@ -27,7 +27,7 @@ import {
   withOsds,
   withReweights,
 } from "../edit/osd-edits.ts";
-import { bootDelayEnd } from "./flapping.ts";
+import { bootDelayEnd, mayBeNeeded } from "./flapping.ts";
 import { lengthenGrace } from "./grace.ts";
 import {
   type Membership,
@@ -125,10 +125,9 @@ function findBootDeferral(
     return deferred(description, { prerequisite: { map, description } });
   }
   const endMs = bootDelayEnd(state.flaps, osd, stallAdjustedMs);
-  if (endMs === undefined) return undefined;
+  if (endMs === undefined || mayBeNeeded(pending, osd)) return undefined;
   const seconds = Math.ceil((endMs - stallAdjustedMs) / 1000);
-  const reason = `osd.${osd} is flapping and must wait ${seconds} s`;
-  return deferred(reason, { retryAtMs: endMs + state.stallTotalMs });
+  return deferred(`osd.${osd} is flapping and must wait ${seconds} s`);
 }
 
 /**

@@ -3,9 +3,12 @@
  * one that stays down.
  *
  * After too many mark-downs within a period, its boots are delayed. The delay doubles with each
- * further mark-down until the OSD stays up for a full period.
+ * further mark-down until the OSD stays up for a full period. The delay is waived while PGs may be
+ * unavailable without the OSD.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { hostOf } from "../edit/crush-ancestry.ts";
 import type { MembershipOptions } from "./membership-options.ts";
 
 /** The first boot delay. */
@@ -49,4 +52,13 @@ export function bootDelayEnd(flaps: Flaps, osd: OsdId, nowMs: number): number | 
   const { downTimesMs, delayMs } = flaps.get(osd) ?? NOT_FLAPPING;
   const endMs = (downTimesMs.at(-1) ?? 0) + delayMs;
   return delayMs > 0 && nowMs < endMs ? endMs : undefined;
+}
+
+/** Whether another host has an OSD that is down and in, so that a PG may lack two replicas. */
+export function mayBeNeeded(map: OsdMap, osd: OsdId): boolean {
+  const host = hostOf(map, osd);
+  return [...map.osds].some(
+    ([other, { up }]) =>
+      !up && (map.reweights.get(other)?.weight ?? 0) > 0 && hostOf(map, other) !== host,
+  );
 }

@@ -216,7 +216,7 @@ describe("the CRUSH location at boot", () => {
 describe("an OSD changes state once per epoch (invariant C5)", () => {
   test("the earlier incarnation is marked down first, and the boot is deferred", () => {
     const first = harness.boot(0, { nonce: 5 });
-    expect(first).toMatchObject({ type: "deferred", retryAtMs: undefined });
+    expect(first).toMatchObject({ type: "deferred" });
     expect(first).toMatchObject({ prerequisite: { description: "osd.0 marked down: restarted" } });
     expect(harness.info(0)).toMatchObject({ up: false, nonce: 1000, downAt: 2 });
     expect(harness.boot(0, { nonce: 5 }).type).toBe("edit");
@@ -288,6 +288,13 @@ describe("flapping", () => {
     }
   };
 
+  test("does not delay a boot while an OSD of another host is down", () => {
+    flap(6);
+    expect(harness.down).toEqual([0]);
+    harness.markDown(harness.map.osds.size - 1);
+    expect(harness.boot(0, { nonce: 105 }).type).toBe("edit");
+  });
+
   test("the sixth mark-down within ten minutes delays the boot", () => {
     flap(5);
     expect(harness.info(0)).toMatchObject({ up: true, nonce: 104 });
@@ -295,7 +302,6 @@ describe("flapping", () => {
     expect(harness.boot(0, { nonce: 7 })).toMatchObject({
       type: "deferred",
       prerequisite: undefined,
-      retryAtMs: harness.nowMs + 20_000,
     });
     harness.nowMs += 19_999;
     expect(harness.boot(0, { nonce: 7 }).type).toBe("deferred");
@@ -309,7 +315,10 @@ describe("flapping", () => {
     harness.boot(0, { nonce: 8 });
     harness.boot(0, { nonce: 9 });
     harness.stall(5_000);
-    expect(harness.boot(0, { nonce: 9 })).toMatchObject({ retryAtMs: harness.nowMs + 40_000 });
+    harness.nowMs += 39_999;
+    expect(harness.boot(0, { nonce: 9 }).type).toBe("deferred");
+    harness.nowMs += 1;
+    expect(harness.boot(0, { nonce: 9 }).type).toBe("edit");
   });
 });
 
