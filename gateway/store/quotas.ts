@@ -8,6 +8,7 @@
  */
 
 import type { Clock } from "../../cluster/base/clock.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { isServiceError, RequestError, ServiceError } from "../service-error.ts";
 import type { User } from "../users/user.ts";
 import type { BucketName } from "./bucket-record.ts";
@@ -30,6 +31,10 @@ interface Account {
   finished: Usage;
   /** Stored usage minus the value of `finished` when the summation started. */
   baseline?: { readonly expiresAtMs: number; readonly usage: Promise<Usage> } | undefined;
+  /** The result of the last summation that succeeded. */
+  lastBaseline?: Usage;
+  /** Replaces `baseline` from a summation that times out until one succeeds. */
+  fallback?: Usage | undefined;
 }
 
 interface UsageSource extends Pick<Buckets, "get" | "usage"> {
@@ -102,16 +107,29 @@ export class Quotas {
   }
 
   /** A write that commits during the summation may be counted twice, but is never missed. */
-  #getBaseline(owner: string, account: Account): Promise<Usage> {
+  #getBaseline(owner: string, account: Account): Usage | Promise<Usage> {
     const nowMs = this.#clock.nowMs();
     const { baseline, finished } = account;
-    if (baseline !== undefined && nowMs < baseline.expiresAtMs) return baseline.usage;
-    const usage = this.totalUsage(owner).then((stored) => subtract(stored, finished));
+    if (baseline !== undefined && nowMs < baseline.expiresAtMs)
+      return account.fallback ?? baseline.usage;
+    const usage = this.totalUsage(owner).then(
+      (stored) => {
+        account.fallback = undefined;
+        account.lastBaseline = subtract(stored, finished);
+        return account.lastBaseline;
+      },
+      (error: unknown) => {
+        // One unavailable shard must not stop the writes to all of the user's other shards.
+        account.fallback = isClusterError(error, "TIMEOUT") ? account.lastBaseline : undefined;
+        if (account.fallback === undefined) throw error;
+        return account.fallback;
+      },
+    );
     account.baseline = { expiresAtMs: nowMs + USAGE_CACHE_MS, usage };
     usage.catch(() => {
       account.baseline = undefined;
     });
-    return usage;
+    return account.fallback ?? usage;
   }
 
   async totalUsage(owner: string): Promise<Usage> {

@@ -1,4 +1,5 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { ClusterError } from "../../../cluster/base/error.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import type { User } from "../../../gateway/users/user.ts";
 import { startBucket } from "../s3/handlers/gateway-fixture.ts";
@@ -44,4 +45,25 @@ test("a bucket that is deleted while usage is being summed counts as empty", asy
     fixture.clock,
   );
   expect(await quotas.totalUsage("alice")).toEqual({ objects: 1, bytes: 4 });
+});
+
+test("enforces the quota from the last known usage while a shard is unavailable", async () => {
+  const { gateway, clock } = await startBucket("four");
+  const quotas = new Quotas(gateway.buckets, clock);
+  const alice = { id: "alice", quota: { bytesMax: 10 } };
+  const writeLater = () => {
+    clock.advance(5_000);
+    return quotas.withReservation(
+      () => alice,
+      1,
+      (reserve) => reserve(2),
+    );
+  };
+  await writeLater();
+  vi.spyOn(gateway.buckets, "usage")
+    .mockRejectedValueOnce(new ClusterError("TIMEOUT", "the PG is not active"))
+    .mockReturnValue(new Promise(() => {}));
+  await writeLater();
+  await writeLater();
+  await expect(writeLater()).rejects.toMatchObject(EXCEEDED);
 });
