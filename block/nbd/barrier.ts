@@ -4,8 +4,12 @@
  * NBD does not say whether a connection replaces another or is one of several. If it replaces one,
  * the abandoned connection's writes may still be running, or wait in its socket ahead of the FIN.
  * They must not overwrite what the client writes next.
+ *
+ * A write that waits for an unavailable PG is exempt. It delays only the requests that overlap it.
  */
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
+import type { Waiters } from "../../cluster/base/waiters.ts";
+import type { ByteRange } from "../../cluster/client/striping.ts";
 import { MAX_STALL_MS } from "../../cluster/net/budget.ts";
 
 const POLL_MS = 20;
@@ -25,9 +29,16 @@ export interface WriterState {
   readonly isSending: boolean;
 }
 
+/** A change from the time that it is first parked until it ends. */
+export interface ParkedWrite extends ByteRange {
+  hasEnded: boolean;
+  readonly ended: Waiters;
+}
+
 /** A writable connection, until it is closed and its last request has ended. */
 export interface Writer {
   readState(): WriterState;
+  listParkedWrites(): ParkedWrite[];
   closeIfAbandoned(): void;
   close(reason: string): void;
 }

@@ -56,6 +56,10 @@ function findAllowedFlags(session: Session, command: number): number | undefined
   }
 }
 
+export function isChange({ command }: Request): boolean {
+  return command === COMMAND.write || command === COMMAND.writeZeroes || command === COMMAND.trim;
+}
+
 /** Whether the request or its reply carries `length` bytes of data. */
 function hasPayload(command: number): boolean {
   return command === COMMAND.read || command === COMMAND.write;

@@ -164,6 +164,7 @@ export class Exports {
     const members = new Set<Member>();
     const writers = new Set<Writer>();
     const opened = this.#volumes.attach(spec, {
+      failFast: true,
       prepare: (current) => {
         if (keyOf(current, spec) !== key) throw unknownExport(spec);
         checkComplete(current);

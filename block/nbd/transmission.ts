@@ -1,10 +1,16 @@
 /**
  * The transmission phase of a connection. Requests run concurrently, and the replies that become
  * ready in one turn of the event loop are sent as one batch.
+ *
+ * A request that needs an unavailable PG is parked, and runs again from its start when the PG is back.
  */
+
+import { setMaxListeners } from "node:events";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
 import {
   type Account,
   type Group,
@@ -16,8 +22,14 @@ import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import { isVolumeError } from "../volume/errors.ts";
-import { type Writer, type WriterState, waitForWriters } from "./barrier.ts";
-import { checkRequest, estimateCost, executeRequest, OPERATION_COST } from "./commands.ts";
+import { type ParkedWrite, type Writer, type WriterState, waitForWriters } from "./barrier.ts";
+import {
+  checkRequest,
+  estimateCost,
+  executeRequest,
+  isChange,
+  OPERATION_COST,
+} from "./commands.ts";
 import type { Session } from "./negotiation.ts";
 import {
   COMMAND,
@@ -64,8 +76,12 @@ export class Transmission implements Account, Writer {
   readonly #header = Buffer.alloc(REQUEST_HEADER_SIZE);
   /** The IDs of the volume's attachments when the connection was opened. */
   readonly #knownAttachments: readonly string[];
-  /** The positions of the requests that are executing, in ascending order. */
+  /** The positions of the requests that are executing for the first time, in ascending order. */
   readonly #running = new Set<number>();
+  /** The unanswered requests that have been parked, by position. The value is undefined for a read. */
+  readonly #parked = new Map<number, ParkedWrite | undefined>();
+  /** The parked writes of older connections, which overlapping requests must follow. */
+  readonly #olderWrites = new Set<ParkedWrite>();
   #requestCount = 0;
   /** When the server stopped reading the socket, to wait for memory or for older connections. */
   #pausedSinceMs = NEVER;
@@ -84,6 +100,7 @@ export class Transmission implements Account, Writer {
     this.#requestOptions = { signal: channel.signal };
     this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
     options.budget.open(this);
+    setMaxListeners(0, channel.signal); // Each parked request adds one.
     channel.signal.addEventListener("abort", () => this.#onClosed());
     this.#knownAttachments = session.attachment.volume.attachments.map(({ id }) => id);
     if (session.isReadOnly) this.#expectHeader();
@@ -103,10 +120,22 @@ export class Transmission implements Account, Writer {
     };
   }
 
+  listParkedWrites(): ParkedWrite[] {
+    return [...this.#parked.values()].filter((write) => write !== undefined);
+  }
+
   /** A paused connection cannot see a FIN, so its client may have moved to another server. */
   closeIfAbandoned(): void {
     if (this.#channel.signal.aborted) return;
     this.#channel.closeIfReset();
+    // A parked write does not hold the volume's lock, so it could overwrite another server's data.
+    const writable = this.#session.attachment.volume.attachments.filter(
+      ({ snapshot }) => !snapshot,
+    );
+    if (writable.length > 1 && this.listParkedWrites().length > 0)
+      this.close(
+        "a write waits for an unavailable PG, and another process has attached the volume",
+      );
     if (this.#options.clock.nowMs() - this.#pausedSinceMs < MAX_STALL_MS) return;
     const newer = this.#session.attachment.volume.attachments.find(
       ({ id, snapshot }) => snapshot === undefined && !this.#knownAttachments.includes(id),
@@ -140,6 +169,8 @@ export class Transmission implements Account, Writer {
     if (older.length > 0) {
       this.#pausedSinceMs = clock.nowMs();
       await waitForWriters(older, clock, this.#channel.signal);
+      for (const write of older.flatMap((each) => each.listParkedWrites()))
+        this.#olderWrites.add(write);
       this.#resume();
     }
     if (this.#closeReason === undefined) this.#expectHeader();
@@ -205,12 +236,50 @@ export class Transmission implements Account, Writer {
   #start(task: Task, payload: Uint8Array): void {
     this.#running.add(task.position);
     if (task.refusal !== undefined) this.#refuse(task, task.refusal);
+    else this.#execute(task, payload);
+    this.#expectHeader();
+  }
+
+  #execute(task: Task, payload: Uint8Array): void {
+    const { signal } = this.#channel;
+    const older = this.#findOlderWrite(task.request);
+    if (older !== undefined) void this.#park(task, payload, older.ended.wait(signal));
     else
       executeRequest(this.#session, task.request, payload, this.#requestOptions).then(
         (reply) => this.#reply(task, reply),
-        (error: unknown) => this.#fail(task, error),
+        (error: unknown) => {
+          if (error instanceof PgUnavailableError)
+            void this.#park(task, payload, error.untilAvailable(signal));
+          else this.#fail(task, error);
+        },
       );
-    this.#expectHeader();
+  }
+
+  #findOlderWrite({ offset, length }: Request): ParkedWrite | undefined {
+    for (const write of this.#olderWrites) {
+      if (write.hasEnded) this.#olderWrites.delete(write);
+      else if (write.offset < offset + length && offset < write.offset + write.length) return write;
+    }
+    return undefined;
+  }
+
+  /** NBD cannot ask for a retry, so a request for which the budget has no room keeps its memory. */
+  async #park(task: Task, payload: Uint8Array, until: Promise<void>): Promise<void> {
+    const { budget } = this.#options;
+    const { request, position, cost } = task;
+    if (this.#running.delete(position)) {
+      const write = {
+        offset: request.offset,
+        length: request.length,
+        hasEnded: false,
+        ended: new Waiters(),
+      };
+      this.#parked.set(position, isChange(request) ? write : undefined);
+    }
+    const retainedBytes = OPERATION_COST + payload.byteLength;
+    await (budget.canPark(this) ? budget.park(this, cost, retainedBytes, until) : until);
+    if (this.#channel.signal.aborted) this.#reply(task, []);
+    else this.#execute(task, payload);
   }
 
   #fail(task: Task, error: unknown): void {
@@ -234,6 +303,12 @@ export class Transmission implements Account, Writer {
 
   #reply({ request, position, cost, startedAtMs }: Task, reply: Reply, error?: ErrorName): void {
     this.#running.delete(position);
+    const write = this.#parked.get(position);
+    this.#parked.delete(position);
+    if (write !== undefined) {
+      write.hasEnded = true;
+      write.ended.wakeAll();
+    }
     if (this.#channel.signal.aborted) {
       this.#release(cost);
       return;
@@ -245,7 +320,7 @@ export class Transmission implements Account, Writer {
 
   #release(cost: number): void {
     this.#options.budget.release(this, cost);
-    if (this.#closeReason === undefined || this.usedBytes > 0) return;
+    if (this.#closeReason === undefined || this.usedBytes > 0 || this.#parked.size > 0) return;
     this.#session.writers.delete(this);
     this.close(this.#closeReason);
   }

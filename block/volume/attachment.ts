@@ -9,6 +9,7 @@ import { sleep } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
+import { withFailFast } from "../../cluster/client/fencing.ts";
 import type { ByteRange } from "../../cluster/client/striping.ts";
 import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
 import { isVolumeError, VolumeError } from "./errors.ts";
@@ -44,6 +45,11 @@ export interface AttachOptions {
    * acquiring the lock but before the waiting requests start.
    */
   readonly onRecord?: (volume: VolumeRecord) => void;
+  /**
+   * A request that needs an unavailable PG throws a PgUnavailableError, and so holds no lock while it
+   * waits. It may have been applied in part.
+   */
+  readonly failFast?: boolean;
   /** Called if the attachment ends without `close`. Disconnect its clients, then call `close`. */
   readonly onDetached?: (error: VolumeError) => void;
 }
@@ -126,7 +132,8 @@ export class Attachment {
         id: volume.id,
         layer: requireSnapshot(volume, spec.snapshot).layer,
       };
-      this.#snapshotReader = new VolumeReader(context, ref, volume.objectSize);
+      const client = options.failFast ? withFailFast(context.client) : context.client;
+      this.#snapshotReader = new VolumeReader({ ...context, client }, ref, volume.objectSize);
     }
     this.#poller = new Poller(environment.clock, {
       listen: (wake) => environment.wakeups.listen(volume.name, wake),
@@ -272,6 +279,7 @@ export class Attachment {
         attachment: this.#id,
         signal: this.#end.signal,
         onLease: this.#wakeRequests,
+        failFast: this.#options.failFast,
       };
       const { lock, volume } = await VolumeLock.acquire(this.#environment, this.#volume, options);
       try {

@@ -12,7 +12,7 @@ import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
-import { guardClient } from "../../cluster/client/fencing.ts";
+import { guardClient, withFailFast } from "../../cluster/client/fencing.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
 import { VolumeError } from "./errors.ts";
@@ -38,6 +38,8 @@ export interface LockOptions {
   readonly attachment?: string;
   /** Called whenever the lease has been renewed. */
   readonly onLease?: () => void;
+  /** Operations on data and map pages throw a PgUnavailableError instead of waiting. */
+  readonly failFast?: boolean | undefined;
   /** Cancels the wait for the lock. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -50,11 +52,13 @@ export class VolumeLock {
   readonly #environment: BlockEnvironment;
   readonly #ref: VolumeRef;
   readonly #session: LockClient["client"];
+  /** Like `client`, but never fails fast. */
+  readonly #waitingClient: ObjectClient;
   readonly #owner: LockOwner;
   readonly #onLease: LockOptions["onLease"];
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
   #poller: Poller | undefined;
-  /** Set if an unfound object may have interrupted the creation or deletion of a data object. */
+  /** Set if a refused operation may have interrupted the creation or deletion of a data object. */
   #mayHaveLeftIntents = false;
   /** Set once the lock is lost or released. */
   #endReason: unknown;
@@ -73,7 +77,7 @@ export class VolumeLock {
   private constructor(
     environment: BlockEnvironment,
     { name, id }: VolumeRef,
-    { attachment, onLease }: LockOptions,
+    { attachment, onLease, failFast }: LockOptions,
   ) {
     const session = environment.openLockClient();
     this.#environment = environment;
@@ -81,10 +85,15 @@ export class VolumeLock {
     this.#ref = { name, id };
     this.#session = session.client;
     this.#owner = { client: session.name, label: environment.label, attachment };
-    this.client = guardClient(this.#session, this.#abandon, ({ code }) => {
+    const client = guardClient(this.#session, this.#abandon, ({ code }) => {
       this.#mayHaveLeftIntents ||= code === "UNFOUND";
     });
-    this.catalog = new Catalog({ ...environment, client: this.client });
+    const onUnavailable = (): void => {
+      this.#mayHaveLeftIntents = true;
+    };
+    this.#waitingClient = client;
+    this.client = failFast ? withFailFast(client, onUnavailable) : client;
+    this.catalog = new Catalog({ ...environment, client });
   }
 
   /** Whether no other process can have written the volume yet, so that cached state is current. */
@@ -141,7 +150,9 @@ export class VolumeLock {
       poll: () => this.#renewLease(),
       onFailure: (error) => this.#end(error),
     });
-    return volume.pages === undefined ? await new WritableMap(this, volume).upgrade() : volume;
+    if (volume.pages !== undefined) return volume;
+    const held = { client: this.#waitingClient, update: this.update.bind(this) };
+    return await new WritableMap(held, volume).upgrade();
   }
 
   async #waitForLock(signal: AbortSignal | undefined): Promise<VolumeRecord> {

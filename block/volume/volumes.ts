@@ -7,8 +7,10 @@
  * before that work is done; see `finishPendingWork`.
  */
 import { sleep } from "../../cluster/base/clock.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type Transaction } from "./catalog.ts";
@@ -42,6 +44,8 @@ import { VolumeWriter, type WriteContext } from "./writer.ts";
 const WATCH_POLL_MS = 200;
 /** Pending work is taken over from a lock holder that saves no progress for this long. */
 const STALL_MS = 5_000;
+/** Pending work that needs an unavailable PG releases the lock, and is retried this often. */
+const MAX_WORK_RETRIES = 24;
 const MAX_LISTED_CLONES = 3;
 const MAX_COPY_UPS = 16;
 
@@ -263,6 +267,7 @@ export class Volumes {
    */
   async finishPendingWork(ref: VolumeRef, options: WorkOptions = {}): Promise<void> {
     const { onProgress, signal } = options;
+    let retryCount = 0;
     let stall = { fraction: -1, durationMs: 0 };
     for (;;) {
       signal?.throwIfAborted();
@@ -273,7 +278,14 @@ export class Volumes {
       if (progress.fraction !== stall.fraction)
         stall = { fraction: progress.fraction, durationMs: 0 };
       if (volume.lock === undefined || stall.durationMs >= STALL_MS) {
-        await this.#work(ref, options);
+        await this.#work(ref, options).catch((error: unknown) => {
+          if (!(error instanceof PgUnavailableError)) throw error;
+          if (retryCount++ < MAX_WORK_RETRIES) return sleep(this.#environment.clock, STALL_MS);
+          throw new ClusterError(
+            "TIMEOUT",
+            `cannot finish the work on volume ${ref.name}: ${error.message}`,
+          );
+        });
         stall.durationMs = 0;
       } else {
         await sleep(this.#environment.clock, WATCH_POLL_MS);
@@ -333,11 +345,12 @@ export class Volumes {
   }
 
   async #work(ref: VolumeRef, { onProgress, signal }: WorkOptions): Promise<void> {
-    const acquired = await VolumeLock.acquire(this.#environment, ref, { signal }).catch(
-      (error: unknown) => {
-        if (!isVolumeError(error, "NOT_FOUND")) throw error;
-      },
-    );
+    const acquired = await VolumeLock.acquire(this.#environment, ref, {
+      signal,
+      failFast: true,
+    }).catch((error: unknown) => {
+      if (!isVolumeError(error, "NOT_FOUND")) throw error;
+    });
     if (acquired === undefined) return;
     const { lock, volume } = acquired;
     try {

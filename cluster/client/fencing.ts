@@ -13,7 +13,8 @@ export type ObjectClient = Pick<ClusterClient, "operate" | "waitForEpoch">;
 /** A client with its own name, so that blocklisting it affects only one volume or file system. */
 export interface LockClient {
   readonly name: PeerName;
-  readonly client: ObjectClient & Pick<ClusterClient, "close" | "listDisconnectedOsds">;
+  readonly client: ObjectClient &
+    Pick<ClusterClient, "close" | "findOutage" | "listDisconnectedOsds">;
 }
 
 /** What a service needs from the cluster. `ServiceConnection` and the simulator supply it. */
@@ -58,5 +59,18 @@ export function guardClient(
         return abandon(new ClusterError("FENCED", result.failure.detail));
       }, onError),
     waitForEpoch: (epoch) => client.waitForEpoch(epoch).catch(abandon),
+  };
+}
+
+/** Returns a client whose operations reject with a PgUnavailableError instead of waiting. */
+export function withFailFast(client: ObjectClient, onUnavailable?: () => void): ObjectClient {
+  const onError = (error: unknown): never => {
+    if (error instanceof PgUnavailableError) onUnavailable?.();
+    throw error;
+  };
+  return {
+    operate: (address, steps, options) =>
+      client.operate(address, steps, { failFast: true, ...options }).catch(onError),
+    waitForEpoch: (epoch) => client.waitForEpoch(epoch),
   };
 }

@@ -11,7 +11,7 @@ import { PATHS } from "../coordination/paths.ts";
 import { type ControllerMessage, controllerRegistry } from "../message/controller.ts";
 import { clientRegistry } from "../message/osd-op.ts";
 import type { MessengerOptions } from "../net/messenger.ts";
-import type { Transport } from "../net/transport.ts";
+import type { Connectivity, Transport } from "../net/transport.ts";
 import { createDeferredMessenger } from "../runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE, type Machine } from "../runtime/machine.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
@@ -31,7 +31,7 @@ export interface ConnectionIo {
   readonly createTransport: <M>(
     name: PeerName,
     options: Pick<MessengerOptions<M>, "registry" | "handler">,
-  ) => Transport<M>;
+  ) => Transport<M> & Pick<Connectivity, "canConnect">;
 }
 
 export interface ConnectionOptions {
@@ -102,13 +102,7 @@ export class ServiceConnection {
     options?: { readonly timeoutMs?: number },
   ): Promise<ControllerMessage> {
     const { zookeeper: client, io } = this.#options;
-    const transport = io.createTransport<ControllerMessage>(peerName(`client.${io.newId()}`), {
-      registry: controllerRegistry,
-      handler: {
-        receive: () => {},
-        handleRequest: async () => ({ message: { type: "notController" } }),
-      },
-    });
+    const transport = this.#openTransport();
     try {
       const access = { client, transport, path: PATHS.controller, clock: io.clock };
       return await new ControllerClient(access).request(message, options);
@@ -117,9 +111,33 @@ export class ServiceConnection {
     }
   }
 
+  /** Whether the OSD is up and completes a handshake in time. */
+  async canConnect(name: string, timeoutMs: number): Promise<boolean> {
+    const [, info] =
+      [...(this.client.map?.osds ?? [])].find(([osd]) => name === `osd.${osd}`) ?? [];
+    if (!info?.up) return false;
+    const transport = this.#openTransport();
+    try {
+      return await transport.canConnect(peerName(name), info.address, timeoutMs);
+    } finally {
+      await transport.close(0);
+    }
+  }
+
   /** Does not close the ZooKeeper session. */
   close(): Promise<void> {
     return this.client.close();
+  }
+
+  #openTransport() {
+    const { io } = this.#options;
+    return io.createTransport<ControllerMessage>(peerName(`client.${io.newId()}`), {
+      registry: controllerRegistry,
+      handler: {
+        receive: () => {},
+        handleRequest: async () => ({ message: { type: "notController" } }),
+      },
+    });
   }
 
   #openClient(name: PeerName, fencing: { readonly fenceableName?: PeerName }): ClusterClient {

@@ -8,6 +8,9 @@
  *
  * While a request waits for memory that other connections hold, the connections whose clients have
  * stalled are closed. Groups within their share are exempt, unless the whole budget is in use.
+ *
+ * A request that waits for an unavailable PG is parked: it leaves these limits, and the memory that
+ * it retains counts against a second budget of the same size.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 
@@ -34,13 +37,22 @@ export interface Account {
   close(reason: string): void;
 }
 
+interface Waiter {
+  readonly account: Account;
+  readonly cost: number;
+  readonly start: () => void;
+}
+
 type Limit = "connection" | "group" | "share" | "process";
 
 export class MemoryBudget {
   readonly #clock: Clock;
   readonly #accounts = new Set<Account>();
-  /** A connection reads no further while its request waits, so it has at most one entry. */
-  readonly #waiting = new Map<Account, { readonly cost: number; readonly start: () => void }>();
+  readonly #closed = new WeakSet<Account>();
+  /** At most one new request per connection, and the parked requests that are resuming. */
+  readonly #waiting = new Set<Waiter>();
+  readonly #parkedBytesByGroup = new WeakMap<Group, number>();
+  #parkedBytes = 0;
   #usedBytes = 0;
   #timer: Timer | undefined;
 
@@ -52,14 +64,19 @@ export class MemoryBudget {
     return this.#usedBytes;
   }
 
+  get parkedBytes(): number {
+    return this.#parkedBytes;
+  }
+
   open(account: Account): void {
     this.#accounts.add(account);
   }
 
-  /** Cancels the account's waiting request. It must still release what it has acquired. */
+  /** Admits the account's waiting requests at once. They must release their memory unused. */
   close(account: Account): void {
     this.#accounts.delete(account);
-    if (this.#waiting.delete(account)) this.#admit();
+    this.#closed.add(account);
+    this.#admit();
   }
 
   /** If this returns false, call `wait`. */
@@ -72,13 +89,32 @@ export class MemoryBudget {
 
   /** Calls `start` in a microtask, once the memory has been acquired. */
   wait(account: Account, cost: number, start: () => void): void {
-    this.#waiting.set(account, { cost, start });
+    this.#waiting.add({ account, cost, start });
     this.#admit();
   }
 
   release(account: Account, cost: number): void {
     this.#add(account, -cost);
     if (this.#waiting.size > 0) this.#admit();
+  }
+
+  canPark({ group }: Account): boolean {
+    const groupBytes = this.#parkedBytesByGroup.get(group) ?? 0;
+    return groupBytes < MAX_GROUP_BYTES && this.#parkedBytes < MAX_PROCESS_BYTES;
+  }
+
+  /** Releases `cost`, waits for `until`, and acquires it again. Check `canPark` first. */
+  async park(account: Account, cost: number, retainedBytes: number, until: Promise<unknown>) {
+    this.#addParked(account, retainedBytes);
+    this.release(account, cost);
+    await until;
+    await new Promise<void>((resolve) => this.wait(account, cost, resolve));
+    this.#addParked(account, -retainedBytes);
+  }
+
+  #addParked({ group }: Account, bytes: number): void {
+    this.#parkedBytesByGroup.set(group, (this.#parkedBytesByGroup.get(group) ?? 0) + bytes);
+    this.#parkedBytes += bytes;
   }
 
   #add(account: Account, cost: number): void {
@@ -101,11 +137,13 @@ export class MemoryBudget {
     const fullGroups = new Set<Group>();
     let isFull = false;
     let isScarce = false;
-    for (const [account, { cost, start }] of this.#waiting) {
+    for (const waiter of this.#waiting) {
+      const { account, cost, start } = waiter;
       const limit = this.#findLimit(account, cost);
       const isReserved = account.usedBytes === 0 && cost <= RESERVED_BYTES;
-      if (isReserved || (limit === undefined && !isFull && !fullGroups.has(account.group))) {
-        this.#waiting.delete(account);
+      const fits = limit === undefined && !isFull && !fullGroups.has(account.group);
+      if (isReserved || fits || this.#closed.has(account)) {
+        this.#waiting.delete(waiter);
         this.#add(account, cost);
         queueMicrotask(start);
       } else if (limit === "group" || limit === "share") {

@@ -28,6 +28,10 @@ export const { checkResult, checkName } = createChecks(FS_SERVICE);
 
 export interface FileSystemEnvironment extends FencingEnvironment {
   readonly client: ObjectClient & Pick<ClusterClient, "list">;
+  /** Returns the names of the OSDs that are up and that `client` has lost its connection to. */
+  listDisconnectedOsds(): string[];
+  /** Whether a new connection to the named OSD completes its handshake in time. */
+  canConnect(osd: string, timeoutMs: number): Promise<boolean>;
   randomBytes(size: number): Uint8Array;
   /** Waits until `client` has the newest map, and returns its epoch. */
   syncMap(): Promise<Epoch>;

@@ -39,6 +39,8 @@ export class FileSystemConnection extends ServiceConnection {
     this.environment = {
       ...this.fencing,
       client,
+      listDisconnectedOsds: () => client.listDisconnectedOsds(),
+      canConnect: (osd, timeoutMs) => this.canConnect(osd, timeoutMs),
       randomBytes: options.randomBytes ?? randomBytes,
       syncMap: async () => {
         const { epoch } = await withRetries(zookeeper, async () => {

@@ -43,7 +43,7 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
       const signer = signerOf(exported);
       const ino = signer.verify(args.handle);
       if (ino === undefined) return { status: "BADHANDLE" };
-      const files = await exported.fileSystem();
+      const files = await exported.fileSystem(kind);
       // During a takeover, the client may have given up and the options may have changed.
       call.peer.signal.throwIfAborted();
       const callId = kind === "modify" ? identifyCall(call) : undefined;

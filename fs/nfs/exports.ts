@@ -2,7 +2,7 @@
  * The interface between the NFS protocol and the process that owns the file systems.
  *
  * If a promise rejects with anything but a FileError, the server closes the connection without a
- * reply, and the client retransmits its call.
+ * reply, and the client retransmits its call. After a PgUnavailableError, the server retries the call.
  */
 import type { FileSystem } from "../core/file-system.ts";
 
@@ -34,7 +34,7 @@ export interface Export {
   /** Any 64-bit value. It may be constant, because every write is durable before its reply. */
   readonly writeVerifier: bigint;
   /** Waits while the file system is being taken over. Rejects with STALE if it is removed. */
-  fileSystem(): FileSystem | Promise<FileSystem>;
+  fileSystem(access?: "read" | "modify"): FileSystem | Promise<FileSystem>;
   capacity(): Capacity | Promise<Capacity>;
 }
 

@@ -4,9 +4,15 @@
  * Each call acquires its memory in one step, because calls that hold some memory while they wait for
  * more could deadlock. A large record does so before it is received. A small record does so after it
  * has been decoded, when the size of its result is known.
+ *
+ * A call that needs an unavailable PG is parked and later run again. If too many are parked, it is
+ * dropped, and the client retransmits it. NFS3ERR_JUKEBOX would reach some applications as an error.
  */
+
+import { setMaxListeners } from "node:events";
 import { EMPTY_BYTES, transientBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import type { Account, Group, MemoryBudget } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
@@ -58,6 +64,8 @@ export class RpcConnection implements Account, Peer {
   #record = EMPTY_BYTES;
   #size = 0;
   #fragmentCount = 0;
+  /** The outages for which calls were dropped. */
+  readonly #dropReasons = new Set<string>();
   /** Set while a large record is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
   /** Set once no more calls are accepted. */
@@ -72,6 +80,7 @@ export class RpcConnection implements Account, Peer {
     this.#options = options;
     this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
     options.budget.open(this);
+    setMaxListeners(0, this.signal); // Each parked call adds one.
     this.signal.addEventListener("abort", () => this.#onClosed());
     this.#expectMark();
   }
@@ -178,6 +187,7 @@ export class RpcConnection implements Account, Peer {
     const { procedure, encodedArgs } = call;
     const { clock, observe, onFailure } = this.#options;
     try {
+      this.signal.throwIfAborted();
       const result = await procedure.run(call.args, call);
       this.signal.throwIfAborted();
       const reply = encodeResult(call.xid, procedure.result, result);
@@ -188,11 +198,35 @@ export class RpcConnection implements Account, Peer {
       );
       this.#replies.push(reply, cost);
     } catch (error) {
+      if (error instanceof PgUnavailableError) {
+        void this.#defer(call, cost, startedAtMs, error);
+        return;
+      }
       if (!this.signal.aborted) onFailure(call, error);
       // The outcome is unknown. The client reconnects and retransmits the call (invariant F3).
       this.close("a call failed");
       this.#release(cost);
     }
+  }
+
+  async #defer(call: Call, cost: number, startedAtMs: number, outage: PgUnavailableError) {
+    const { budget } = this.#options;
+    if (this.#closeReason === undefined && budget.canPark(this)) {
+      const retainedBytes = cost - (call.procedure.resultCost?.(call.args) ?? 0);
+      await budget.park(this, cost, retainedBytes, outage.untilAvailable(this.signal));
+      void this.#execute(call, cost, startedAtMs);
+    } else {
+      this.#release(cost);
+      void this.#closeAfter(outage);
+    }
+  }
+
+  /** A client retransmits as soon as it reconnects, and otherwise only after a minute or more. */
+  async #closeAfter({ message, untilAvailable }: PgUnavailableError): Promise<void> {
+    if (this.#dropReasons.has(message)) return;
+    this.#dropReasons.add(message);
+    await untilAvailable(this.signal);
+    this.close(`calls were dropped: ${message}`);
   }
 
   #acquire(cost: number, proceed: () => void): void {

@@ -12,26 +12,21 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import { NFS_GROUPS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
-import { encode, record, str, tryDecode } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { LeaderElection } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import { sortBySequence } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { CatalogExports } from "./export-table.ts";
+import { LinkCheck, nfsCandidate } from "./link-check.ts";
 import type { ExportContext } from "./served-export.ts";
 
 const POLL_MS = 1_000;
 /** A leader that cannot listen for this long yields to a server with another address. */
 const RESIGN_MS = 2_000;
-/** A leader also yields after this many unhealthy polls. Marking an OSD down normally takes fewer. */
+/** A leader also yields if it cannot read the catalog for this many polls. */
 const MAX_UNHEALTHY_POLLS = 20;
-/** Minimum interval between handovers caused by an unreachable OSD, which may affect all servers. */
-const OSD_RESIGN_INTERVAL_MS = 600_000;
-
-/** The data of an election znode. */
-export const nfsCandidate = versioned(1, record({ name: str, endpoint: str }));
 
 export interface OpenPort {
   /** Stops listening and closes all connections. */
@@ -58,13 +53,13 @@ export class GroupMember {
   readonly #candidates: MemberList;
   readonly #controllers: MemberList;
   readonly #poller: Poller;
+  readonly #linkCheck: LinkCheck;
   readonly #roleChanged = new Waiters();
   readonly #decided = new Latch();
   #term: { readonly exports: CatalogExports; readonly port: OpenPort } | undefined;
   #listenFailure: { readonly error: Error; readonly sinceMs: number } | undefined;
   #reconciling: Promise<void> | undefined;
   #unhealthyPollCount = 0;
-  #osdResignedAtMs = Number.NEGATIVE_INFINITY;
   #failedIds: readonly string[] = [];
   #isActive = false;
 
@@ -82,7 +77,17 @@ export class GroupMember {
       },
       onFailure: fail,
     });
-    const watchOptions = { client, onChange: this.#poller.wake, onFailure: fail };
+    this.#linkCheck = new LinkCheck({
+      ...options,
+      listCandidates: () => this.#listCandidates(),
+      listDisconnected: () => this.#listDisconnectedOsds(),
+      resign: (problem) => this.#resign(problem),
+    });
+    const onChange = (): void => {
+      this.#poller.wake();
+      this.#linkCheck.poller.wake();
+    };
+    const watchOptions = { client, onChange, onFailure: fail };
     this.#candidates = new MemberList({ ...watchOptions, path });
     this.#controllers = new MemberList({ ...watchOptions, path: PATHS.controller });
     this.#election = new LeaderElection({
@@ -127,6 +132,7 @@ export class GroupMember {
   /** Hands over. The port closes after the release, so a standby has no reason to fence. */
   async stop(): Promise<void> {
     this.#poller.stop();
+    this.#linkCheck.poller.stop();
     await this.#reconciling;
     await this.#term?.exports.release();
     await this.#endTerm();
@@ -164,19 +170,23 @@ export class GroupMember {
       environment.log.warn(`elected, but ${error.message}`);
     this.#listenFailure = error && (this.#listenFailure ?? { error, sinceMs: nowMs });
     const cannotListen = nowMs - (this.#listenFailure?.sinceMs ?? nowMs) >= RESIGN_MS;
-    const problem = error?.message ?? this.#findClusterProblem(nowMs);
+    const lacksCatalog = this.#canBeFenced && !this.exports?.isCurrent;
+    const problem = error?.message ?? (lacksCatalog ? "cannot read the catalog" : undefined);
     this.#unhealthyPollCount = problem === undefined ? 0 : this.#unhealthyPollCount + 1;
     if (problem !== undefined && (cannotListen || this.#unhealthyPollCount >= MAX_UNHEALTHY_POLLS))
       this.#resign(problem);
   }
 
-  #findClusterProblem(nowMs: number): string | undefined {
-    // Without a controller, a successor could not fence this server, and would serve nothing.
-    if (this.#controllers.members.size === 0) return undefined;
-    if (!this.exports?.isCurrent) return "cannot read the catalog";
-    if (nowMs - this.#osdResignedAtMs < OSD_RESIGN_INTERVAL_MS) return undefined;
-    const [osd] = this.exports.list().flatMap((each) => each.listDisconnectedOsds());
-    return osd && `cannot connect to ${osd}, which is up`;
+  /** Without a controller, a successor could not fence this server, and would serve nothing. */
+  get #canBeFenced(): boolean {
+    return this.#controllers.members.size > 0;
+  }
+
+  /** Returns the OSDs that could justify a handover. */
+  #listDisconnectedOsds(): string[] {
+    if (this.exports === undefined || !this.#canBeFenced) return [];
+    const ofTenures = this.exports.list().flatMap((each) => each.listDisconnectedOsds());
+    return [...new Set([...this.#options.environment.listDisconnectedOsds(), ...ofTenures])];
   }
 
   /** Does nothing unless the group has a server with another address. */
@@ -187,7 +197,6 @@ export class GroupMember {
     if (ownPath === undefined || this.#listCandidates().every((each) => each.endpoint === endpoint))
       return;
     environment.log.warn(`handing over to a standby: ${problem}`);
-    if (this.exports?.isCurrent) this.#osdResignedAtMs = environment.clock.nowMs();
     this.#deleteCandidate(ownPath);
   }
 

@@ -81,7 +81,10 @@ export class ServedExport implements Export {
     return this.#tenure?.listDisconnectedOsds() ?? [];
   }
 
-  fileSystem(): FileSystem | Promise<FileSystem> {
+  fileSystem(access: "read" | "modify" = "read"): FileSystem | Promise<FileSystem> {
+    // A call cannot be parked once it waits for the journal, so check before it starts.
+    if (access === "modify" || this.openFileSystem === undefined)
+      this.#tenure?.checkJournalAvailable();
     return this.openFileSystem ?? this.#waitForTenure();
   }
 

@@ -23,6 +23,7 @@ import { writeRecordCopy } from "../catalog/record-copy.ts";
 import { FileSystem } from "../core/file-system.ts";
 import { isStall } from "../store/objects.ts";
 import type { PageCache } from "../store/page-cache.ts";
+import { journalAddress } from "../store/schema.ts";
 
 /** A release that takes longer is abandoned. Less than the deadline of a process's shutdown. */
 const RELEASE_TIMEOUT_MS = 5_000;
@@ -87,6 +88,12 @@ export class Tenure {
 
   listDisconnectedOsds(): string[] {
     return this.#session.client.listDisconnectedOsds();
+  }
+
+  /** Throws a PgUnavailableError if the journal's PG is known to be unavailable. */
+  checkJournalAvailable(): void {
+    const outage = this.#session.client.findOutage(journalAddress(this.#record));
+    if (outage !== undefined) throw outage;
   }
 
   /** Renews the lease or ends the tenure, given the result of a read that began at `sentAtMs`. */

@@ -15,7 +15,7 @@ import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
-import { nfsCandidate } from "../../fs/server/group-member.ts";
+import { nfsCandidate } from "../../fs/server/link-check.ts";
 import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
 import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";

@@ -75,7 +75,16 @@ export class MemoryCluster {
     const close = async (): Promise<void> => {
       isClosed = true;
     };
-    return { name, client: { ...shared, operate, close, listDisconnectedOsds: () => [] } };
+    return {
+      name,
+      client: {
+        ...shared,
+        operate,
+        close,
+        findOutage: () => undefined,
+        listDisconnectedOsds: () => [],
+      },
+    };
   }
 }
 

@@ -4,6 +4,7 @@ import { expect, onTestFinished, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { epoch, type PeerName, type PoolId } from "../../../cluster/base/ids.ts";
+import type { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
@@ -30,6 +31,7 @@ export class ServerFixture extends ClientFixture {
   readonly deletedPools = new Set<PoolId>();
   /** The server that listens on each endpoint. */
   readonly ports = new Map<string, string>();
+  outage: PgUnavailableError | undefined;
   /** The OSDs that each server cannot connect to. */
   readonly disconnectedOsds = new Map<string, PeerName[]>();
   readonly fileSystems = new FileSystems(
@@ -104,10 +106,12 @@ export class ServerFixture extends ClientFixture {
       openLockClient: () => {
         const { name, client } = shared.openLockClient();
         const listDisconnectedOsds = () => this.disconnectedOsds.get(label) ?? [];
-        return { name, client: { ...client, listDisconnectedOsds } };
+        return { name, client: { ...client, findOutage: () => this.outage, listDisconnectedOsds } };
       },
       findPool: () => INDEX_POOL,
       randomBytes,
+      listDisconnectedOsds: () => [],
+      canConnect: async (osd) => !this.disconnectedOsds.get(label)?.some((each) => each === osd),
       syncMap: async () => epoch(1),
       ensurePools: async (_, name) => (name === undefined ? INDEX_POOL : DATA_POOL),
       listPools: () => [INDEX_POOL, DATA_POOL],

@@ -1,5 +1,6 @@
 import { describe, expect, test, vi } from "vitest";
 import { epoch, type PoolId, peerName } from "../../../cluster/base/ids.ts";
+import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import { LEASE_MS } from "../../../fs/catalog/record.ts";
 import { journalAddress, ROOT_INO } from "../../../fs/store/schema.ts";
 import { FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
@@ -120,15 +121,20 @@ describe("failover", () => {
     expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(35_000);
   });
 
-  test("a leader that is cut off from one OSD yields, but not for a short outage", async () => {
+  test("a leader that is cut off from one OSD yields to a standby that can reach it", async () => {
     const { fixture, first, ino } = await startServing();
     const second = await fixture.addServer("b");
-    for (const osds of [[peerName("osd.1")], [], [peerName("osd.1")]]) {
-      fixture.disconnectedOsds.set("a", osds);
-      await fixture.advanceClock(15_000);
-    }
-    expect(first.member.isActive).toBe(true);
-    expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(12_000);
+    fixture.disconnectedOsds.set("a", [peerName("osd.1")]);
+    expect(await measureTakeoverMs(fixture, second, ino)).toBeLessThan(6_000);
+    expect(first.member.isActive).toBe(false);
+  });
+
+  test("a leader starts reads but no changes while the journal's PG is unavailable", async () => {
+    const { fixture, first } = await startServing();
+    const served = await fixture.find(first);
+    fixture.outage = new PgUnavailableError("the PG is not active", async () => {});
+    expect(() => served?.fileSystem("modify")).toThrow(PgUnavailableError);
+    expect(served?.fileSystem("read")).toBe(served?.openFileSystem);
   });
 
   test("a leader does not yield while there is no controller to fence it", async () => {
@@ -140,14 +146,12 @@ describe("failover", () => {
     expect(first.member.isActive).toBe(true);
   });
 
-  test("servers that are all cut off from one OSD yield only once in ten minutes", async () => {
+  test("a leader does not yield if the standby cannot reach the OSD either", async () => {
     const { fixture, cluster } = await startServing();
     await fixture.addServer("b");
     for (const name of ["a", "b"]) fixture.disconnectedOsds.set(name, [peerName("osd.1")]);
-    await fixture.advanceClock(590_000);
-    expect(cluster.blocklist.size).toBe(2);
-    await fixture.advanceClock(120_000);
-    expect(cluster.blocklist.size).toBe(4);
+    await fixture.advanceClock(60_000);
+    expect(cluster.blocklist.size).toBe(0);
   });
 
   test("a successor does not replace a lost journal with an empty one", async () => {

@@ -3,10 +3,27 @@ import type { Mutant } from "../mutant.ts";
 const ACCESS = "test/block/nbd/access.test.ts";
 const TRANSMISSION = "test/block/nbd/transmission.test.ts";
 const RECONNECT = "test/block/nbd/reconnect.test.ts";
+const UNAVAILABLE = "test/block/nbd/unavailable-pg.test.ts";
 const EXPORTS = "block/nbd/exports.ts";
 const NEGOTIATION = "block/nbd/negotiation.ts";
 
 export const NBD_MUTANTS: readonly Mutant[] = [
+  {
+    name: "nbd/overtakes-parked-write",
+    invariant: "B1: a new connection's requests follow the parked writes that they overlap.",
+    file: "block/nbd/transmission.ts",
+    find: "this.#olderWrites.add(write)",
+    replace: "this.#olderWrites.delete(write)",
+    killedBy: { test: UNAVAILABLE, title: "only where it overlaps" },
+  },
+  {
+    name: "nbd/parked-write-after-other-server",
+    invariant: "B1: a parked write is dropped once another server may have written.",
+    file: "block/nbd/transmission.ts",
+    find: "writable.length > 1",
+    replace: "writable.length > 2",
+    killedBy: { test: UNAVAILABLE, title: "of another server" },
+  },
   {
     name: "nbd/plaintext-beyond-loopback",
     invariant: "B6: a server without TLS listens only on loopback.",

@@ -10,7 +10,12 @@ import { DATA_POOL } from "../../gateway/store/fake-cluster.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
-import { type Backend, FullCluster, waitForCatalog } from "../volumes/backend.ts";
+import {
+  type Backend,
+  type ClusterOptions,
+  FullCluster,
+  waitForCatalog,
+} from "../volumes/backend.ts";
 import { MemoryBackend } from "../volumes/memory-backend.ts";
 
 const HEARTBEAT_MS = 200;
@@ -32,8 +37,8 @@ export interface FileBackend extends Omit<Backend, "open"> {
 
 /** Runs the production connection and election. */
 export class FullFileCluster extends FullCluster implements FileBackend {
-  constructor(simulation: Simulation, streams: SimStreamNetwork) {
-    super(simulation, streams, { service: FS_SERVICE });
+  constructor(simulation: Simulation, streams: SimStreamNetwork, options?: ClusterOptions) {
+    super(simulation, streams, { ...options, service: FS_SERVICE });
   }
 
   async connect(env: SimEnv<never>, newId: () => string): Promise<Connection> {
@@ -66,6 +71,8 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
     const environment: FileSystemEnvironment = {
       ...this.openFencing(env, { log: env.log, newId }),
       randomBytes: (size) => randomBytes(env.prng, size),
+      listDisconnectedOsds: () => [],
+      canConnect: async () => true,
       syncMap: async () => epoch(0),
       ensurePools: async () => DATA_POOL,
       listPools: () => [DATA_POOL],

@@ -16,7 +16,6 @@ import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import {
   CONTROLLER,
   type OsdNode,
-  type OsdNodeOptions,
   SINGLE_MONITOR,
   startSingleMonitorCluster,
 } from "../cluster/daemons.ts";
@@ -30,6 +29,8 @@ import type { SimStreamNetwork } from "../engine/stream-network.ts";
 const OSD_FAULTS: readonly OsdFault[] = ["osdPartition", "outage", "staggeredCrash", "isolation"];
 const PG_COUNT = 8;
 const RETRY_MS = 300;
+
+export type ClusterOptions = NonNullable<Parameters<typeof startSingleMonitorCluster>[2]>;
 
 export interface Connection {
   readonly volumes: Volumes;
@@ -67,7 +68,7 @@ export class FullCluster implements Backend {
   constructor(
     simulation: Simulation,
     streams: SimStreamNetwork,
-    options: Partial<Pick<OsdNodeOptions, "wrapHandler">> & { readonly service?: Service } = {},
+    options: ClusterOptions & { readonly service?: Service } = {},
   ) {
     this.#simulation = simulation;
     this.streams = streams;
