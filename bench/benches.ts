@@ -7,6 +7,7 @@ import { expansionBench } from "./cluster/expansion.ts";
 import { filesBench } from "./cluster/files.ts";
 import { growthBench } from "./cluster/growth.ts";
 import { healingBench } from "./cluster/healing.ts";
+import { isolationBench } from "./cluster/isolation.ts";
 import { paxosBench } from "./cluster/paxos.ts";
 import { peersBench } from "./cluster/peers.ts";
 import { reclaimBench } from "./cluster/reclaim.ts";
@@ -49,6 +50,7 @@ export const BENCHES: readonly Bench[] = [
   swiftBench,
   volumesBench,
   filesBench,
+  isolationBench,
   tlsBench,
   encryptionBench,
   budgetBench,
