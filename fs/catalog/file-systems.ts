@@ -3,6 +3,7 @@ import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import { withFailFast } from "../../cluster/client/fencing.ts";
 import { type ListCursor, listedFraction } from "../../cluster/client/list-page.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import { readUsage } from "../store/journal.ts";
@@ -102,9 +103,9 @@ export class FileSystems {
     return await this.catalog.require({ name: checkName("file system", name) });
   }
 
-  /** Reads the usage counters, with one request. */
+  /** Reads the usage counters, with one request. Does not wait for an unavailable PG. */
   measure(record: FileSystemRecord): Promise<Counters> {
-    return readUsage(this.#environment.client, record);
+    return readUsage(withFailFast(this.#environment.client), record);
   }
 
   /** The changes apply to new mounts at once, and to other calls within LEASE_MS. */

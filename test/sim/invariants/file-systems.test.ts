@@ -25,6 +25,8 @@ describe("F1", () => {
     ["reloaded", 0],
   ])("no reply reveals a %s change before it is durable", (_, cacheBytes) =>
     runScript(async ({ world, mount, hold }) => {
+      // The check reads a shard only once a checkpoint has listed it.
+      await world.sleep(SETTLE_MS);
       const release = hold(writesTo("journal"));
       const calls = [mount.remove(at("c"))];
       await world.sleep(100);
