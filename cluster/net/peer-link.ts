@@ -47,6 +47,8 @@ export class PeerLink<Message> {
   #backoffTimer: Timer | undefined;
   #openedAtMs = 0;
   #failureCount = 0;
+  /** Why the last attempt failed, until a connection opens. */
+  #lastFailure: string | undefined;
   #stopError: ClusterError | undefined;
 
   constructor(options: PeerLinkOptions<Message>) {
@@ -102,6 +104,7 @@ export class PeerLink<Message> {
   /** Called by the owner of the connection that `open` returned. */
   opened(connection: Connection<Message>): void {
     if (this.#stopError !== undefined || connection !== this.#connection) return;
+    this.#lastFailure = undefined;
     this.#openedAtMs = this.#options.clock.nowMs();
     this.flushQueue();
   }
@@ -159,7 +162,8 @@ export class PeerLink<Message> {
     const deadlineMs = clock.nowMs() + timeoutMs;
     const failRequest = (code: "CANCELLED" | "TIMEOUT"): void => {
       this.#dequeue(queued);
-      queued.fail(new ClusterError(code, `request to ${peer} was not sent: not connected yet`));
+      const reason = this.#lastFailure ?? "not connected yet";
+      queued.fail(new ClusterError(code, `request to ${peer} was not sent: ${reason}`));
     };
     const abort = (): void => failRequest("CANCELLED");
     const timer = clock.after(timeoutMs, () => failRequest("TIMEOUT"));
@@ -237,6 +241,7 @@ export class PeerLink<Message> {
       MIN_BACKOFF_MS * 2 ** Math.min(this.#failureCount, 10),
     );
     this.#failureCount += 1;
+    this.#lastFailure = reason;
     const jitteredMs = backoffMs * (0.5 + randomFloat(this.#options.prng) / 2);
     this.#backoffTimer = this.#options.clock.after(jitteredMs, () => this.#startDial());
     const { peer, address } = this.#options;

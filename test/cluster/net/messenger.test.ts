@@ -78,6 +78,17 @@ test("rejects a peer with a different cluster key before any handler runs", asyn
   expect([...b.events, ...intruder.events]).toEqual([]);
 });
 
+test("reports a peer with wire version 5, also if a request times out during the backoff", async () => {
+  const old = fixture.member(B, { minVersion: 4, maxVersion: 5 });
+  await fixture.runUntilSettled(old.messenger.listen("b:6801"));
+  a.messenger.route(B, "b:6801");
+  for (const timeoutMs of [5_000, 1]) {
+    const failure = a.messenger.request(B, note("hello"), { timeoutMs }).catch(String);
+    expect(await fixture.runUntilSettled(failure)).toContain("no common protocol version");
+  }
+  expect(old.events).toEqual([]);
+});
+
 test("rejects a different peer at the expected address", async () => {
   const other = peerName("osd.7");
   a.messenger.route(other, B_ADDRESS);
