@@ -54,6 +54,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   },
   "Administration:": {
     cluster: async () => (await import("./commands/cluster/cluster.ts")).registerCluster,
+    check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
     auth: async () => (await import("./commands/auth/auth.ts")).registerAuth,
     config: async () => (await import("./commands/cluster/config.ts")).registerConfig,
     undo: async () => (await import("./commands/map/undo.ts")).registerUndo,

@@ -5,16 +5,14 @@
  * Failures are reported like those of a gateway's background jobs.
  */
 
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { CREDENTIALS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
@@ -45,9 +43,10 @@ export class SnapshotScheduler {
   #changedZxid: Promise<number> | undefined;
   #failingSinceMs: number | undefined;
   readonly #alert: AlertReporter;
-  #osds: ClusterClient | undefined;
+  readonly #openOsds: () => Promise<ClusterClient>;
 
-  constructor(context: LeaderJobContext) {
+  constructor(context: LeaderJobContext, openOsds: () => Promise<ClusterClient>) {
+    this.#openOsds = openOsds;
     this.#context = context;
     this.#alert = new AlertReporter(context);
     this.#run().catch(context.fail);
@@ -56,7 +55,6 @@ export class SnapshotScheduler {
   stop(): void {
     this.#isStopped = true;
     this.#stopWaiters.wakeAll();
-    this.#osds?.close().catch(this.#context.fail);
     this.#alert.clear();
   }
 
@@ -131,27 +129,8 @@ export class SnapshotScheduler {
     this.#changedZxid = undefined;
   };
 
-  /** The client is loaded and created on first use, which keeps it out of a monitor's startup. */
   async #openPool(pool: PoolId): Promise<SnapshotPool> {
-    const { client, keyring, log, fail } = this.#context;
-    const { ClusterClient } = await import("../../cluster/client/cluster-client.ts");
-    if (this.#isStopped) throw new ClusterError("INTERRUPTED", "the controller has stepped down");
-    const osds: ClusterClient =
-      this.#osds ??
-      new ClusterClient({
-        client,
-        clock: client.clock,
-        log,
-        attach: (handler) => createClientMessenger(keyring, { registry: clientRegistry, handler }),
-        // The next attempt creates a new client, and reports the error if it persists.
-        onFailure: () => {
-          this.#osds = undefined;
-          osds.close().catch(fail);
-        },
-      });
-    this.#osds = osds;
-    await osds.ready();
-    return new SnapshotPool(osds, pool);
+    return new SnapshotPool(await this.#openOsds(), pool);
   }
 
   #reportFailure(error: Error, attemptAtMs: number): void {

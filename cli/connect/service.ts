@@ -21,7 +21,7 @@ export interface ServiceSession<Connection> {
   readonly progress: DelayedProgress;
 }
 
-export function withService<C extends ServiceConnection, T>(
+export function withService<C extends Pick<ServiceConnection, "client" | "close">, T>(
   flags: MapFlags,
   commandName: string,
   Connection: new (options: ConnectionOptions) => C,

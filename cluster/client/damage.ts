@@ -44,7 +44,6 @@ export interface Finding {
 export interface ObjectBackup {
   readonly createdMs: number;
   readonly rows: readonly OmapEntry[];
-  readonly attributes: ReadonlyMap<string, Uint8Array>;
 }
 
 export interface CheckContext {

@@ -2,7 +2,7 @@
 
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
-import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
+import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { HttpPort } from "../../../cluster/runtime/http-port.ts";
@@ -94,7 +94,7 @@ async function run(flags: Flags): Promise<void> {
       listen,
       ...(advertise !== undefined && { advertise }),
       sessionTimeoutMs: sessionTimeout,
-      startLeaderJob: (context) => new SnapshotScheduler(context),
+      startLeaderJob: (context) => new BackupJobs(context),
     });
     const { address, client } = running;
     const httpAddress = await openHttp(flags.http, running, foreground);

@@ -1,7 +1,7 @@
 /** `kelp monitor`: runs a monitor, prepares one to rejoin its ensemble, or changes the members. */
 
 import { Argument, type Command, InvalidArgumentError } from "commander";
-import { SnapshotScheduler } from "../../../admin/backup/snapshot-scheduler.ts";
+import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
@@ -158,7 +158,7 @@ function runController(
       keyring: await openMonitorKeyring(cfg, clusterKeyFile),
       listen: formatAddress(controller.host, controller.port),
       ...(advertised && { advertise: formatAddress(advertised.host, advertised.port) }),
-      startLeaderJob: (context) => new SnapshotScheduler(context),
+      startLeaderJob: (context) => new BackupJobs(context),
     });
     const { address, client } = current;
     options.log.info(`controller listening on ${address}`);

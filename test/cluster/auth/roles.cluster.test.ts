@@ -4,6 +4,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { epoch, osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import { ROLES, type Role } from "../../../cluster/base/principal.ts";
 import type { ControllerAccess } from "../../../cluster/coordination/client-messenger.ts";
+import { updateDamageList } from "../../../cluster/coordination/damage-list.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
 import * as paths from "../../../cluster/coordination/paths.ts";
 import { epochRecord } from "../../../cluster/map/epoch-record.ts";
@@ -76,10 +77,12 @@ describe("znodes", () => {
   const ACCESS: Record<string, readonly [string, string, string?]> = {
     agent: [OWNERS, OWNERS],
     auth: [EVERYONE, OWNERS],
+    backup: [OWNERS, OWNERS],
     build: [OWNERS, OWNERS],
     cluster: [EVERYONE, OWNERS],
     config: [EVERYONE, OWNERS],
     controller: [EVERYONE, OWNERS],
+    damage: [OWNERS, OWNERS],
     dashboard: [GATEWAYS, OWNERS],
     event: [OWNERS, OWNERS],
     gateway: [GATEWAYS, GATEWAYS],
@@ -101,6 +104,7 @@ describe("znodes", () => {
     "nfs-group": [NFS_SERVERS, NFS_SERVERS],
     osd: [OSDS, OSDS],
     recoveries: [EVERYONE, OWNERS],
+    repair: [OWNERS, OWNERS],
     "sign-in": [OWNERS, OWNERS],
     token: [OWNERS, OWNERS],
     user: [GATEWAYS, OWNERS],
@@ -132,6 +136,19 @@ describe("znodes", () => {
     expect(await who((client) => client.setData(path, data))).toBe(writers);
     expect(await who((client) => createAndDelete(client, path))).toBe(creators);
     expect(await who((client) => client.setAcl(path, owner.aclFor(path)))).toBe(OWNERS);
+  });
+
+  test.each(paths.SERVICE_ROLES)("only the %s role can write its damage list", async (role) => {
+    const update = ({ client }: ControllerAccess) =>
+      updateDamageList(client, role, (entries) => [
+        ...entries,
+        { subject: `${entries.length}`, message: "" },
+      ]);
+    expect(await rolesThatCan("NOAUTH", update)).toBe(`${OWNERS} ${role}`);
+    expect(
+      await rolesThatCan("NOAUTH", ({ client }) => createAndDelete(client, paths.damagePath(role))),
+    ).toBe(OWNERS);
+    await updateDamageList(cluster.owner.client, role, () => []);
   });
 
   test("issuing an nbd credential creates its znodes and restores their ACLs", async () => {

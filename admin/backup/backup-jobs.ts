@@ -1,0 +1,108 @@
+/** Runs the automatic backups for as long as its controller is the active one. */
+import { ClusterError } from "../../cluster/base/error.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
+import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import { formatSubject } from "../../cluster/client/damage.ts";
+import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
+import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
+import { clientRegistry } from "../../cluster/message/osd-op.ts";
+import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
+import type { CatalogCopier } from "./catalog-copier.ts";
+import { SnapshotScheduler } from "./snapshot-scheduler.ts";
+
+/** The pause between copies of a catalog is ten times the last one's duration, within these bounds. */
+const PAUSE_FACTOR = 10;
+const MIN_PAUSE_MS = 2_000;
+const MAX_PAUSE_MS = 10_000;
+/** Failures that last this long raise CATALOG_BACKUP_STALE. */
+const MAX_OVERDUE_MS = 5 * 60_000;
+
+export class BackupJobs {
+  readonly #context: LeaderJobContext;
+  readonly #snapshots: SnapshotScheduler;
+  readonly #stopWaiters = new Waiters();
+  #isStopped = false;
+  #osds: ClusterClient | undefined;
+
+  constructor(context: LeaderJobContext) {
+    this.#context = context;
+    this.#snapshots = new SnapshotScheduler(context, this.#openOsds);
+    this.#copyCatalogs().catch(context.fail);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#stopWaiters.wakeAll();
+    this.#snapshots.stop();
+    this.#osds?.close().catch(this.#context.fail);
+  }
+
+  /** Each source has its own loop, so that an unavailable PG delays only its own backup. */
+  async #copyCatalogs(): Promise<void> {
+    await this.#pause(MIN_PAUSE_MS);
+    if (this.#isStopped) return;
+    const { BACKUP_SOURCES, CatalogCopier } = await import("./catalog-copier.ts");
+    const context = { ...this.#context, openOsds: this.#openOsds };
+    const loops = BACKUP_SOURCES.map((source) => {
+      const alert = new AlertReporter({
+        ...context,
+        name: `${context.name}.${source.subject.name}`,
+      });
+      return this.#runCopier(
+        new CatalogCopier(source, context),
+        formatSubject(source.subject),
+        alert,
+      );
+    });
+    await Promise.all(loops);
+  }
+
+  async #runCopier(copier: CatalogCopier, title: string, alert: AlertReporter): Promise<void> {
+    const { clock } = this.#context.client;
+    for (let lastSuccessMs = clock.nowMs(); !this.#isStopped; ) {
+      const startMs = clock.nowMs();
+      try {
+        await copier.update();
+        lastSuccessMs = clock.nowMs();
+        alert.clear();
+      } catch (error) {
+        // Less trusted daemons write the sources, so no error may end the controller.
+        const details = [`${title}: ${error instanceof Error ? error.message : error}`];
+        if (clock.nowMs() - lastSuccessMs >= MAX_OVERDUE_MS) {
+          alert.raise({ code: "CATALOG_BACKUP_STALE", count: 1, details });
+        }
+      }
+      const pauseMs = Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * (clock.nowMs() - startMs));
+      await this.#pause(Math.min(pauseMs, MAX_PAUSE_MS));
+    }
+    alert.clear();
+  }
+
+  async #pause(durationMs: number): Promise<void> {
+    if (!this.#isStopped)
+      await this.#stopWaiters.waitWithTimeout(this.#context.client.clock, durationMs);
+  }
+
+  /** The client is loaded and created on first use, which keeps it out of a monitor's startup. */
+  readonly #openOsds = async (): Promise<ClusterClient> => {
+    const { client, keyring, log, fail } = this.#context;
+    const { ClusterClient } = await import("../../cluster/client/cluster-client.ts");
+    if (this.#isStopped) throw new ClusterError("INTERRUPTED", "the controller has stepped down");
+    const osds: ClusterClient =
+      this.#osds ??
+      new ClusterClient({
+        client,
+        clock: client.clock,
+        log,
+        attach: (handler) => createClientMessenger(keyring, { registry: clientRegistry, handler }),
+        // The next attempt creates a new client, and reports the error if it persists.
+        onFailure: () => {
+          this.#osds = undefined;
+          osds.close().catch(fail);
+        },
+      });
+    this.#osds = osds;
+    await osds.ready();
+    return osds;
+  };
+}

@@ -1,0 +1,157 @@
+/** Keeps the backup of a catalog or of the key store up to date (invariant C13). */
+
+import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
+import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { formatBytes } from "../../cluster/base/format.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { ReportDamage, Subject } from "../../cluster/client/damage.ts";
+import { createDamageReporter } from "../../cluster/client/damage-reports.ts";
+import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
+import { isMissing, REQUIRE_OBJECT } from "../../cluster/client/required-object.ts";
+import { findPool } from "../../cluster/client/service-pools.ts";
+import type { ServiceRole } from "../../cluster/coordination/paths.ts";
+import { isInLostPg } from "../../cluster/map/lost-pgs.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { formatVersion } from "../../cluster/message/object-version.ts";
+import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
+import { decode } from "../../cluster/wire/codec.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { FS_SERVICE } from "../../fs/catalog/environment.ts";
+import { masterKeyRecord } from "../../gateway/store/key-store.ts";
+import { readRecordedPools } from "../../gateway/store/pools.ts";
+import { ROOT_OBJECTS, rootSubject } from "../../gateway/store/roots.ts";
+import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
+import {
+  decodeBackup,
+  isComplete,
+  loadBackup,
+  type StoredBackup,
+  storeBackup,
+} from "./catalog-backup.ts";
+
+/** Monitors hold the backups in memory. */
+const MAX_BACKUP_BYTES = 32 << 20;
+const MAX_BACKUP_ROWS = 200_000;
+const PAGE_SIZE = 1_000;
+const TIMEOUT_MS = 10_000;
+
+export interface BackupSource {
+  readonly subject: Subject;
+  readonly role: ServiceRole;
+  readonly object: string;
+  findPool(map: OsdMap, client: ZooKeeperClient): Promise<PoolId | undefined>;
+}
+
+export const BACKUP_SOURCES: readonly BackupSource[] = [
+  ...ROOT_OBJECTS.map(
+    (object): BackupSource => ({
+      subject: rootSubject(object),
+      role: "gateway",
+      object,
+      findPool: async (_, client) => (await readRecordedPools(client))?.index,
+    }),
+  ),
+  {
+    subject: { kind: "catalog", name: "volumes" },
+    role: "nbd",
+    object: CATALOG_OBJECT,
+    findPool: async (map) => findPool(BLOCK_SERVICE, map),
+  },
+  {
+    subject: { kind: "catalog", name: "file-systems" },
+    role: "nfs",
+    object: CATALOG_OBJECT,
+    findPool: async (map) => findPool(FS_SERVICE, map),
+  },
+];
+
+export interface CopierContext extends Pick<LeaderJobContext, "client" | "log" | "map"> {
+  readonly openOsds: () => Promise<Pick<ClusterClient, "operate">>;
+}
+
+export class CatalogCopier {
+  readonly #source: BackupSource;
+  readonly #context: CopierContext;
+  readonly #reportDamage: ReportDamage;
+  /** `version` is that of the object when it was last copied. */
+  #known:
+    | { readonly pool: PoolId; readonly stored: StoredBackup; readonly version?: string }
+    | undefined;
+
+  constructor(source: BackupSource, context: CopierContext) {
+    this.#source = source;
+    this.#context = context;
+    this.#reportDamage = createDamageReporter({ ...context, role: source.role });
+  }
+
+  /** Copies the object if it has changed, unless it is missing or may have lost entries. */
+  async update(): Promise<void> {
+    const { client } = this.#context;
+    const { subject, object } = this.#source;
+    const map = this.#context.map();
+    const pool = map && (await this.#source.findPool(map, client));
+    if (pool === undefined || !map?.pools.has(pool)) return;
+    const address = { pool, object };
+    if (this.#known?.pool !== pool)
+      this.#known = { pool, stored: await loadBackup(client, address) };
+    const { stored } = this.#known;
+    const stat = await this.#read(address, { type: "stat" });
+    if (stat?.type !== "stat") {
+      if (isComplete(stored)) this.#reportDamage(subject, `object ${object} is missing`);
+      return;
+    }
+    const version = formatVersion(stat.version);
+    if (version === this.#known.version) return;
+    const rows = await this.#readRows(address);
+    if (isComplete(stored) && isInLostPg(this.#context.map() ?? map, pool, object)) {
+      throw new ClusterError("UNAVAILABLE", "its PG was declared lost; run kelp check");
+    }
+    if (subject.kind === "key-store" && lacksKeys(rows, decodeBackup(stored)?.rows ?? [])) {
+      this.#reportDamage(subject, "master keys are missing");
+      return;
+    }
+    // After a failure, the state of the znodes is unknown.
+    this.#known = undefined;
+    this.#known = { pool, version, stored: await storeBackup(client, stored, rows) };
+  }
+
+  /** Pages can be of different versions. The next update then sees a change, and reads them again. */
+  async #readRows(address: ObjectAddress): Promise<OmapEntry[]> {
+    const rows: OmapEntry[] = [];
+    for (let size = 0, from = EMPTY_BYTES; ; ) {
+      const page = await this.#read(address, { type: "getRange", from, limit: PAGE_SIZE });
+      if (page?.type !== "rows") throw new ClusterError("UNAVAILABLE", "the object is missing");
+      for (const row of page.rows) {
+        rows.push(row);
+        size += row.key.byteLength + row.value.byteLength;
+        from = successorOf(row.key);
+      }
+      if (size > MAX_BACKUP_BYTES || rows.length > MAX_BACKUP_ROWS) {
+        const limit = `${formatBytes(MAX_BACKUP_BYTES)} or ${MAX_BACKUP_ROWS} entries`;
+        throw new ClusterError("OVERLOADED", `the object exceeds ${limit}`);
+      }
+      if (page.isComplete) return rows;
+    }
+  }
+
+  /** Returns undefined if the object is missing. */
+  async #read(address: ObjectAddress, step: ObjectStep) {
+    const osds = await this.#context.openOsds();
+    const result = await osds.operate(address, [...REQUIRE_OBJECT, step], {
+      timeoutMs: TIMEOUT_MS,
+    });
+    if (result.type === "done") return result.results.at(-1);
+    if (isMissing(result)) return undefined;
+    throw new ClusterError("REMOTE_FAILED", result.failure.detail);
+  }
+}
+
+/** Versions of master keys are never removed, so a missing one is damage. */
+function lacksKeys(current: readonly OmapEntry[], backup: readonly OmapEntry[]): boolean {
+  const listVersions = ({ value }: OmapEntry) =>
+    decode(masterKeyRecord, value).versions.map(({ id }) => id);
+  const present = new Set(current.flatMap(listVersions));
+  return backup.flatMap(listVersions).some((id) => !present.has(id));
+}

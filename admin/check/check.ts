@@ -1,0 +1,228 @@
+/**
+ * `kelp check`: runs the checkers of all services, and records the outcome for `kelp health`.
+ * Findings are passed on as they appear, so memory use does not depend on their number.
+ */
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { CheckClient, type CheckClientOptions } from "../../cluster/client/check-client.ts";
+import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import {
+  type CheckContext,
+  type Checker,
+  type Finding,
+  formatSubject,
+  isUnavailable,
+  type Subject,
+} from "../../cluster/client/damage.ts";
+import {
+  type DamageEntry,
+  MAX_DAMAGE_ENTRIES,
+  updateDamageList,
+} from "../../cluster/coordination/damage-list.ts";
+import type { ServiceRole } from "../../cluster/coordination/paths.ts";
+import { isInLostPg } from "../../cluster/map/lost-pgs.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
+import { pgEntries } from "../../cluster/map/pg-table.ts";
+import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
+import type { Command } from "../../cluster/message/command.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { decodeBackup, loadBackup } from "../backup/catalog-backup.ts";
+
+const CATALOG_NAMES = { gateway: "buckets", nbd: "volumes", nfs: "file-systems" } as const;
+
+export interface CheckAccess {
+  readonly zookeeper: ZooKeeperClient;
+  readonly client: CheckClientOptions["client"] & Pick<ClusterClient, "commandPg">;
+  readonly controller: {
+    execute(command: Command): Promise<unknown>;
+    audit(text: string): Promise<void>;
+  };
+  readonly checkers: ReadonlyMap<ServiceRole, Checker>;
+}
+
+export interface CheckOptions extends Pick<CheckContext, "report" | "signal"> {
+  /** Also reports what depends on this PG, and checks only the service that uses its pool. */
+  readonly pg?: PgId | undefined;
+  /** `activity` is for example "Checking bucket photos". */
+  readonly onProgress: (activity: string, itemCount: number) => void;
+}
+
+/** The number of findings in each state, and of those that a repair would act on. */
+export type FindingCounts = Record<Finding["state"] | "repairable", number>;
+
+export interface CheckSummary extends FindingCounts {
+  /** False if some data could not be examined, so that there may be more damage. */
+  readonly isComplete: boolean;
+  /** The PGs that had been declared lost. */
+  readonly lostPgs: readonly string[];
+}
+
+export async function checkCluster(
+  access: CheckAccess,
+  options: CheckOptions,
+): Promise<CheckSummary> {
+  return await new CheckPass(access, options).run();
+}
+
+export function isCatalog({ kind }: Subject): boolean {
+  return kind === "catalog" || kind === "key-store";
+}
+
+export interface Outcome extends FindingCounts {
+  /** The message of the first damaged finding. */
+  message?: string;
+}
+
+/** One pass over the subjects. Its client remembers unavailable PGs and corrupt objects. */
+export class CheckPass {
+  readonly client: CheckClient;
+  readonly context: CheckContext;
+  /** The map at the start. Losses that are declared later need another check. */
+  readonly map: OsdMap;
+  readonly counts = createCounts();
+  readonly #access: CheckAccess;
+  readonly #options: CheckOptions;
+  #progress = { activity: "Checking", itemCount: 0 };
+
+  constructor(
+    access: CheckAccess,
+    options: CheckOptions,
+    map = assertDefined(access.client.map, "the cluster map"),
+  ) {
+    const { zookeeper } = access;
+    const { pg, signal } = options;
+    this.#access = access;
+    this.#options = options;
+    this.map = map;
+    this.client = new CheckClient({ client: access.client, clock: zookeeper.clock, signal });
+    const isSelected = (pool: PoolId, object: string): boolean =>
+      pool === pg?.pool && this.client.locate(pool, object).seed === pg.seed;
+    this.context = {
+      client: this.client,
+      signal,
+      isSelected: pg && isSelected,
+      isLost: (pool, object) => isInLostPg(map, pool, object),
+      readBackup: async (address) => decodeBackup(await loadBackup(zookeeper, address)),
+      report: (finding) => {
+        countFinding(this.counts, finding);
+        options.report(finding);
+      },
+      onProgress: (count) => {
+        this.#progress.itemCount += count;
+        options.onProgress(this.#progress.activity, this.#progress.itemCount);
+      },
+    };
+  }
+
+  /** Checks every subject with `check`, and updates the health checks. */
+  async run(check = this.checkSubject): Promise<CheckSummary> {
+    const { pg } = this.#options;
+    const { map, counts } = this;
+    const application = pg && map.poolSettings.get(pg.pool)?.application;
+    for (const [role, checker] of this.#access.checkers) {
+      if (pg === undefined || application === APPLICATION_BY_ROLE[role])
+        await this.#checkService(role, checker, check);
+    }
+    const lost = pg === undefined ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
+    const isComplete = counts.unavailable === 0 && (await this.#areActive(lost));
+    if (isComplete && counts.repairable === 0 && lost.length > 0) {
+      await this.#access.controller.execute({ type: "lostPgsClear", epoch: map.epoch });
+    }
+    return { ...counts, isComplete, lostPgs: lost.map(formatPgId) };
+  }
+
+  async *listSubjects(role: ServiceRole, checker: Checker): AsyncGenerator<Subject> {
+    try {
+      yield* checker.listSubjects(this.context);
+    } catch (error) {
+      this.context.report(this.toFinding({ kind: "catalog", name: CATALOG_NAMES[role] }, error));
+    }
+  }
+
+  readonly checkSubject = async (
+    checker: Checker,
+    subject: Subject,
+    overrides: Partial<CheckContext> = {},
+  ): Promise<Outcome> => {
+    const outcome: Outcome = createCounts();
+    const report = (finding: Finding): void => {
+      countFinding(outcome, finding);
+      if (finding.state === "damaged") outcome.message ??= finding.message;
+      this.context.report(finding);
+    };
+    this.startActivity(`Checking ${formatSubject(subject)}`);
+    try {
+      await checker.check(subject, { ...this.context, ...overrides, report });
+    } catch (error) {
+      report(this.toFinding(subject, error));
+    }
+    return outcome;
+  };
+
+  startActivity(activity: string): void {
+    this.context.signal.throwIfAborted();
+    this.#progress = { activity, itemCount: 0 };
+    this.context.onProgress(0);
+  }
+
+  /** Any failure leaves the subject unverified, but must not hide the damage of other subjects. */
+  toFinding(subject: Subject, error: unknown): Finding {
+    this.context.signal.throwIfAborted();
+    const message = error instanceof Error ? error.message : String(error);
+    return { subject, location: { type: "all" }, state: "unavailable", message };
+  }
+
+  async #checkService(
+    role: ServiceRole,
+    checker: Checker,
+    check: CheckPass["checkSubject"],
+  ): Promise<void> {
+    const update = (change: Parameters<typeof updateDamageList>[2]) =>
+      updateDamageList(this.#access.zookeeper, role, change);
+    // An entry that is added later may describe damage that this pass has missed.
+    const unseen = new Set((await update((entries) => entries)).map(({ subject }) => subject));
+    const resolved = new Set<string>();
+    const damaged: DamageEntry[] = [];
+    const { unavailable } = this.counts;
+    let hasDamagedCatalog = false;
+    for await (const subject of this.listSubjects(role, checker)) {
+      const name = formatSubject(subject);
+      const outcome = await check(checker, subject);
+      const wasListed = unseen.delete(name);
+      if (outcome.message !== undefined) {
+        const entry = { subject: name, message: outcome.message };
+        damaged.push(entry);
+        hasDamagedCatalog ||= isCatalog(subject);
+        await update((entries) => [...entries, entry]);
+      } else if (wasListed && outcome.unavailable === 0) resolved.add(name);
+    }
+    // Checkers skip the objects of a selected PG, so such a pass proves nothing intact.
+    if (this.#options.pg !== undefined) return;
+    const isListingComplete = !hasDamagedCatalog && this.counts.unavailable === unavailable;
+    if (isListingComplete) for (const name of unseen) resolved.add(name);
+    await update((entries) => [
+      ...damaged.slice(0, MAX_DAMAGE_ENTRIES),
+      ...entries.filter(({ subject }) => !resolved.has(subject)),
+    ]);
+  }
+
+  async #areActive(pgs: readonly PgId[]): Promise<boolean> {
+    try {
+      for (const pg of pgs) await this.client.requireActive(pg);
+      return true;
+    } catch (error) {
+      if (!isUnavailable(error)) throw error;
+      return false;
+    }
+  }
+}
+
+export function createCounts(): FindingCounts {
+  return { damaged: 0, unavailable: 0, dependent: 0, repairable: 0 };
+}
+
+function countFinding(counts: FindingCounts, { state, repair }: Finding): void {
+  counts[state] += 1;
+  if (state === "damaged" && repair !== undefined) counts.repairable += 1;
+}

@@ -1,0 +1,196 @@
+/**
+ * `kelp check --repair` (invariant C14). The first pass checks each subject and repairs it if its
+ * damage is certain. The second pass reports what remains.
+ */
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { sleep } from "../../cluster/base/clock.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import {
+  type CheckContext,
+  type Checker,
+  type Finding,
+  formatSubject,
+  type Subject,
+} from "../../cluster/client/damage.ts";
+import { REPAIR_LOCK_PATH, type ServiceRole } from "../../cluster/coordination/paths.ts";
+import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import {
+  type CheckAccess,
+  type CheckOptions,
+  CheckPass,
+  type CheckSummary,
+  createCounts,
+  isCatalog,
+} from "./check.ts";
+
+const SCRUB_POLL_MS = 200;
+
+export interface RepairOptions extends Omit<CheckOptions, "pg"> {
+  /** Identifies this process to an operator who starts a second repair. */
+  readonly label: string;
+  /** Receives each finding that has a repair, before that repair starts. */
+  readonly onPlanned: (finding: Finding) => void;
+}
+
+export type RepairResult =
+  | {
+      readonly type: "done";
+      readonly summary: CheckSummary & { readonly repaired: readonly Subject[] };
+    }
+  | { readonly type: "busy"; readonly holder: string };
+
+export async function repairCluster(
+  access: CheckAccess,
+  options: RepairOptions,
+): Promise<RepairResult> {
+  const { zookeeper } = access;
+  const lock = zookeeper.create(REPAIR_LOCK_PATH, utf8(options.label), { mode: "EPHEMERAL" });
+  if ((await ignoreError("NODEEXISTS", lock)) === undefined) {
+    const held = await ignoreError("NONODE", zookeeper.getData(REPAIR_LOCK_PATH));
+    if (held === undefined) return await repairCluster(access, options);
+    return { type: "busy", holder: Buffer.from(held.data).toString() };
+  }
+  // A disconnected session can expire unnoticed, which would release the lock.
+  const disconnected = new AbortController();
+  const stopListening = zookeeper.onStatus(({ status }) => {
+    const message = "the repair lost its connection to the coordinator; run it again";
+    if (status !== "connected") disconnected.abort(new ClusterError("CONNECTION_LOST", message));
+  });
+  try {
+    const signal = AbortSignal.any([options.signal, disconnected.signal]);
+    return { type: "done", summary: await new Repair(access, { ...options, signal }).run() };
+  } finally {
+    stopListening();
+    if (!disconnected.signal.aborted) await zookeeper.delete(REPAIR_LOCK_PATH);
+  }
+}
+
+interface RepairPlan {
+  readonly subject: Subject;
+  readonly message: string | undefined;
+  /** The PGs that lack an object although they were not declared lost. */
+  readonly unconfirmed: ReadonlyMap<string, PgId>;
+}
+
+class Repair {
+  readonly #access: CheckAccess;
+  readonly #options: RepairOptions;
+  readonly #pass: CheckPass;
+  /** By formatted subject. A finding describes a failed repair. */
+  readonly #results = new Map<string, "intact" | "unchanged" | "repaired" | Finding>();
+  readonly #repaired: Subject[] = [];
+  readonly #scrubbed = new Set<string>();
+
+  constructor(access: CheckAccess, options: RepairOptions) {
+    this.#access = access;
+    this.#options = options;
+    const report = (finding: Finding): void => {
+      if (finding.repair !== undefined) options.onPlanned(finding);
+    };
+    this.#pass = new CheckPass(access, { ...options, report });
+  }
+
+  async run() {
+    for (const [role, checker] of this.#access.checkers) await this.#repairService(role, checker);
+    const pass = new CheckPass(this.#access, this.#options, this.#pass.map);
+    const summary = await pass.run(async (checker, subject) => {
+      const result = this.#results.get(formatSubject(subject));
+      if (result === "intact") return createCounts();
+      if (typeof result === "object") pass.context.report(result);
+      // A repair has accounted for the lost PGs.
+      return await pass.checkSubject(
+        checker,
+        subject,
+        result === "repaired" ? { isLost: () => false } : {},
+      );
+    });
+    return { ...summary, repaired: this.#repaired };
+  }
+
+  /** Checks all subjects before it repairs them, so that a checker can share one pool listing. */
+  async #repairService(role: ServiceRole, checker: Checker): Promise<void> {
+    const plans: RepairPlan[] = [];
+    for await (const subject of this.#pass.listSubjects(role, checker)) {
+      if (this.#results.has(formatSubject(subject))) continue;
+      const plan = await this.#plan(checker, subject);
+      if (plan === undefined) continue;
+      plans.push(plan);
+      if (isCatalog(subject)) break;
+    }
+    for (const plan of plans)
+      this.#results.set(formatSubject(plan.subject), await this.#execute(checker, plan));
+    // A restored catalog lists more subjects.
+    if (plans.some(({ subject }) => isCatalog(subject))) await this.#repairService(role, checker);
+  }
+
+  async #plan(checker: Checker, subject: Subject): Promise<RepairPlan | undefined> {
+    const pass = this.#pass;
+    const unconfirmed = new Map<string, PgId>();
+    const operate: CheckContext["client"]["operate"] = async ({ pool, object }, ...rest) => {
+      const result = await pass.client.operate({ pool, object }, ...rest);
+      const isAbsent = result.type === "failed" && result.failure.code === "NOT_FOUND";
+      if (isAbsent && !pass.context.isLost(pool, object)) {
+        const pg = pass.client.locate(pool, object);
+        unconfirmed.set(formatPgId(pg), pg);
+      }
+      return result;
+    };
+    const outcome = await pass.checkSubject(checker, subject, {
+      client: { ...pass.context.client, operate },
+    });
+    const { damaged, unavailable, repairable, message } = outcome;
+    this.#results.set(formatSubject(subject), damaged + unavailable > 0 ? "unchanged" : "intact");
+    return repairable > 0 && unavailable === 0 ? { subject, message, unconfirmed } : undefined;
+  }
+
+  async #execute(checker: Checker, { subject, message, unconfirmed }: RepairPlan) {
+    const pass = this.#pass;
+    const name = formatSubject(subject);
+    const { controller } = this.#access;
+    try {
+      for (const pg of unconfirmed.values()) await this.#scrub(pg);
+      pass.client.forgetScrubResults();
+      pass.startActivity(`Repairing ${name}`);
+      await controller.audit(`started to repair ${name}: ${message}`);
+      await checker.repair(subject, { ...pass.context, report: () => {} });
+    } catch (error) {
+      const finding = pass.toFinding(subject, error);
+      return { ...finding, message: `not repaired: ${finding.message}` };
+    } finally {
+      pass.client.forgetScrubResults();
+    }
+    await controller.audit(`repaired ${name}`);
+    this.#repaired.push(subject);
+    return "repaired";
+  }
+
+  /**
+   * Only the primary has reported an object as absent. If a replica still has it, a scrub restores
+   * it or lists it as inconsistent.
+   */
+  async #scrub(pg: PgId): Promise<void> {
+    const { client, zookeeper } = this.#access;
+    const name = formatPgId(pg);
+    if (this.#scrubbed.has(name)) return;
+    // A new interval forgets the request.
+    for (let requestedIn: number | undefined; ; ) {
+      this.#pass.startActivity(`Comparing the replicas of PG ${name}`);
+      const { state, intervalSince, isScrubRequested } = await this.#pass.client.queryPg(pg);
+      if (requestedIn === intervalSince && !isScrubRequested) break;
+      if (requestedIn !== intervalSince) {
+        if (!state.split("+").includes("clean")) {
+          throw new ClusterError(
+            "UNAVAILABLE",
+            `cannot compare the replicas of PG ${name}, which is ${state}; try again once it is clean`,
+          );
+        }
+        // A pending request may be for a deep scrub, which a new request would replace.
+        if (!isScrubRequested) await client.commandPg(pg, "scrub");
+        requestedIn = intervalSince;
+      }
+      await sleep(zookeeper.clock, SCRUB_POLL_MS);
+    }
+    this.#scrubbed.add(name);
+  }
+}

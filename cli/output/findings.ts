@@ -1,0 +1,94 @@
+/** Prints the findings of a check as they arrive, as text or as one JSON document. */
+import type { CheckSummary } from "../../admin/check/check.ts";
+import { formatBytes, formatCount } from "../../cluster/base/format.ts";
+import { type Finding, formatSubject, type Location } from "../../cluster/client/damage.ts";
+import { wrapText } from "./text.ts";
+
+/** Per subject. Findings with a repair are counted separately, so that others cannot hide them. */
+const MAX_PRINTED_FINDINGS = 100;
+const INDENT = " ".repeat("  unavailable  ".length);
+const MIN_WIDTH = 40;
+
+/** A `planned` finding is one that a running repair is about to act on. */
+export type PrintedFinding = Omit<Finding, "state"> & {
+  readonly state: Finding["state"] | "planned";
+};
+
+export interface FindingPrinter {
+  print(finding: PrintedFinding): void;
+  end(summary: CheckSummary, lines: readonly string[]): void;
+}
+
+export function createJsonPrinter(write: (text: string) => void): FindingPrinter {
+  const start = '{"findings":[';
+  let isFirst = true;
+  return {
+    print(finding) {
+      write(`${isFirst ? start : ","}\n${JSON.stringify(finding)}`);
+      isFirst = false;
+    },
+    end: (summary) => write(`${isFirst ? start : "\n"}],"summary":${JSON.stringify(summary)}}\n`),
+  };
+}
+
+export function createTextPrinter(write: (text: string) => void, columns: number): FindingPrinter {
+  const writeLine = (text: string, prefix = ""): void => {
+    const lines = wrapText(escapeControls(text), Math.max(MIN_WIDTH, columns) - prefix.length);
+    write(`${prefix}${lines.join(`\n${" ".repeat(prefix.length)}`)}\n`);
+  };
+  let section: { heading: string; plain: number; repairable: number; omitted: number } | undefined;
+  const endSection = (): void => {
+    if (section?.omitted)
+      writeLine(`and ${formatCount(section.omitted)} more; use --json to list all`, "  ");
+    if (section !== undefined) write("\n");
+  };
+  return {
+    print({ subject, location, state, message, repair }) {
+      const heading = `${state === "planned" ? "Repairing " : ""}${formatSubject(subject)}`;
+      if (section?.heading !== heading) {
+        endSection();
+        section = { heading, plain: 0, repairable: 0, omitted: 0 };
+        writeLine(heading);
+      }
+      if (++section[repair === undefined ? "plain" : "repairable"] > MAX_PRINTED_FINDINGS) {
+        section.omitted += 1;
+        return;
+      }
+      const text = [formatLocation(location), message].filter(Boolean).join(": ");
+      writeLine(text, `  ${state === "planned" ? "damaged" : state}`.padEnd(INDENT.length));
+      if (repair !== undefined) writeLine(`repair: ${repair}`, INDENT);
+    },
+    end(_, lines) {
+      endSection();
+      for (const line of lines) writeLine(line);
+    },
+  };
+}
+
+function formatLocation(location: Location): string {
+  const quote = JSON.stringify;
+  switch (location.type) {
+    case "all":
+ return "";
+    case "key":
+      return `${quote(location.key)}${location.versionId ? ` version ${location.versionId}` : ""}`;
+    case "key-range": {
+      const from = location.from === "" ? "" : ` from ${quote(location.from)}`;
+      return `all keys${from}${location.until === undefined ? "" : ` before ${quote(location.until)}`}`;
+    }
+    case "byte-range": {
+      const snapshot = location.snapshot === undefined ? "" : ` of snapshot ${location.snapshot}`;
+      return `${formatBytes(location.length)} at offset ${location.offset}${snapshot}`;
+    }
+    case "path":
+      return quote(location.path);
+  }
+}
+
+/** Clients choose keys and paths, which must not drive the terminal or reorder its text. */
+function escapeControls(text: string): string {
+  return text.replaceAll(
+    /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu,
+    (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`,
+  );
+}

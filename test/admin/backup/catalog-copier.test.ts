@@ -1,0 +1,84 @@
+import { expect, test } from "vitest";
+import { decodeBackup, loadBackup, storeBackup } from "../../../admin/backup/catalog-backup.ts";
+import { CatalogCopier } from "../../../admin/backup/catalog-copier.ts";
+import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
+import type { Subject } from "../../../cluster/client/damage.ts";
+import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
+import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import { masterKeyRecord } from "../../../gateway/store/key-store.ts";
+import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
+import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
+
+const ADDRESS = { pool: DATA_POOL, object: "source" };
+const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ id: DATA_POOL, pgNum: 1 }] });
+
+function putKey(name: string, ...ids: string[]): ObjectStep {
+  const versions = ids.map((id) => ({ id, createdMs: 0, wrapped: utf8(id) }));
+  const value = encode(masterKeyRecord, { isEnabled: true, versions });
+  return { type: "setRows", rows: [{ key: utf8(name), value }] };
+}
+
+async function setUp(kind: Subject["kind"]) {
+  const fixture = await MapFixture.start();
+  const client = fixture.connect();
+  const osds = new FakeClient(new FakeCluster(fixture.clock));
+  const context = { client, log: fixture.log, map: () => MAP, openOsds: async () => osds };
+  const copier = new CatalogCopier(
+    {
+      ...ADDRESS,
+      subject: { kind, name: "source" },
+      role: "gateway",
+      findPool: async () => DATA_POOL,
+    },
+    context,
+  );
+  const load = () => fixture.until(loadBackup(client, ADDRESS));
+  const listBackup = async () => decodeBackup(await load())?.rows.map(({ key }) => decodeUtf8(key));
+  /** Changes the source, and returns the names in the backup after an update. */
+  const change = async (...steps: ObjectStep[]) => {
+    await fixture.until(osds.operate(ADDRESS, steps).then(() => copier.update()));
+    return await listBackup();
+  };
+  return { fixture, client, context, load, listBackup, change };
+}
+
+test("a backup follows its source, and outlives it", async () => {
+  const { change } = await setUp("catalog");
+  expect(await change({ type: "stat" })).toBeUndefined();
+  expect(await change(putKey("a"), putKey("b"))).toEqual(["a", "b"]);
+  expect(await change({ type: "removeRows", keys: [utf8("a")] })).toEqual(["b"]);
+  expect(await change({ type: "remove" })).toEqual(["b"]);
+});
+
+test("a key store that has lost a key version is not copied until it is merged", async () => {
+  const { change } = await setUp("key-store");
+  await change(putKey("a", "1", "2"));
+  expect(await change(putKey("a", "1", "3"), putKey("b", "4"))).toEqual(["a"]);
+  expect(await change(putKey("a", "2", "1", "3"))).toEqual(["a", "b"]);
+});
+
+test("a catalog is not copied while its PG is declared lost", async () => {
+  const { change, context, listBackup } = await setUp("catalog");
+  await change(putKey("a"));
+  context.map = () => withLostPgs(MAP, [{ pool: DATA_POOL, seed: 0 }]);
+  await expect(change({ type: "removeRows", keys: [utf8("a")] })).rejects.toMatchObject({
+    code: "UNAVAILABLE",
+  });
+  expect(await listBackup()).toEqual(["a"]);
+});
+
+test("a large backup takes several transactions, which a deposed controller cannot undo", async () => {
+  const { fixture, client, change, load, listBackup } = await setUp("catalog");
+  const outdated = await load();
+  const rows = Array.from({ length: 1_200 }, (_, index) => ({
+    key: utf8(`${index}`),
+    value: new Uint8Array(1_000),
+  }));
+  await change({ type: "setRows", rows });
+  await expect(fixture.until(storeBackup(client, outdated, []))).rejects.toMatchObject({
+    code: "BADVERSION",
+  });
+  expect(await listBackup()).toHaveLength(rows.length);
+});

@@ -1,0 +1,42 @@
+import { expect, test } from "vitest";
+import { createJsonPrinter, createTextPrinter } from "../../../cli/output/findings.ts";
+import type { Finding } from "../../../cluster/client/damage.ts";
+
+const SUMMARY = {
+  damaged: 0,
+  unavailable: 0,
+  dependent: 0,
+  repairable: 0,
+  isComplete: true,
+  lostPgs: [],
+};
+const FINDING: Finding = {
+  subject: { kind: "bucket", name: "b" },
+  location: { type: "key", key: `\x1b[2J\x9b\u202e\nbucket forged${"x".repeat(200)}` },
+  state: "damaged",
+  message: "stripe 0 is missing",
+};
+
+function render(create: typeof createTextPrinter, findings: readonly Finding[]): string {
+  const chunks: string[] = [];
+  const printer = create((text) => chunks.push(text), 80);
+  for (const finding of findings) printer.print(finding);
+  printer.end(SUMMARY, []);
+  return chunks.join("");
+}
+
+test("text is bounded, fits the terminal and escapes hostile names", () => {
+  const text = render(createTextPrinter, [
+    ...Array(500).fill(FINDING),
+    { ...FINDING, repair: "relink" },
+  ]);
+  for (const line of text.split("\n")) expect(line).toMatch(/^[ -~]{0,80}$/);
+  expect(text.match(/^bucket/gm)).toHaveLength(1);
+  expect(text).toContain("400 more");
+  expect(text).toContain("relink");
+});
+
+test.each([0, 200])("JSON has all of %i findings, with exact names", (count) => {
+  const findings = Array(count).fill(FINDING);
+  expect(JSON.parse(render(createJsonPrinter, findings))).toEqual({ findings, summary: SUMMARY });
+});
