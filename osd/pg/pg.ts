@@ -367,7 +367,10 @@ export class Pg {
       const header = requestHeader(this.#contextOf(interval));
       const notify = { type: "notify", ...header, info: this.local.info } as const;
       const response = await this.#host.call(interval, primary, notify, "notifyAck");
-      if (response?.message.shouldRemove) return await this.#remove(interval);
+      if (response?.message.shouldRemove) {
+        await this.#remove(interval);
+        return this.#host.log.info(`PG ${this.local.name}: removed the stray copy`);
+      }
       await interval.sleep(isMember ? MEMBER_NOTIFY_MS : STRAY_NOTIFY_MS);
     }
   }

@@ -378,7 +378,11 @@ export class Primary {
    * ends.
    */
   async #runRecoveryLoop(services: ActiveServices): Promise<void> {
+    const { host, local, interval } = this.#context;
     for (;;) {
+      // `kelp pg recreate` can arrive just after a surviving copy has activated the PG.
+      if (interval.hasMinSize && pgEntry(host.map.creating, local.pg) !== undefined)
+        host.reportCreated(local.pg);
       if (await this.#recoverOnce(services)) await this.#finishRecovery(services);
       if (this.#context.local.info.counts.isEstimate) await recountPg(services);
       if (this.#canScrub(services)) await services.scrubScheduler.runDue();

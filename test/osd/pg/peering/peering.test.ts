@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
+import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
 import { CREATE, PgCluster, READ, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
 
@@ -19,6 +20,14 @@ test("peering blocks until an OSD that may have acknowledged writes returns", as
   expect(cluster.primary?.phase).toBe("peering");
   await cluster.restart(first);
   expect(await cluster.get("a")).toBe("only on the first");
+});
+
+test("recreating a PG that has just become active keeps its data", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  await cluster.put("a", "one");
+  cluster.publish((map) => ({ ...map, creating: pgTable([[cluster.pg, map.epoch]]) }));
+  await cluster.until("the end of the creation", () => cluster.map.creating.size === 0);
+  expect(await cluster.get("a")).toBe("one");
 });
 
 test("a write that only the primary received is rolled back", async () => {
