@@ -44,6 +44,8 @@ export interface CheckAccess {
 export interface CheckOptions extends Pick<CheckContext, "report" | "signal"> {
   /** Also reports what depends on this PG, and checks only the service that uses its pool. */
   readonly pg?: PgId | undefined;
+  /** Checks only this subject. `checkers` must then have only its service. */
+  readonly subject?: Subject | undefined;
   /** `activity` is for example "Checking bucket photos". */
   readonly onProgress: (activity: string, itemCount: number) => void;
 }
@@ -117,14 +119,14 @@ export class CheckPass {
 
   /** Checks every subject with `check`, and updates the health checks. */
   async run(check = this.checkSubject): Promise<CheckSummary> {
-    const { pg } = this.#options;
+    const { pg, subject } = this.#options;
     const { map, counts } = this;
     const application = pg && map.poolSettings.get(pg.pool)?.application;
     for (const [role, checker] of this.#access.checkers) {
       if (pg === undefined || application === APPLICATION_BY_ROLE[role])
         await this.#checkService(role, checker, check);
     }
-    const lost = pg === undefined ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
+    const lost = (pg ?? subject) === undefined ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
     const isComplete = counts.unavailable === 0 && (await this.#areActive(lost));
     if (isComplete && counts.repairable === 0 && lost.length > 0) {
       await this.#access.controller.execute({ type: "lostPgsClear", epoch: map.epoch });
@@ -134,7 +136,8 @@ export class CheckPass {
 
   async *listSubjects(role: ServiceRole, checker: Checker): AsyncGenerator<Subject> {
     try {
-      yield* checker.listSubjects(this.context);
+      const { subject } = this.#options;
+      yield* subject ? [subject] : checker.listSubjects(this.context);
     } catch (error) {
       this.context.report(this.toFinding({ kind: "catalog", name: CATALOG_NAMES[role] }, error));
     }
@@ -199,7 +202,10 @@ export class CheckPass {
     }
     // Checkers skip the objects of a selected PG, so such a pass proves nothing intact.
     if (this.#options.pg !== undefined) return;
-    const isListingComplete = !hasDamagedCatalog && this.counts.unavailable === unavailable;
+    const isListingComplete =
+      this.#options.subject === undefined &&
+      !hasDamagedCatalog &&
+      this.counts.unavailable === unavailable;
     if (isListingComplete) for (const name of unseen) resolved.add(name);
     await update((entries) => [
       ...damaged.slice(0, MAX_DAMAGE_ENTRIES),

@@ -24,15 +24,14 @@ export class CheckConnection {
     return this.#volumes.client;
   }
 
-  async open(keyring: Keyring, controller: CheckAccess["controller"]): Promise<CheckAccess> {
+  async openCheckers(keyring: Keyring): Promise<CheckAccess["checkers"]> {
     const { zookeeper, io } = this.#options;
     const { client } = this;
     await this.#files.client.waitForEpoch((await client.ready()).epoch);
     const s3 = await openS3Checker({ zookeeper, client, clock: io.clock, keyring });
-    const checkers = new Map<ServiceRole, Checker>(s3 && [["gateway", s3]])
+    return new Map<ServiceRole, Checker>(s3 && [["gateway", s3]])
       .set("nbd", this.#volumes.createChecker())
       .set("nfs", createFileSystemChecker(this.#files.environment));
-    return { zookeeper, client, controller, checkers };
   }
 
   async close(): Promise<void> {

@@ -26,7 +26,7 @@ import {
 
 const SCRUB_POLL_MS = 200;
 
-export interface RepairOptions extends Omit<CheckOptions, "pg"> {
+export interface RepairOptions extends Omit<CheckOptions, "pg" | "subject"> {
   /** Identifies this process to an operator who starts a second repair. */
   readonly label: string;
   /** Receives each finding that has a repair, before that repair starts. */
@@ -179,10 +179,10 @@ class Repair {
       const { state, intervalSince, isScrubRequested } = await this.#pass.client.queryPg(pg);
       if (requestedIn === intervalSince && !isScrubRequested) break;
       if (requestedIn !== intervalSince) {
-        if (!state.split("+").includes("clean")) {
+        if (state.split("+").includes("undersized")) {
           throw new ClusterError(
             "UNAVAILABLE",
-            `cannot compare the replicas of PG ${name}, which is ${state}; try again once it is clean`,
+            `cannot compare the replicas of PG ${name}, which is ${state}; try again once it has all its OSDs`,
           );
         }
         // A pending request may be for a deep scrub, which a new request would replace.

@@ -28,7 +28,7 @@ export interface PgStatus {
   readonly intervalSince: number;
   readonly isScrubRequested: boolean;
   readonly unfound: readonly string[];
-  readonly mightHaveUnfound?: readonly unknown[];
+  readonly mightHaveUnfound: readonly string[];
   readonly inconsistent: readonly {
     readonly object: string;
     readonly copies: readonly { readonly state: string }[];
@@ -142,7 +142,7 @@ export class CheckClient implements Methods {
     const { map } = this.#options.client;
     // In a lost PG, `kelp pg give-up-unfound` may still revert the object to an older version.
     const isGone = (object: string) =>
-      mightHaveUnfound?.length === 0 && map !== undefined && !isInLostPg(map, pool, object);
+      mightHaveUnfound.length === 0 && map !== undefined && !isInLostPg(map, pool, object);
     return new Map([
       ...inconsistent.map(({ object, copies }) => {
         const hasReadableCopy = copies.some(({ state }) => state === "there");

@@ -11,7 +11,7 @@ import { CheckConnection } from "../../../admin/check/checkers.ts";
 import { repairCluster } from "../../../admin/check/repair.ts";
 import { formatCount } from "../../../cluster/base/format.ts";
 import { plural } from "../../../cluster/base/plural.ts";
-import { formatSubject } from "../../../cluster/client/damage.ts";
+import { formatSubject, type Subject } from "../../../cluster/client/damage.ts";
 import { withControllerClient } from "../../../cluster/coordination/client-messenger.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
@@ -27,7 +27,7 @@ import {
 } from "../../args/subcommand.ts";
 import { ControllerSession } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { withInterrupt, withService } from "../../connect/service.ts";
+import { type ServiceSession, withInterrupt, withService } from "../../connect/service.ts";
 import {
   createJsonPrinter,
   createTextPrinter,
@@ -67,42 +67,41 @@ export function registerCheck(program: Command): void {
     .action(async (flags: CheckFlags) => {
       if (flags.yesIReallyMeanIt && !flags.repair)
         throw usageError(`${CONFIRM_FLAG} requires --repair`);
-      throwUnlessIntact(flags, await runCheck(flags));
+      await withService(flags, "kelp check", CheckConnection, async (session) => {
+        const { connection, cluster } = session;
+        if (flags.pg !== undefined) requireServicePg(await connection.client.ready(), flags.pg);
+        await runCheck(flags, session, await connection.openCheckers(cluster.keyring));
+      });
     });
 }
 
-function runCheck(flags: CheckFlags): Promise<CheckSummary> {
-  return withService(
-    flags,
-    "kelp check",
-    CheckConnection,
-    async ({ connection, cluster, progress }) => {
-      const { pg } = flags;
-      if (pg !== undefined) requireServicePg(await connection.client.ready(), pg);
-      const write = (text: string): void => {
-        progress.clear();
-        process.stdout.write(text);
-      };
-      const printer = flags.json
-        ? createJsonPrinter(write)
-        : createTextPrinter(write, process.stdout.columns ?? 80);
-      const onProgress = (activity: string, count: number): void =>
-        progress.showAmount(
-          truncate(sanitize(activity), MAX_ACTIVITY_LENGTH),
-          count > 0 ? `(${formatCount(count)} items)` : "",
-        );
-      return await withControllerClient(cluster, async (client) => {
-        const access = await connection.open(
-          cluster.keyring,
-          new ControllerSession(cluster, client, CONTROLLER_TIMEOUT_MS),
-        );
-        const run = flags.yesIReallyMeanIt ? repairAndPrint : checkAndPrint;
-        return await withInterrupt(progress, (signal) =>
-          run(access, { pg, signal, onProgress, report: printer.print }, printer),
-        );
-      });
-    },
-  );
+/** Prints the findings. Throws unless everything was checked and is intact. */
+export async function runCheck(
+  flags: CheckFlags,
+  { connection, cluster, progress }: ServiceSession<Pick<CheckAccess, "client">>,
+  checkers: CheckAccess["checkers"],
+  subject?: Subject,
+): Promise<void> {
+  const write = (text: string): void => {
+    progress.clear();
+    process.stdout.write(text);
+  };
+  const printer = flags.json
+    ? createJsonPrinter(write)
+    : createTextPrinter(write, process.stdout.columns ?? 80);
+  const onProgress = (activity: string, count: number): void =>
+    progress.showAmount(
+      truncate(sanitize(activity), MAX_ACTIVITY_LENGTH),
+      count > 0 ? `(${formatCount(count)} items)` : "",
+    );
+  const options = { pg: flags.pg, subject, onProgress, report: printer.print };
+  const run = flags.yesIReallyMeanIt ? repairAndPrint : checkAndPrint;
+  const summary = await withControllerClient(cluster, (client) => {
+    const controller = new ControllerSession(cluster, client, CONTROLLER_TIMEOUT_MS);
+    const access = { zookeeper: cluster.client, client: connection.client, controller, checkers };
+    return withInterrupt(progress, (signal) => run(access, { ...options, signal }, printer));
+  });
+  throwUnlessIntact(flags, summary);
 }
 
 async function checkAndPrint(

@@ -1,17 +1,9 @@
 /** `kelp fs ls`, `info` and `check`. */
 import { type Command, Option } from "commander";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
-import {
-  formatBytes,
-  formatCount,
-  formatQuantity,
-  formatTime,
-} from "../../../cluster/base/format.ts";
-import { CheckClient } from "../../../cluster/client/check-client.ts";
-import type { Finding } from "../../../cluster/client/damage.ts";
+import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { checkNotRemoving } from "../../../fs/catalog/record.ts";
-import { checkFileSystem } from "../../../fs/check/check.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { createFileSystemChecker } from "../../../fs/check/checker.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
@@ -20,7 +12,6 @@ import {
   formatTable,
   listField,
   RIGHT,
-  sanitize,
   type TableOptions,
 } from "../../output/table.ts";
 import { withFileSystems } from "./session.ts";
@@ -56,33 +47,12 @@ async function list(flags: MapFlags & { readonly names?: true }): Promise<void> 
 }
 
 async function check(name: string, flags: MapFlags): Promise<void> {
-  const problems: Finding[] = [];
-  await withFileSystems(flags, async ({ fileSystems, connection }) => {
-    const record = await fileSystems.require(name);
-    checkNotRemoving(record);
-    const { signal } = new AbortController();
-    await checkFileSystem(record, {
-      client: new CheckClient({
-        client: connection.client,
-        clock: connection.environment.clock,
-        signal,
-      }),
-      isLost: () => false,
-      readBackup: async () => undefined,
-      report: (finding) => problems.push(finding),
-      onProgress: () => {},
-      signal,
-    });
+  const { runCheck } = await import("../cluster/check.ts");
+  await withFileSystems(flags, async (session) => {
+    checkNotRemoving(await session.fileSystems.require(name));
+    const checker = createFileSystemChecker(session.connection.environment);
+    await runCheck(flags, session, new Map([["nfs", checker]]), { kind: "file-system", name });
   });
-  await print(flags, { problems }, () => [
-    ...problems.map(
-      ({ location, message }) =>
-        `${sanitize(location.type === "path" ? location.path : name)}: ${message}\n`,
-    ),
-    `Found ${problems.length === 0 ? "no problems" : formatQuantity(problems.length, "problem")}.\n`,
-  ]);
-  if (problems.length > 0)
-    throw new CommandError(EXIT_CODE.failure, `file system ${name} is inconsistent`);
 }
 
 function formatEntries(entries: readonly FileSystemEntry[], options: TableOptions): string[] {

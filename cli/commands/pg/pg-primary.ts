@@ -165,13 +165,14 @@ export function registerPgPrimaryCommands(pg: Command): void {
     .option("--delete", "delete the objects even if an older version exists")
     .addHelpText("after", "\nA down OSD may still hold the objects; check kelp pg query first.")
     .action(async (id: PgId, flags: OsdFlags & ConfirmFlags & { readonly delete?: true }) => {
-      const { pg: name, unfound } = await queryPg(id, flags);
+      const { pg: name, unfound, isLogLost } = await queryPg(id, flags);
+      const objects = isLogLost ? "any object" : plural(unfound.length, "unfound object");
       requireConfirmation(
         flags,
-        `this permanently discards the latest writes to ${plural(unfound.length, "unfound object")} ` +
+        `this permanently discards the latest writes to ${objects} ` +
           `of PG ${name}; run "kelp check --pg ${name}" to list the affected data`,
       );
-      if (unfound.length > 0) {
+      if (isLogLost || unfound.length > 0) {
         await withController(flags, (session) =>
           session.execute({ type: "pgDeclareLost", pg: id }),
         );

@@ -16,9 +16,8 @@ import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
 
 const YES = "--yes-i-really-mean-it";
-const POLL = { timeout: 90_000, interval: 250 };
+const POLL = { timeout: 60_000, interval: 250 };
 const TIMEOUT_MS = 240_000;
-const POOLS = ["gateway.index", "gateway.data", "volumes", "filesystems"];
 const MIB = 1 << 20;
 
 /** A key, a block of a volume or a file. */
@@ -43,7 +42,7 @@ const idOf = ({ owner, name }: Item) => `${owner}/${name}`;
 const dataOf = (item: Item) =>
   Buffer.alloc(item.size, createHash("md5").update(idOf(item)).digest());
 
-const cluster = useLocalCluster("--monitors", "1", "--osds", "2", "--hosts", "2");
+const cluster = useLocalCluster("--monitors", "1", "--osds", "1");
 const run = (line: string) => runInProcess([...line.split(" "), "--dir", cluster.info.dir]);
 let s3: S3;
 afterAll(() => s3?.destroy());
@@ -66,6 +65,8 @@ const readHealth = async (): Promise<string[]> =>
   );
 const listObjects = async (pool: string): Promise<string[]> =>
   (await json(`object ls ${pool}`)).map(({ name }: { name: string }) => name);
+const readLog = (daemon: string) =>
+  readFile(join(cluster.info.dir, "log", `${daemon}.log`), "utf8");
 const connectNbd = () => NbdClient.connect(new URL(cluster.info.nbd ?? "").host);
 const mount = (name: string) => NfsClient.mount(cluster.info.nfs ?? "", `/${name}`);
 
@@ -205,9 +206,12 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
   await kelp("config set controller autoscaler off");
   await kelp("volume create w --size 32M");
   const { id: b } = await json("fs create b");
-  for (const pool of POOLS) await kelp(`pool set ${pool} size 1 ${YES}`);
+  await kelp("flag set noin");
+  await kelp("osd add");
   await kelp("osd crush-reweight 0 100");
   await kelp("osd crush-reweight 1 0.0001");
+  await kelp("osd in 1");
+  await kelp("flag unset noin");
   await kelp("health mute POOL_NO_REDUNDANCY --sticky");
   await waitForPlacement([]);
   await s3.createBucket({ Bucket: "striped" });
@@ -219,7 +223,8 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
     return { object: (await listObjects("gateway.index")).find(isFirstShard), spared };
   };
   const createVolume = async () => {
-  await kelp("volume create v --size 32M");  const { id } = await json("volume info v");
+    await kelp("volume create v --size 32M");
+    const { id } = await json("volume info v");
     return { object: `map.${id}.0`, spared: ["catalog"] };
   };
   const createFileSystem = async () => {
@@ -237,10 +242,11 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
   for (const item of ITEMS) await transfer(item, dataOf(item));
   doomed.push(...(await locate("gateway.data", (await listObjects("gateway.data")).slice(0, 1))));
   // A server that gives up a file system checkpoints its journal.
-  const readLog = () => readFile(join(cluster.info.dir, "log", "nfs.1.log"), "utf8");
-  const { length } = await readLog();
+  const { length } = await readLog("nfs.1");
   await kelp("fs set a --group other");
-  await expect.poll(async () => (await readLog()).slice(length), POLL).toContain("stopped serving file system a");
+  await expect
+    .poll(async () => (await readLog("nfs.1")).slice(length), POLL)
+    .toContain("stopped serving file system a");
   await kelp("fs set a --group default");
   expect(JSON.parse(await kelp("check --json")).findings).toEqual([]);
 });
@@ -254,9 +260,13 @@ test("after losing a PG of each pool, check names what clients cannot read", {
   for (const pg of doomed) dependents.push(...(await json(`check --pg ${pg}`)).findings);
   const objectCount = await countDataObjects();
 
+  for (const pg of doomed)
+    await expect.poll(() => readLog("osd.0"), POLL).toContain(`PG ${pg}: removed`);
   await kelp("osd kill 1");
   for (const pg of doomed)
     await expect.poll(async () => (await run("osd lost 1")).err, POLL).toContain(pg);
+  const atStake = listCovered((await json(`check --pg ${doomed.at(-1)}`)).findings);
+  expect(atStake).toEqual(listCovered(dependents).filter((id) => /^(?:sharded|striped)/.test(id)));
   await kelp(`osd lost 1 ${YES}`);
   await kelp(`osd purge 1 ${YES}`);
   for (const pg of doomed) await kelp(`pg recreate ${pg} ${YES}`);

@@ -82,7 +82,7 @@ async function start(...boundaries: string[]) {
       for (const object of ROOT_OBJECTS) {
         const rows = [];
         for await (const row of listRows(client, { pool: INDEX_POOL, object })) rows.push(row);
-        backups.set(object, { createdMs: 0, rows, attributes: new Map() });
+        backups.set(object, { createdMs: 0, rows });
       }
       return backups;
     },

@@ -136,7 +136,7 @@ describeWithGuest("Linux's NFS client", () => {
       for (let tree = 0; tree < treeCount; tree++)
         expect(await guest.run(`cd /mnt/tree${tree} && ${DESCRIBE_TREE}`)).toBe(expected);
       const report = JSON.parse(await cluster.kelp("fs", "check", "shared", "--json"));
-      expect(report.problems).toEqual([]);
+      expect(report.findings).toEqual([]);
     });
   });
 });

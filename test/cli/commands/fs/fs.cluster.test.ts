@@ -50,7 +50,7 @@ test("a new file system is writable at once", async () => {
   ]);
   expect(await kelp("fs check home")).toMatchObject({
     exitCode: 0,
-    out: expect.stringContaining("no problems"),
+    out: expect.stringContaining("No damage"),
   });
 });
 
@@ -81,7 +81,7 @@ test("check reports lost data, and rm still removes the file system", async () =
   await kelp(`object rm filesystems ${/\w{16}\.data\.\d+/.exec(await listObjects())?.[0]}`);
   expect(await kelp("fs check home")).toMatchObject({
     exitCode: 1,
-    out: expect.stringContaining("1 problem."),
+    out: expect.stringContaining("/notes"),
   });
   expect(await kelp("fs rm home")).toMatchObject({ exitCode: 3 });
   expect(await json("fs rm home --yes-i-really-mean-it")).toEqual({ name: "home", removed: true });
