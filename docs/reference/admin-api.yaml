@@ -4056,6 +4056,45 @@ paths:
                     type:
                       type: string
                       enum:
+                        - pgDeclareLost
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                  required:
+                    - type
+                    - pg
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - lostPgsClear
+                    epoch:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - epoch
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
                         - undo
                     epoch:
                       type: integer
@@ -4969,6 +5008,45 @@ paths:
                     - type
                     - pg
                     - confirm
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - pgDeclareLost
+                    pg:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        seed:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - pool
+                        - seed
+                      additionalProperties: false
+                  required:
+                    - type
+                    - pg
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - lostPgsClear
+                    epoch:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - epoch
                 - type: object
                   additionalProperties: false
                   properties:
