@@ -69,7 +69,7 @@ function formatLocation(location: Location): string {
   const quote = JSON.stringify;
   switch (location.type) {
     case "all":
- return "";
+      return "";
     case "key":
       return `${quote(location.key)}${location.versionId ? ` version ${location.versionId}` : ""}`;
     case "key-range": {

@@ -24,7 +24,14 @@ async function setUp(kind: Subject["kind"]) {
   const fixture = await MapFixture.start();
   const client = fixture.connect();
   const osds = new FakeClient(new FakeCluster(fixture.clock));
-  const context = { client, log: fixture.log, map: () => MAP, openOsds: async () => osds };
+  // The fake cluster gives every object the same version.
+  const version = { epoch: MAP.epoch, number: 0 };
+  const operate: FakeClient["operate"] = async (...parameters) => {
+    const result = await osds.operate(...parameters);
+    if (result.type === "failed" || result.results.at(-1)?.type !== "stat") return result;
+    return { ...result, results: [{ type: "stat", size: 0, version }] };
+  };
+  const context = { client, log: fixture.log, map: () => MAP, openOsds: async () => ({ operate }) };
   const copier = new CatalogCopier(
     {
       ...ADDRESS,
@@ -38,6 +45,7 @@ async function setUp(kind: Subject["kind"]) {
   const listBackup = async () => decodeBackup(await load())?.rows.map(({ key }) => decodeUtf8(key));
   /** Changes the source, and returns the names in the backup after an update. */
   const change = async (...steps: ObjectStep[]) => {
+    version.number += 1;
     await fixture.until(osds.operate(ADDRESS, steps).then(() => copier.update()));
     return await listBackup();
   };

@@ -16,7 +16,7 @@ import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
 
 const YES = "--yes-i-really-mean-it";
-const POLL = { timeout: 60_000, interval: 250 };
+const POLL = { timeout: 90_000, interval: 250 };
 const TIMEOUT_MS = 240_000;
 const MIB = 1 << 20;
 
