@@ -29,7 +29,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/handlers/call.ts",
     find: "this.authorize(current, this.action, allowed.details);",
     replace: "this.authorize(allowed.bucket, this.action, allowed.details);",
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 2 },
   },
   {
     name: "access/suspended-user-commits",
@@ -37,7 +37,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/handlers/call.ts",
     find: "this.checkAccessKey();",
     replace: "",
-    killedBy: { scenario, seed: 4 },
+    killedBy: { scenario, seed: 7 },
   },
   {
     name: "access/quota-not-reserved",
