@@ -36,7 +36,8 @@ const OSD: Table = {
   "monitor osd": `
     queryInfo info queryLog log activate activated queryMissing missing history notify notifyAck
     staleInterval replicate replicated pull pulled push pushed scan scanned backfillProgress done
-    scrub scrubbed reserve reserved release lease leased failsafeFull`,
+    scrub scrubbed reserve reserved release lease leased failsafeFull
+    queryVersion storedVersion repairing scrubWanted scrubStatus acceptLostLog`,
 };
 const CLIENT: Table = {
   monitor: `operate listObjects waitForPg describePg pgCommand ${OBJECT_RESPONSES}`,

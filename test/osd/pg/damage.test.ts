@@ -27,6 +27,7 @@ async function start({
   ...options
 }: PgClusterOptions & { isLogged?: boolean } = {}) {
   const cluster = await PgCluster.start({ osds: 3, logEntries: 10, ...options });
+  cluster.hasInjectedDamage = true;
   await cluster.putAll(["a", "gone"], "one");
   await cluster.execute("gone", REMOVE);
   if (!isLogged) await cluster.overflowLog();

@@ -83,6 +83,8 @@ export class PgCluster implements OsdEnvironment {
   /** Called for every message. Returning true drops it. */
   shouldDrop: (message: OsdMessage, from: PeerName, to: OsdId) => boolean = () => false;
   admit: () => Promise<void> = () => Promise.resolve();
+  /** Unless a test has damaged a disk, `get` fails after a repair, which would be hiding a bug. */
+  hasInjectedDamage = false;
   /**
    * OSDs that receive no maps and cannot exchange messages with peers. Clients still reach them.
    */
@@ -386,6 +388,7 @@ export class PgCluster implements OsdEnvironment {
 
   /** Overwrites every extent on the OSD's disk with zeros. */
   async corruptExtents(id: OsdId): Promise<void> {
+    this.hasInjectedDamage = true;
     await this.flushJournal(id);
     const { extents } = assertDefined(this.disks.get(id), "a disk");
     const zeroed: Write[] = [];
@@ -398,6 +401,7 @@ export class PgCluster implements OsdEnvironment {
 
   /** Flips a bit in the object's stored metadata. Cached copies are unaffected. */
   async corruptMetadata(id: OsdId, object: string): Promise<void> {
+    this.hasInjectedDamage = true;
     const { meta } = assertDefined(this.disks.get(id), "a disk");
     const { pool, ...named } = this.keyOf(object);
     const key = objectKey(pool, positionOf(named));
@@ -434,6 +438,9 @@ export class PgCluster implements OsdEnvironment {
   async get(object: string): Promise<string> {
     const step = { type: "read", offset: 0, length: 1 << 20 } as const;
     const response = await this.execute(object, [step]);
+    for (const { id, repairs } of this.hasInjectedDamage ? [] : this.osds.values()) {
+      expect(repairs.count, `repairs on osd.${id}`).toBe(0);
+    }
     return response.type === "failed" ? response.code : response.text;
   }
 

@@ -73,6 +73,7 @@ describe("R4: everything read from disk is verified", () => {
     await cluster.restart(first);
     await cluster.untilClean();
     await flipBitIn(cluster, first, "right");
+    cluster.hasInjectedDamage = true;
     expect((await cluster.get("a")).slice(0, 5)).toBe("right");
   });
 
