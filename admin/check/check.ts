@@ -86,6 +86,8 @@ export class CheckPass {
   readonly #access: CheckAccess;
   readonly #options: CheckOptions;
   #progress = { activity: "Checking", itemCount: 0 };
+  /** A later repair needs to know the lost PGs, or it would take lost data for holes. */
+  #isRepairPending = false;
 
   constructor(
     access: CheckAccess,
@@ -108,6 +110,7 @@ export class CheckPass {
       readBackup: async (address) => decodeBackup(await loadBackup(zookeeper, address)),
       report: (finding) => {
         countFinding(this.counts, finding);
+        this.#isRepairPending ||= needsRepair(finding);
         options.report(finding);
       },
       onProgress: (count) => {
@@ -128,7 +131,7 @@ export class CheckPass {
     }
     const lost = (pg ?? subject) === undefined ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
     const isComplete = counts.unavailable === 0 && (await this.#areActive(lost));
-    if (isComplete && counts.repairable === 0 && lost.length > 0) {
+    if (isComplete && !this.#isRepairPending && lost.length > 0) {
       await this.#access.controller.execute({ type: "lostPgsClear", epoch: map.epoch });
     }
     return { ...counts, isComplete, lostPgs: lost.map(formatPgId) };
@@ -226,6 +229,11 @@ export class CheckPass {
 
 export function createCounts(): FindingCounts {
   return { damaged: 0, unavailable: 0, dependent: 0, repairable: 0 };
+}
+
+/** A damaged catalog hides its subjects, which may need a repair. */
+function needsRepair({ state, subject, repair, isRepairBlocked }: Finding): boolean {
+  return state === "damaged" && (repair !== undefined || isRepairBlocked || isCatalog(subject));
 }
 
 function countFinding(counts: FindingCounts, { state, repair }: Finding): void {

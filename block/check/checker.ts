@@ -84,7 +84,7 @@ export class VolumeChecker implements Checker {
     // A lost PG may have been recovered from an outdated replica.
     if (!context.isLost(catalog.requirePool(), CATALOG_OBJECT)) return undefined;
     const isStale = await isCatalogStale(context, catalog, this.#listPools());
-    return isStale ? "the catalog is older than the volumes' data" : undefined;
+    return isStale ? "the catalog has reverted to an older version" : undefined;
   }
 
   async #repairVolume(name: string, context: CheckContext): Promise<void> {

@@ -32,7 +32,7 @@ import { type Lineage, ResolvedPage, readLineage } from "../volume/resolver.ts";
  */
 const CONFIRMATIONS = 8;
 
-export type Problem = Pick<Finding, "state" | "message" | "repair">;
+export type Problem = Pick<Finding, "state" | "message" | "repair" | "isRepairBlocked">;
 
 interface ProblemRange {
   readonly snapshot: string | undefined;
@@ -136,7 +136,12 @@ export class RangeCheck {
       } catch (error) {
         const isRepairable = map === own && error instanceof MissingObjectError;
         const repair = "rebuild the map from the surviving objects";
-        problems.push({ ...describeFailure(what, error), ...(isRepairable && { repair }) });
+        const isCorrupt = isVolumeError(error, "IO") && !(error instanceof MissingObjectError);
+        problems.push({
+          ...describeFailure(what, error),
+          ...(isRepairable && { repair }),
+          ...(isCorrupt && { isRepairBlocked: true }),
+        });
       }
     }
     return { pages, problems };

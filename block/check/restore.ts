@@ -46,13 +46,16 @@ interface Footprint {
 
 type Records = Map<string, VolumeRecord>;
 
-/** Whether data objects prove that the catalog has been reverted to an older version. */
+/** Whether the backup or the data objects prove that the catalog has been reverted to an older version. */
 export async function isCatalogStale(
   context: CheckContext,
   catalog: Catalog,
   pools: readonly PoolId[],
 ): Promise<boolean> {
+  const saved = await readSavedRecords(context, catalog);
   const before = await readCatalog(catalog);
+  if (saved.some(({ id, revision }) => revision > (before.get(id)?.revision ?? revision)))
+    return true;
   const footprints = await readFootprints(context, pools);
   const after = await readCatalog(catalog);
   return [...footprints].some(([id, { dataPages, maxLayer }]) => {
@@ -73,8 +76,7 @@ export async function restoreCatalog(
   const { clock, client } = environment;
   const catalog = new Catalog(environment);
   const address = { pool: catalog.requirePool(), object: CATALOG_OBJECT };
-  const backup = await context.readBackup(address);
-  const candidates = backup?.rows.map(({ value }) => decode(volumeRecord, value)) ?? [];
+  const candidates = await readSavedRecords(context, catalog);
   if (!(await catalog.isMissing())) {
     for await (const volume of catalog.list()) candidates.push(volume);
     checkResult(await client.operate(address, [{ type: "remove" }]));
@@ -114,6 +116,11 @@ export async function restoreCatalog(
     );
   context.signal.throwIfAborted();
   await catalog.restore([...records.values()].map(resetRecord));
+}
+
+async function readSavedRecords(context: CheckContext, catalog: Catalog): Promise<VolumeRecord[]> {
+  const backup = await context.readBackup({ pool: catalog.requirePool(), object: CATALOG_OBJECT });
+  return backup?.rows.map(({ value }) => decode(volumeRecord, value)) ?? [];
 }
 
 async function readCatalog(catalog: Catalog): Promise<Records> {

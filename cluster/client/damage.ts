@@ -38,6 +38,8 @@ export interface Finding {
   readonly message: string;
   /** What a repair would do, for example "reset the journal". Absent if it would do nothing. */
   readonly repair?: string;
+  /** The object is corrupt on every replica, and can be rebuilt once the operator has deleted it. */
+  readonly isRepairBlocked?: true;
 }
 
 /** The contents of a catalog or of the key store. */

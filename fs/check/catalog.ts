@@ -1,10 +1,11 @@
-/** Rebuilds a lost catalog from its backup, the records' copies and the objects in the pools. */
+/** Rebuilds a lost or reverted catalog from its backup, the records' copies and the pools. */
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { CheckContext } from "../../cluster/client/damage.ts";
 import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import {
+  type Catalog,
   DEFAULT_SETTINGS,
   type FileSystemRecord,
   fileSystemRecord,
@@ -25,12 +26,13 @@ export async function rebuildRecords(
   environment: FileSystemEnvironment,
   metadataPool: PoolId,
   context: CheckContext,
+  listed?: ReadonlyMap<string, Remains>,
 ): Promise<FileSystemRecord[]> {
   const { clock, randomBytes, syncMap } = environment;
   const fenceEpoch = await syncMap();
   const backup = await context.readBackup({ pool: metadataPool, object: CATALOG_OBJECT });
   const saved = backup?.rows.flatMap(({ value }) => tryDecode(fileSystemRecord, value) ?? []) ?? [];
-  const remains = await findRemains(environment, metadataPool, context);
+  const remains = listed ?? (await findRemains(environment, metadataPool, context));
   const records: FileSystemRecord[] = [];
   for (const [id, { dataPool }] of remains) {
     const layout = { id, metadataPool, dataPool };
@@ -62,6 +64,43 @@ export async function rebuildRecords(
     // Without the journal, the generation may be stale. A new secret invalidates all old handles.
     const secret = remains.get(id)?.hasJournal ? record.secret : randomBytes(SECRET_SIZE);
     return { ...record, name: isFirst ? name : `recovered-${id}`, secret, fenceEpoch };
+  });
+}
+
+/**
+ * A lost PG may have continued with an outdated replica. Returns the records that are newer than the
+ * catalog's, and those of the file systems that have objects but are not in the catalog.
+ */
+export async function findRevertedRecords(
+  environment: FileSystemEnvironment,
+  catalog: Catalog,
+  context: CheckContext,
+): Promise<FileSystemRecord[]> {
+  const pool = catalog.requirePool();
+  if (!context.isLost(pool, CATALOG_OBJECT)) return [];
+  // The catalog is read twice, because file systems can be created and removed meanwhile.
+  const revisions = new Map<string, number>();
+  for await (const { id } of catalog.list()) revisions.set(id, Number.POSITIVE_INFINITY);
+  const remains = await findRemains(environment, pool, context);
+  const records = await rebuildRecords(environment, pool, context, remains);
+  for await (const { id, revision } of catalog.list()) revisions.set(id, revision);
+  return records.filter(({ id, revision }) => {
+    const current = revisions.get(id);
+    return current === undefined ? remains.has(id) : revision > current;
+  });
+}
+
+/** A record that the catalog still has keeps its owner, which may be serving it. */
+export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): Promise<void> {
+  await catalog.transact(async (transaction) => {
+    const { id, revision, settings, generation } = record;
+    const current = await transaction.read(record.name);
+    if (current === undefined) transaction.put(record);
+    else if (current.id !== id) {
+      const name = `recovered-${id}`;
+      if ((await transaction.read(name)) === undefined) transaction.put({ ...record, name });
+    } else if (current.revision < revision)
+      transaction.put({ ...current, revision, settings, generation });
   });
 }
 

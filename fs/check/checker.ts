@@ -8,7 +8,7 @@ import {
 import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
 import { type FileSystemEnvironment, FileSystemError } from "../catalog/environment.ts";
 import { Catalog, type FileSystemRecord } from "../catalog/record.ts";
-import { rebuildRecords } from "./catalog.ts";
+import { findRevertedRecords, mergeRecord, rebuildRecords } from "./catalog.ts";
 import { checkFileSystem } from "./check.ts";
 import { repairFileSystem } from "./repair.ts";
 
@@ -37,9 +37,13 @@ export function createFileSystemChecker(environment: FileSystemEnvironment): Che
 
     async repair({ kind, name }, context) {
       if (kind !== "catalog") return await repairFileSystem(environment, name, context);
-      if (!(await openCatalog(context).isMissing())) return;
       const catalog = new Catalog(environment);
-      await catalog.restore(await rebuildRecords(environment, catalog.requirePool(), context));
+      if (await openCatalog(context).isMissing())
+        return await catalog.restore(
+          await rebuildRecords(environment, catalog.requirePool(), context),
+        );
+      for (const record of await findRevertedRecords(environment, openCatalog(context), context))
+        await mergeRecord(catalog, record);
     },
   };
 }
@@ -58,7 +62,16 @@ async function checkCatalog(
       message: "the catalog, which all file systems need, is in this PG",
     });
   const isMissing = await catalog.isMissing().catch(describeCatalogError);
-  if (isMissing === false) return;
+  if (isMissing === false) {
+    const reverted = await findRevertedRecords(environment, catalog, context);
+    if (reverted.length === 0) return;
+    const repair = `restore ${reverted.map(describeRecord).join(", ")}`;
+    return report({
+      state: "damaged",
+      message: "the catalog has reverted to an older version",
+      repair,
+    });
+  }
   if (isMissing !== true) return report(isMissing);
   const missing = { state: "damaged", message: "the catalog is missing" } as const;
   const records = await rebuildRecords(environment, pool, context).catch((error: unknown) => {

@@ -1,6 +1,8 @@
 /** Checks and repairs one bucket: its record, its index shards and its versions. */
+import { utf8 } from "../../cluster/base/bytes.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
 import type { Location } from "../../cluster/client/damage.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl, storedPublicAccessBlock } from "../s3/handlers/stored-settings.ts";
@@ -9,8 +11,10 @@ import { BucketIndex, searchShards } from "../store/bucket-index.ts";
 import {
   type BucketName,
   bucketObjectName,
+  bucketRecord,
   bucketSubject,
   createBucketSteps,
+  RECORD_ATTRIBUTE,
   readBucket,
   type StoredBucket,
 } from "../store/bucket-record.ts";
@@ -33,9 +37,10 @@ export async function checkBucket(
   const stored = await readBucket(scan, name);
   const bucket = stored ?? (await findLost());
   if (bucket === undefined) return;
-  if (stored === undefined) {
+  if (stored === undefined || (await isReverted(scan, stored))) {
+    const message = `the bucket record ${stored ? "has reverted to an older version" : "is missing"}`;
     const repair = "restore it from the bucket catalog; review the bucket's settings afterwards";
-    report({ type: "all" }, { state: "damaged", message: "the bucket record is missing", repair });
+    report({ type: "all" }, { state: "damaged", message, repair });
   }
   const versions = new VersionCheck(scan, bucket);
   for await (const item of surveyShards(scan, bucket.id)) {
@@ -56,10 +61,12 @@ export async function checkBucket(
 
 export async function repairBucket(scan: Scan, name: BucketName): Promise<void> {
   const newId = () => newToken(scan);
-  if ((await readBucket(scan, name)) === undefined) {
-    const lost = await new BucketCatalog(scan).findLost(name);
-    if (lost === undefined) return;
-    await restoreRecord(scan, lost);
+  const stored = await readBucket(scan, name);
+  if (stored === undefined || (await isReverted(scan, stored))) {
+    const catalog = new BucketCatalog(scan);
+    const copy = await (stored ? catalog.findNewest(stored) : catalog.findLost(name));
+    if (copy === undefined) return;
+    await restoreRecord(scan, copy, stored);
     await new BucketCatalog(scan.writer).update(name, newId);
   }
   const bucket = await readBucket(scan, name);
@@ -72,7 +79,25 @@ export async function repairBucket(scan: Scan, name: BucketName): Promise<void> 
   await index.callAll(indexClass.configure, current);
 }
 
-async function restoreRecord(scan: Scan, copy: StoredBucket): Promise<void> {
+/**
+ * A lost PG may have continued with an outdated replica. A record changes before its shards do, so a
+ * shard with a newer generation proves that. Such a shard rejects all writes.
+ */
+async function isReverted(scan: Scan, bucket: StoredBucket): Promise<boolean> {
+  if (!scan.context.isLost(scan.pool, bucketObjectName(bucket))) return false;
+  let generation = 0;
+  for await (const item of surveyShards(scan, bucket.id)) {
+    if ("header" in item) generation = Math.max(generation, item.header.generation);
+  }
+  const current = await readBucket(scan, bucket);
+  return current?.id === bucket.id && current.generation < generation;
+}
+
+async function restoreRecord(
+  scan: Scan,
+  copy: StoredBucket,
+  reverted: StoredBucket | undefined,
+): Promise<void> {
   let { generation, versioning } = copy;
   for (const { header } of await searchShards({ ...scan, bucket: copy.id }, scan.listing)) {
     if (header.generation >= generation) ({ generation, versioning } = header);
@@ -81,11 +106,20 @@ async function restoreRecord(scan: Scan, copy: StoredBucket): Promise<void> {
   const settings = isCurrent ? copy.settings : restrictSettings(copy);
   // The new generation fences requests that were authorized against the lost record.
   const steps = createBucketSteps({ ...copy, generation: generation + 1, versioning, settings });
+  if (reverted !== undefined) steps.splice(0, 1, ...clearSettingsSteps(reverted));
   const address = { pool: scan.pool, object: bucketObjectName(copy) };
   const result = await scan.writer.client.operate(address, steps);
   if (result.type === "failed" && result.failure.code !== "EXISTS") {
     throw failureToError(result.failure, address);
   }
+}
+
+/** These steps replace the exclusive creation of a record. They fail if it has changed. */
+function clearSettingsSteps(bucket: StoredBucket): ObjectStep[] {
+  return [
+    { type: "compareAttribute", name: RECORD_ATTRIBUTE, value: encode(bucketRecord, bucket) },
+    { type: "removeRows", keys: [...bucket.settings.keys()].map(utf8) },
+  ];
 }
 
 /** Outdated settings could grant access that was revoked, or expire objects that must be kept. */

@@ -96,6 +96,12 @@ export class BucketCatalog {
     return after?.id === before.id ? after : undefined;
   }
 
+  /** Returns the bucket's copy if that is newer, and otherwise the bucket. */
+  async findNewest(bucket: StoredBucket): Promise<StoredBucket> {
+    const copy = await this.#readCopy(bucket);
+    return copy?.id === bucket.id && copy.generation > bucket.generation ? copy : bucket;
+  }
+
   /** Makes a bucket's entry match its object. Keeps the entry of a lost bucket. */
   async update(name: BucketName, newId: () => string): Promise<void> {
     const key = utf8(bucketObjectName(name));

@@ -143,7 +143,7 @@ async function repairAndPrint(
 function* formatSummary({ damaged, isComplete, lostPgs }: CheckSummary): Generator<string> {
   if (damaged === 0 && isComplete) yield "No damage found.";
   if (lostPgs.length === 0) return;
-  yield `${plural(lostPgs.length, "PG")} had been declared lost. A check cannot detect objects that reverted to an older version, or losses in the pools of other applications.`;
+  yield `${plural(lostPgs.length, "PG")} had been declared lost. A check cannot detect every object that reverted to an older version, or losses in the pools of other applications.`;
 }
 
 function throwUnlessIntact(

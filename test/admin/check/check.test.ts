@@ -99,6 +99,7 @@ async function setUp() {
   const reportDamage = createDamageReporter({ client: zookeeper, role: "nbd", log });
   return {
     fixture,
+    checker,
     volumes,
     missing,
     recreated,
@@ -142,6 +143,22 @@ test("an incomplete check clears neither damage nor a loss", async () => {
   expect(await readDamage()).toHaveLength(2);
   expect(controller.execute).not.toHaveBeenCalled();
 });
+
+test.each([
+  { subject: { kind: "catalog", name: "volumes" } },
+  { subject: { kind: "volume", name: "v" }, isRepairBlocked: true },
+] as const)(
+  "a loss stays declared while a corrupt $subject.kind cannot be repaired",
+  async (finding) => {
+    const { checker, declareLost, check, controller } = await setUp();
+    declareLost("a");
+    vi.spyOn(checker, "check").mockImplementation(async (_, { report }) =>
+      report({ ...finding, location: { type: "all" }, state: "damaged", message: "corrupt" }),
+    );
+    expect(await check()).toMatchObject({ repairable: 0, isComplete: true });
+    expect(controller.execute).not.toHaveBeenCalled();
+  },
+);
 
 test("a loss stays declared until it is repaired, and repairs exclude each other", async () => {
   const {

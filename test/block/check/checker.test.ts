@@ -241,6 +241,19 @@ describe("a lost catalog", () => {
     },
   );
 
+  test("is replaced if it was reverted and only the backup has a snapshot", async () => {
+    const { site, volumes } = await setUp();
+    const { rows } = await site.backUp();
+    await volumes.snapshot("b", "t");
+    const views = await site.readAll();
+    await site.backUp();
+    await site.lose("catalog");
+    await site.operate("catalog", { type: "setRows", rows });
+    await site.repair();
+    expect(await site.readAll()).toEqual(views);
+    expect(await site.check()).toEqual([]);
+  });
+
   test("ends the attachment of a server, and blocklists it", async () => {
     const { site, volumes } = await setUp();
     await site.withDisk("a", async (disk) => {
@@ -263,4 +276,15 @@ describe("a lost catalog", () => {
     expect(await site.readAll()).toEqual({ [`recovered-${id}`]: "abc.e." });
     expect(await site.remove(`recovered-${id}`)).toEqual([]);
   });
+});
+
+test("a page that is corrupt on every replica blocks its repair", async () => {
+  const site = new DamageFixture();
+  const id = await site.create("a", "a");
+  const operate = site.client.operate.bind(site.client);
+  site.client.operate = async (address, ...rest) =>
+    address.object === `map.${id}.0`
+      ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
+      : await operate(address, ...rest);
+  expect(await site.check()).toMatchObject([{ state: "damaged", isRepairBlocked: true }]);
 });

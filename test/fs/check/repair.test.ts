@@ -335,6 +335,29 @@ describe("a lost catalog", () => {
     expect(await f.readTree()).toEqual(FILES);
   });
 
+  test("that has reverted regains its newer file systems and access rules", async () => {
+    const f = await Fixture.create();
+    const old = await readRange(f.objects, CATALOG_ADDRESS, { from: EMPTY_BYTES, limit: 9 });
+    await f.fileSystems.create("new");
+    await f.writeFile(f.active, "new");
+    const tree = await f.readTree("new");
+    await f.fileSystems.set("home", { clients: ["10.0.0.1"] });
+    const context = { ...(await f.backUp()), isLost: () => true };
+    expect(await f.check("damaged", context, CATALOG)).toEqual([]);
+    await f.restartServer(async () => {
+      await f.objects.operate(CATALOG_ADDRESS, [{ type: "remove" }]);
+      await f.objects.operate(CATALOG_ADDRESS, [{ type: "setRows", rows: old?.rows ?? [] }]);
+      expect(await f.check("damaged", context, CATALOG)).toEqual(["all"]);
+      await f.repair(CATALOG, context);
+    });
+    expect(await f.fileSystems.list()).toMatchObject([
+      { settings: { clients: ["10.0.0.1"] } },
+      { name: "new" },
+    ]);
+    expect(await f.readTree("new")).toEqual(tree);
+    expect(await f.check("damaged", context, CATALOG)).toEqual([]);
+  });
+
   test("restores a file system without any record, but for no client", async () => {
     const f = await Fixture.create();
     await f.readTree();

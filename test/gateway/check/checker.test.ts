@@ -4,6 +4,7 @@ import { ClusterError } from "../../../cluster/base/error.ts";
 import type { CheckContext, Finding, ObjectBackup } from "../../../cluster/client/damage.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
 import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
+import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listRows, removeObject } from "../../../gateway/store/operation.ts";
 import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
@@ -73,7 +74,7 @@ async function start(...boundaries: string[]) {
     alice: fixture.caller(),
     shard: (index: number) => `index.${id}.${index}`,
     check: (via = client, overrides?: Partial<CheckContext>) => run("check", via, overrides),
-    repair: (via = client) => run("repair", via),
+    repair: (via = client, overrides?: Partial<CheckContext>) => run("repair", via, overrides),
     async lose(...objects: string[]) {
       for (const object of objects) await removeObject(client, { pool: INDEX_POOL, object });
       clock.advance(CACHE_MS);
@@ -298,6 +299,21 @@ describe("bucket records", () => {
     expect((await alice.put("/bucket/a", "a")).status).toBe(200);
     expect((await alice.get("/deleted")).status).toBe(404);
     expect((await alice.get("/recent/a")).text).toBe("a");
+  });
+
+  test("a reverted record loses its revoked access, and accepts writes again", async () => {
+    const { fixture, client, alice, lose, check, repair } = await start();
+    const lost = { isLost: () => true };
+    await alice.put("/bucket?acl", "", PUBLIC);
+    const old = await fixture.gateway.buckets.get(NAME);
+    await alice.put("/bucket?acl", "", { "x-amz-acl": "private" });
+    expect(await check(client, lost)).toEqual([]);
+    await lose("bucket.bucket");
+    await client.operate({ pool: INDEX_POOL, object: "bucket.bucket" }, createBucketSteps(old));
+    expect(await repair(client, lost)).toEqual(["damaged bucket"]);
+    expect((await fixture.caller("").get("/bucket")).status).toBe(403);
+    expect((await alice.put("/bucket/a", "a")).status).toBe(200);
+    expect(await check(client, lost)).toEqual([]);
   });
 
   test("a lost list of buckets is neither empty nor created again", async () => {

@@ -63,8 +63,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/incomplete-check-clears-loss",
     invariant: "C14: only a complete check clears a declared loss.",
     file: "admin/check/check.ts",
-    find: "isComplete && counts.repairable",
-    replace: "counts.repairable",
+    find: "isComplete && !this.#isRepairPending",
+    replace: "!this.#isRepairPending",
     killedBy: { test: "test/admin/check/check.test.ts", title: "an incomplete check" },
   },
 ];
