@@ -38,7 +38,7 @@ export function salvageTable(table: Buffer): Uint8Array {
   for (const handle of (indexBlock && readHandles(indexBlock)) ?? findDataBlocks(table)) {
     const contents = correctBlock(table, handle);
     if (contents === undefined || !isValidDataBlock(contents)) continue;
-    const keys = Array.from(readEntries(contents), ({ key }) => key);
+    const keys = Array.from(readEntries(contents), ({ key }) => Uint8Array.from(key));
     const [firstKey, lastKey] = [keys[0], keys.at(-1)];
     if (firstKey && lastKey) blocks.push({ contents, firstKey, lastKey });
   }

@@ -6,7 +6,6 @@
  *   data blocks, filter block, metaindex block, index block; each: contents, type (1), CRC (4)
  *   footer: metaindex handle, index handle, padding, magic number
  */
-import { concatBytes, EMPTY_BYTES } from "../base/bytes.ts";
 import { crc32c } from "../wire/crc.ts";
 import { unmaskCrc } from "./level-log.ts";
 import { KEY_TRAILER_SIZE } from "./level-manifest.ts";
@@ -33,12 +32,12 @@ export function verifyTable(table: Uint8Array): string | undefined {
   const footer = readFooter(table);
   if (footer === undefined) return "bad footer";
   const blocks: BlockHandle[] = [];
+  let dataBlocks: BlockHandle[] = [];
   for (const handle of [footer.metaindex, footer.index]) {
     const contents = blockContents(table, handle);
     const handles = contents && readHandles(contents);
     if (handles === undefined) return `bad block at offset ${handle.offset}`;
-    const bad = handle === footer.index && handles.find((each) => !hasValidKeys(table, each));
-    if (bad) return `bad block at offset ${bad.offset}`;
+    if (handle === footer.index) dataBlocks = handles;
     blocks.push(handle, ...handles);
   }
   blocks.sort((left, right) => left.offset - right.offset);
@@ -48,7 +47,9 @@ export function verifyTable(table: Uint8Array): string | undefined {
     if (!isIntact) return `bad block at offset ${offset}`;
     end = offset + size + TRAILER_SIZE;
   }
-  return end === table.byteLength - FOOTER_SIZE ? undefined : `gap at offset ${end}`;
+  if (end !== table.byteLength - FOOTER_SIZE) return `gap at offset ${end}`;
+  const bad = dataBlocks.find((handle) => !hasValidKeys(table, handle));
+  return bad && `bad key in the block at offset ${bad.offset}`;
 }
 
 export type ReadAt = (offset: number, size: number) => Promise<Uint8Array>;
@@ -116,8 +117,8 @@ function blockContents(table: Uint8Array, handle: BlockHandle): Uint8Array | und
 
 /** Returns the block handles in an index or metaindex block. */
 export function readHandles(block: Uint8Array): BlockHandle[] | undefined {
-  const handles = Array.from(readEntries(block), ({ value }) =>
-    readHandle({ bytes: value, at: 0 }),
+  const handles = Array.from(readEntries(block), ({ valueAt }) =>
+    readHandle({ bytes: block, at: valueAt }),
   );
   return handles.every((handle) => handle !== undefined) ? handles : undefined;
 }
@@ -138,8 +139,9 @@ export function isValidDataBlock(block: Uint8Array): boolean {
 }
 
 interface BlockEntry {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
+  /** Overwritten by the next entry, because a buffer per key would dominate verification. */
+  readonly key: readonly number[];
+  readonly valueAt: number;
   /** Offset of the next entry. */
   readonly end: number;
 }
@@ -151,14 +153,15 @@ interface BlockEntry {
 export function* readEntries(bytes: Uint8Array): Generator<BlockEntry> {
   const reader = { bytes, at: 0 };
   const readSize = () => readVarint(reader) ?? 0;
-  for (let key: Uint8Array = EMPTY_BYTES; ; ) {
+  const key: number[] = [];
+  for (;;) {
     const [sharedSize, suffixSize, valueSize] = [readSize(), readSize(), readSize()];
     const valueAt = reader.at + suffixSize;
     const end = valueAt + valueSize;
-    if (sharedSize + suffixSize === 0 || sharedSize > key.byteLength || end > bytes.byteLength)
-      return;
-    key = concatBytes(key.subarray(0, sharedSize), bytes.subarray(reader.at, valueAt));
-    yield { key, value: bytes.subarray(valueAt, end), end };
+    if (sharedSize + suffixSize === 0 || sharedSize > key.length || end > bytes.byteLength) return;
+    for (let at = 0; at < suffixSize; at++) key[sharedSize + at] = bytes[reader.at + at] ?? 0;
+    key.length = sharedSize + suffixSize;
+    yield { key, valueAt, end };
     reader.at = end;
   }
 }
