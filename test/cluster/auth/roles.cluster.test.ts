@@ -39,8 +39,8 @@ beforeAll(async () => {
     own: await cluster.createPool("own", 1),
     other: await cluster.createPool("other", 1),
     s3: await cluster.createPool("gateway.index", 1, "s3"),
-    block: await cluster.createPool("volumes", 1, "block"),
-    fs: await cluster.createPool("filesystems", 1, "fs"),
+    block: await cluster.createPool("block", 1, "block"),
+    fs: await cluster.createPool("fs", 1, "fs"),
   };
   for (const role of ROLES) {
     await cluster.issue(role, role, { pools: role === "client" ? [pools.own] : [] });

@@ -40,7 +40,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     invariant: "C13: a catalog in a lost PG does not replace its backup.",
     file: "admin/backup/catalog-copier.ts",
     find: "isComplete(stored) && isInLostPg",
-    replace: "false && isInLostPg",
+    replace: "!isComplete(stored) && isInLostPg",
     killedBy: { test: "test/admin/backup/catalog-copier.test.ts", title: "declared lost" },
   },
   {
