@@ -1,5 +1,5 @@
 /** Runs the automatic backups for as long as its controller is the active one. */
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { formatSubject } from "../../cluster/client/damage.ts";
@@ -67,7 +67,7 @@ export class BackupJobs {
         alert.clear();
       } catch (error) {
         // Less trusted daemons write the sources, so no error may end the controller.
-        const details = [`${title}: ${error instanceof Error ? error.message : error}`];
+        const details = [`${title}: ${messageOf(error)}`];
         if (clock.nowMs() - lastSuccessMs >= MAX_OVERDUE_MS) {
           alert.raise({ code: "CATALOG_BACKUP_STALE", count: 1, details });
         }

@@ -31,7 +31,7 @@ import {
   storeBackup,
 } from "./catalog-backup.ts";
 
-/** Monitors hold the backups in memory. */
+/** Limits of one backup. Monitors hold all backups in memory. */
 const MAX_BACKUP_BYTES = 32 << 20;
 const MAX_BACKUP_ROWS = 200_000;
 const PAGE_SIZE = 1_000;

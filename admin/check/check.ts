@@ -3,6 +3,7 @@
  * Findings are passed on as they appear, so memory use does not depend on their number.
  */
 import { assertDefined } from "../../cluster/base/assert.ts";
+import { messageOf } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { CheckClient, type CheckClientOptions } from "../../cluster/client/check-client.ts";
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
@@ -175,7 +176,7 @@ export class CheckPass {
   /** Any failure leaves the subject unverified, but must not hide the damage of other subjects. */
   toFinding(subject: Subject, error: unknown): Finding {
     this.context.signal.throwIfAborted();
-    const message = error instanceof Error ? error.message : String(error);
+    const message = messageOf(error);
     return { subject, location: { type: "all" }, state: "unavailable", message };
   }
 

@@ -77,7 +77,7 @@ class Repair {
   readonly #access: CheckAccess;
   readonly #options: RepairOptions;
   readonly #pass: CheckPass;
-  /** By formatted subject. A finding describes a failed repair. */
+  /** The first pass's result for each formatted subject. A finding describes a failed repair. */
   readonly #results = new Map<string, "intact" | "unchanged" | "repaired" | Finding>();
   readonly #repaired: Subject[] = [];
   readonly #scrubbed = new Set<string>();

@@ -6,6 +6,7 @@ import {
   type CheckContext,
   type Checker,
   isUnavailable,
+  type Problem,
   type Subject,
 } from "../../cluster/client/damage.ts";
 import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
@@ -15,7 +16,7 @@ import { isVolumeError } from "../volume/errors.ts";
 import { VolumeLock } from "../volume/lock.ts";
 import { CONCURRENCY, listPageNumbers, ObjectMap } from "../volume/object-map.ts";
 import { restartPendingWork } from "../volume/record.ts";
-import { describeFailure, type Problem, RangeCheck } from "./ranges.ts";
+import { describeFailure, RangeCheck } from "./ranges.ts";
 import { rebuildPages, SurvivorSearch } from "./rebuild.ts";
 import { isCatalogStale, restoreCatalog } from "./restore.ts";
 

@@ -8,8 +8,8 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import {
   type CheckContext,
-  type Finding,
   isUnavailable,
+  type Problem,
   type Subject,
 } from "../../cluster/client/damage.ts";
 import type { Catalog } from "../volume/catalog.ts";
@@ -31,8 +31,6 @@ import { type Lineage, ResolvedPage, readLineage } from "../volume/resolver.ts";
  * requests. An object is reported only if it is referenced and missing this many times in a row.
  */
 const CONFIRMATIONS = 8;
-
-export type Problem = Pick<Finding, "state" | "message" | "repair" | "isRepairBlocked">;
 
 interface ProblemRange {
   readonly snapshot: string | undefined;

@@ -1,7 +1,6 @@
 /** Rebuilds lost pages of the object map from the names of the data objects (invariant B9). */
 import type { PoolId } from "../../cluster/base/ids.ts";
-import type { CheckContext } from "../../cluster/client/damage.ts";
-import type { ListCursor } from "../../cluster/client/list-page.ts";
+import { type CheckContext, listParsedObjects } from "../../cluster/client/damage.ts";
 import { BASE_LAYER, findGarbage, listViews } from "../volume/layers.ts";
 import {
   type ObjectId,
@@ -19,17 +18,8 @@ interface MissingPages {
 }
 
 /** Yields the pages and data objects of all volumes in a pool. */
-export async function* listVolumeObjects({ client, onProgress }: CheckContext, pool: PoolId) {
-  let cursor: ListCursor | undefined;
-  do {
-    const page = await client.list(pool, cursor && { cursor });
-    onProgress(page.objects.length);
-    for (const { name, size } of page.objects) {
-      const parsed = parseObjectName(name);
-      if (parsed !== undefined) yield { size, ...parsed };
-    }
-    cursor = page.cursor;
-  } while (cursor !== undefined);
+export function listVolumeObjects(context: CheckContext, pool: PoolId) {
+  return listParsedObjects(context, pool, parseObjectName);
 }
 
 /**

@@ -27,11 +27,7 @@ export class BlockConnection extends ServiceConnection {
   }
 
   createChecker(): Checker {
-    const listPools = () =>
-      [...(this.client.map?.poolSettings ?? [])]
-        .filter(([, { application }]) => application === BLOCK_SERVICE.application)
-        .map(([id]) => id);
-    return new VolumeChecker({ ...this.fencing, wakeups: this.#wakeups }, listPools);
+    return new VolumeChecker({ ...this.fencing, wakeups: this.#wakeups }, () => this.listPools());
   }
 
   /** Close all attachments first. */

@@ -1,7 +1,7 @@
 /** The NBD server: accepts connections, and takes each through negotiation to transmission. */
 import { createServer, type Server, type Socket } from "node:net";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { MemoryBudget } from "../../cluster/net/budget.ts";
@@ -122,7 +122,7 @@ export class NbdServer {
       const transmission = new Transmission(channel, session, options);
       if (!signal.aborted) this.#connections.set(channel, transmission);
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = messageOf(error);
       log[error === signal.reason ? "debug" : "info"](`negotiation failed: ${reason}`, { address });
       channel.close(reason);
     }

@@ -6,7 +6,7 @@
  * repeats a request under a new client name, because a newer write may have followed (invariant B2).
  */
 import { sleep } from "../../cluster/base/clock.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import { withFailFast } from "../../cluster/client/fencing.ts";
@@ -330,7 +330,7 @@ export class Attachment {
   /** Ends the attachment, and returns the error for its requests. */
   #detach(cause: unknown): unknown {
     if (!this.#end.signal.aborted) {
-      const reason = cause instanceof Error ? cause.message : String(cause);
+      const reason = messageOf(cause);
       const error = new VolumeError(
         "DETACHED",
         `${formatSpec(this.spec)} was detached: ${reason}`,

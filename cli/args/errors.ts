@@ -1,7 +1,7 @@
 /** Exit codes, and the messages that failed commands print. Only bugs get a stack trace. */
 import { CommanderError, InvalidArgumentError } from "commander";
 import { isVolumeError, type VolumeErrorCode } from "../../block/volume/errors.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { FileSystemError } from "../../fs/catalog/environment.ts";
@@ -130,7 +130,7 @@ function formatCauses(error: Error): string[] {
   let printed = error.message;
   let { cause } = error;
   for (let count = 0; cause !== undefined && count < MAX_CAUSES; count++) {
-    const message = cause instanceof Error ? cause.message : String(cause);
+    const message = messageOf(cause);
     if (!printed.includes(message)) lines.push(`  because: ${message}`);
     printed = `${printed}\n${message}`;
     cause = cause instanceof Error ? cause.cause : undefined;

@@ -4,7 +4,7 @@ import { formatBytes, formatCount } from "../../cluster/base/format.ts";
 import { type Finding, formatSubject, type Location } from "../../cluster/client/damage.ts";
 import { wrapText } from "./text.ts";
 
-/** Per subject. Findings with a repair are counted separately, so that others cannot hide them. */
+/** Maximum findings printed per subject. Those with a repair have a separate count. */
 const MAX_PRINTED_FINDINGS = 100;
 const INDENT = " ".repeat("  unavailable  ".length);
 const MIN_WIDTH = 40;

@@ -7,7 +7,7 @@
 import { randomBytes } from "node:crypto";
 import { type FileHandle, readFile, realpath, stat } from "node:fs/promises";
 import { toHex } from "../base/bytes.ts";
-import { ClusterError } from "../base/error.ts";
+import { ClusterError, messageOf } from "../base/error.ts";
 import { writeDurableFile } from "../kv/durable-file.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 import { type Credential, parseCredential } from "./credential.ts";
@@ -97,8 +97,4 @@ function createError(path: string, cause: unknown): ClusterError {
 
 function configError(message: string, cause?: unknown): ClusterError {
   return new ClusterError("CONFIG_INVALID", message, { cause });
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

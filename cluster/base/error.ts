@@ -52,6 +52,10 @@ export function isClusterError(error: unknown, code?: ClusterErrorCode): error i
   return error instanceof ClusterError && (code === undefined || error.code === code);
 }
 
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
 /** Returns the only error, or an AggregateError if there are several. */
 export function combineErrors(errors: readonly unknown[], message: string): unknown {
   return errors.length <= 1 ? errors[0] : new AggregateError(errors, message);

@@ -1,5 +1,5 @@
 /**
- * The client of the checkers, which distinguishes damage from unavailability.
+ * The object client for `kelp check`. It distinguishes damage from unavailability.
  *
  * Each PG is queried before its first use. A PG that is not active, or that stops responding, is
  * unavailable for the lifetime of the client, so that a check waits for it only once.

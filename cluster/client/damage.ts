@@ -4,6 +4,7 @@ import { type ClusterError, isClusterError } from "../base/error.ts";
 import type { PoolId } from "../base/ids.ts";
 import type { OmapEntry } from "../message/osd-op.ts";
 import type { ClusterClient, ListOptions, ObjectAddress } from "./cluster-client.ts";
+import type { ListCursor } from "./list-page.ts";
 
 /** A unit that is checked, repaired and reported to `kelp health` as a whole. */
 export interface Subject {
@@ -41,6 +42,9 @@ export interface Finding {
   /** The object is corrupt on every replica, and can be rebuilt once the operator has deleted it. */
   readonly isRepairBlocked?: true;
 }
+
+/** A finding that has no subject and location yet. */
+export type Problem = Omit<Finding, "subject" | "location">;
 
 /** The contents of a catalog or of the key store. */
 export interface ObjectBackup {
@@ -99,4 +103,23 @@ export function formatSubject({ kind, name }: Subject): string {
   if (kind === "key-store") return "key store";
   if (kind === "catalog") return `catalog of ${name.replace("-", " ")}`;
   return `${kind.replace("-", " ")} ${name}`;
+}
+
+/** Yields the objects of a pool whose names `parseName` recognizes, and reports the progress. */
+export async function* listParsedObjects<Parsed extends object>(
+  { client, onProgress, signal }: CheckContext,
+  pool: PoolId,
+  parseName: (name: string) => Parsed | undefined,
+): AsyncGenerator<Parsed & { readonly size: number }> {
+  let cursor: ListCursor | undefined;
+  do {
+    signal.throwIfAborted();
+    const page = await client.list(pool, cursor && { cursor });
+    for (const { name, size } of page.objects) {
+      const parsed = parseName(name);
+      if (parsed !== undefined) yield { size, ...parsed };
+    }
+    onProgress(page.objects.length);
+    cursor = page.cursor;
+  } while (cursor !== undefined);
 }

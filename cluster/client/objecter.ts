@@ -40,7 +40,7 @@ const TRANSIENT_CODES: ReadonlySet<ClusterErrorCode> = new Set([
   "UNREACHABLE",
 ]);
 
-/** The steps that volumes and file systems read with. A lost attempt of these has no effect. */
+/** Read-only steps, which can fail fast even if an earlier attempt may have executed. */
 const READ_STEPS: ReadonlySet<string> = new Set(["read", "getRange", "getRows", "getAttributes"]);
 
 export function isTransient(error: unknown): error is ClusterError {

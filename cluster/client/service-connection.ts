@@ -90,6 +90,13 @@ export class ServiceConnection {
     };
   }
 
+  /** Returns the pools that are tagged for this service. */
+  listPools(): PoolId[] {
+    return [...(this.client.map?.poolSettings ?? [])]
+      .filter(([, { application }]) => application === this.#service.application)
+      .map(([id]) => id);
+  }
+
   /** Prepares the pools for a new volume or file system. See `ensurePools`. */
   ensurePools(author: string, dataPoolName?: string): Promise<PoolId> {
     const access = { client: this.client, controller: this, author, newId: this.#options.io.newId };

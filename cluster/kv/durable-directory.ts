@@ -38,10 +38,15 @@ async function syncParent(parent: string): Promise<void> {
 }
 
 async function isDirectory(path: string): Promise<boolean> {
+  return (await ignoreMissing(stat(path)))?.isDirectory() ?? false;
+}
+
+/** Returns undefined if a file operation fails with ENOENT. */
+export async function ignoreMissing<T>(operation: Promise<T>): Promise<T | undefined> {
   try {
-    return (await stat(path)).isDirectory();
+    return await operation;
   } catch (error) {
-    if (hasCode(error, "ENOENT")) return false;
+    if (hasCode(error, "ENOENT")) return undefined;
     throw error;
   }
 }

@@ -1,4 +1,4 @@
-/** The one way to write a state file. After a crash, the file has its old or its new content. */
+/** Writes state files atomically. After a crash, a file has its old or its new content. */
 import { randomBytes } from "node:crypto";
 import { type FileHandle, link, open, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";

@@ -6,13 +6,9 @@ import { type FileHandle, open, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { parseBatchNumber } from "./batch-markers.ts";
+import { ignoreMissing } from "./durable-directory.ts";
 import { readLogRecords } from "./level-log.ts";
-import {
-  corruptFileError,
-  type DatabaseFiles,
-  ignoreMissing,
-  type TableFile,
-} from "./level-manifest.ts";
+import { corruptFileError, type DatabaseFiles, type TableFile } from "./level-manifest.ts";
 import { verifyTable, verifyTableIndex } from "./level-table.ts";
 import { readSizedBytes } from "./snappy.ts";
 

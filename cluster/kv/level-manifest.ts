@@ -6,6 +6,7 @@
 import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError } from "../base/error.ts";
+import { ignoreMissing } from "./durable-directory.ts";
 import { readLogRecords } from "./level-log.ts";
 import { type ByteReader, readSizedBytes, readVarint } from "./snappy.ts";
 
@@ -134,13 +135,4 @@ function fileName(number: number, extension: string): string {
 
 export function corruptFileError(directory: string, problem: string): ClusterError {
   return new ClusterError("STORE_CORRUPT", `the store in ${directory}: ${problem}`);
-}
-
-export async function ignoreMissing<T>(promise: Promise<T>): Promise<T | undefined> {
-  try {
-    return await promise;
-  } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
-    throw error;
-  }
 }

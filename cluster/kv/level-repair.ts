@@ -23,12 +23,12 @@ import {
 } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError } from "../base/error.ts";
+import { ignoreMissing } from "./durable-directory.ts";
 import { writeDurableFile } from "./durable-file.ts";
 import { checkLogs, readDamagedFile, type VerifyDepth, verifyTableFile } from "./level-check.ts";
 import {
   corruptFileError,
   type DatabaseFiles,
-  ignoreMissing,
   type KeySpan,
   keyToString,
   type Manifest,

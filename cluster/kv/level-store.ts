@@ -7,12 +7,17 @@ import { realpath, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { Level, type Iterator as LevelIterator } from "level";
 import { concatBytes, EMPTY_BYTES } from "../base/bytes.ts";
-import { ClusterError, type ClusterErrorCode } from "../base/error.ts";
-import { createDirectory, needsDriveCacheFlush, syncDirectory } from "./durable-directory.ts";
+import { ClusterError, type ClusterErrorCode, messageOf } from "../base/error.ts";
+import {
+  createDirectory,
+  ignoreMissing,
+  needsDriveCacheFlush,
+  syncDirectory,
+} from "./durable-directory.ts";
 import { writeDurableFile } from "./durable-file.ts";
 import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
 import { checkFiles, type VerifyDepth } from "./level-check.ts";
-import { ignoreMissing, isUnused, readDatabaseFiles } from "./level-manifest.ts";
+import { isUnused, readDatabaseFiles } from "./level-manifest.ts";
 import { readLastRun, TableRepairer } from "./level-repair.ts";
 import type { KeyRange, KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
 
@@ -388,7 +393,7 @@ const CODES: Readonly<Record<string, ClusterErrorCode>> = {
 function storeError(error: unknown, action: string, directory: string): ClusterError {
   if (error instanceof ClusterError) return error;
   const reason = error instanceof Error && error.cause instanceof Error ? error.cause : error;
-  const text = reason instanceof Error ? reason.message : String(reason);
+  const text = messageOf(reason);
   const code = reason instanceof Error && "code" in reason ? String(reason.code) : "";
   return new ClusterError(
     isDiskFull(reason) ? "STORE_FULL" : (CODES[code] ?? "STORE_FAILED"),

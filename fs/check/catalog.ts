@@ -15,7 +15,7 @@ import { readRecordCopy } from "../catalog/record-copy.ts";
 import { journalAddress } from "../store/schema.ts";
 import { listObjects } from "./objects.ts";
 
-/** What the pools hold of one file system. */
+/** A summary of one file system's surviving objects. */
 interface Remains {
   dataPool: PoolId;
   hasJournal: boolean;

@@ -1,6 +1,6 @@
 /** Reports the paths of a file system that are damaged or unavailable, or depend on a PG. */
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { CheckContext, Finding } from "../../cluster/client/damage.ts";
+import type { CheckContext, Finding, Problem } from "../../cluster/client/damage.ts";
 import {
   dataAddress,
   entryTable,
@@ -11,13 +11,11 @@ import {
   shardOf,
 } from "../store/schema.ts";
 import { type Inspection, inspect, type Target } from "./inspection.ts";
-import type { Metadata, Problem } from "./metadata.ts";
+import type { Metadata, MetadataProblem } from "./metadata.ts";
 import { confirmFaults, type FaultyExtent, findFaultyExtents } from "./objects.ts";
 import { classifyFault } from "./snapshot.ts";
 
-type Details = Omit<Finding, "subject" | "location">;
-
-function describeFault(object: string, fault: FaultyExtent["fault"]): Details {
+function describeFault(object: string, fault: FaultyExtent["fault"]): Problem {
   const advice = fault === "unfound" ? "; see kelp health" : "";
   return {
     state: fault === "unavailable" ? fault : "damaged",
@@ -84,10 +82,10 @@ class FileSystemCheck {
 
   #reportProblems({ metadata, shards, journalProblem, orphanObjects }: Inspection): void {
     const state = "damaged";
-    const report = ({ ino, ...details }: Problem) =>
+    const report = ({ ino, ...problem }: MetadataProblem) =>
       ino === undefined
-        ? this.#report({ state, ...details })
-        : this.#reportInode(metadata, ino, { state, ...details });
+        ? this.#report({ state, ...problem })
+        : this.#reportInode(metadata, ino, { state, ...problem });
     if (journalProblem !== undefined) {
       const repair = "reset the journal, which loses the changes since the last checkpoint";
       this.#report({ state, message: journalProblem, repair });
@@ -97,27 +95,27 @@ class FileSystemCheck {
     if (!this.#hasRepair && ![...shards.values()].includes("missing"))
       for (const mismatch of metadata.mismatches) report(mismatch);
     for (const loss of metadata.losses) if (!loss.repair) report(loss);
-    const details = {
+    const problem = {
       state,
       message: "the data belongs to no file",
       repair: "move it to lost+found",
     } as const;
-    for (const object of orphanObjects.keys()) this.#report(details, `<object ${object}>`);
+    for (const object of orphanObjects.keys()) this.#report(problem, `<object ${object}>`);
   }
 
   #reportShards({ metadata, shards }: Inspection, isRepairable: boolean): void {
-    const faulty = new Map<number, Details>();
+    const faulty = new Map<number, Problem>();
     const repair = isRepairable && { repair: "recreate the shard" };
     for (const [shard, fault] of shards)
       if (fault) faulty.set(shard, { ...describeFault(`shard ${shard}`, fault), ...repair });
     const unnamed = new Map(faulty);
     for (const { ino } of metadata.snapshot.listInodes()) {
       const shard = shardOf(inodeTable(ino));
-      const details = faulty.get(shard);
-      if (details !== undefined) this.#reportInode(metadata, ino, details);
+      const problem = faulty.get(shard);
+      if (problem !== undefined) this.#reportInode(metadata, ino, problem);
       unnamed.delete(shard);
     }
-    for (const [shard, details] of unnamed) this.#report(details, `<shard ${shard}>`);
+    for (const [shard, problem] of unnamed) this.#report(problem, `<shard ${shard}>`);
   }
 
   async #reportData({ metadata, unverified, journalProblem }: Inspection): Promise<void> {
@@ -136,20 +134,20 @@ class FileSystemCheck {
       );
   }
 
-  #reportInode(metadata: Metadata, ino: number, details: Details): void {
-    const key = `${details.state} ${ino}` as const;
-    const isFirstRepair = details.repair !== undefined && !this.#hasRepair;
+  #reportInode(metadata: Metadata, ino: number, problem: Problem): void {
+    const key = `${problem.state} ${ino}` as const;
+    const isFirstRepair = problem.repair !== undefined && !this.#hasRepair;
     if (this.#reported.has(key) && !isFirstRepair) return;
     this.#reported.add(key);
-    for (const path of metadata.listPaths(ino)) this.#report(details, path);
+    for (const path of metadata.listPaths(ino)) this.#report(problem, path);
   }
 
-  #report(details: Details, path?: string): void {
-    this.#hasRepair ||= details.repair !== undefined;
+  #report(problem: Problem, path?: string): void {
+    this.#hasRepair ||= problem.repair !== undefined;
     this.#context.report({
       subject: { kind: "file-system", name: this.#target.name },
       location: path === undefined ? { type: "all" } : { type: "path", path },
-      ...details,
+      ...problem,
     });
   }
 

@@ -2,8 +2,8 @@
 import {
   type CheckContext,
   type Checker,
-  type Finding,
   isUnavailable,
+  type Problem,
 } from "../../cluster/client/damage.ts";
 import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
 import { type FileSystemEnvironment, FileSystemError } from "../catalog/environment.ts";
@@ -54,8 +54,8 @@ async function checkCatalog(
   context: CheckContext,
 ): Promise<void> {
   const pool = catalog.requirePool();
-  const report = (details: Omit<Finding, "subject" | "location">) =>
-    context.report({ subject: catalog.subject, location: { type: "all" }, ...details });
+  const report = (problem: Problem) =>
+    context.report({ subject: catalog.subject, location: { type: "all" }, ...problem });
   if (context.isSelected?.(pool, CATALOG_OBJECT))
     report({
       state: "dependent",
@@ -88,7 +88,7 @@ function describeRecord({ name, settings }: FileSystemRecord): string {
   return `${name} (clients: ${settings.clients.join(" ") || "none"})`;
 }
 
-function describeCatalogError(error: unknown): Pick<Finding, "state" | "message"> {
+function describeCatalogError(error: unknown): Problem {
   if (isUnavailable(error)) return { state: "unavailable", message: error.message };
   if (error instanceof FileSystemError) return { state: "damaged", message: error.message };
   throw error;

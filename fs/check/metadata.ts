@@ -28,7 +28,7 @@ export interface FileExtent extends Extent {
   readonly index: number;
 }
 
-export interface Problem {
+export interface MetadataProblem {
   /** Undefined if the problem concerns the whole file system. */
   readonly ino: number | undefined;
   readonly message: string;
@@ -43,9 +43,9 @@ interface Link {
 export class Metadata {
   readonly snapshot: Snapshot;
   /** The problems that make data or names inaccessible. */
-  readonly losses: Problem[] = [];
+  readonly losses: MetadataProblem[] = [];
   /** The problems that cost no data, such as a wrong link count. */
-  readonly mismatches: Problem[] = [];
+  readonly mismatches: MetadataProblem[] = [];
   /** The inodes that are in no directory. */
   readonly orphans = new Set<number>();
   /** By object number. */
@@ -133,7 +133,7 @@ export class Metadata {
     for (const { ino } of unreached)
       for (const [, entry] of snapshot.listRows(entryTable(ino))) children.add(entry.ino);
     const tops = unreached.filter(({ ino }) => !children.has(ino));
-    // Directories that no top reaches are in or below a cycle.
+    // A directory that is still unreached after `tops` is in or below a cycle.
     const directories = unreached.filter(({ type }) => type === "directory");
     for (const { ino, type } of [...tops, ...directories, ...unreached]) {
       if (this.#isReached(ino)) continue;

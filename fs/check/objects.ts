@@ -2,8 +2,7 @@
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { CheckContext } from "../../cluster/client/damage.ts";
-import type { ListCursor } from "../../cluster/client/list-page.ts";
+import { type CheckContext, listParsedObjects } from "../../cluster/client/damage.ts";
 import { checkResult, type StoreClient } from "../store/objects.ts";
 import { dataAddress, extentTable, type Layout, parseObjectName } from "../store/schema.ts";
 import type { FileExtent } from "./metadata.ts";
@@ -18,18 +17,8 @@ export interface FaultyExtent extends FileExtent {
 }
 
 /** Yields the objects of all file systems in a pool. */
-export async function* listObjects({ client, onProgress, signal }: CheckContext, pool: PoolId) {
-  let cursor: ListCursor | undefined;
-  do {
-    signal.throwIfAborted();
-    const page = await client.list(pool, cursor && { cursor });
-    for (const { name, size } of page.objects) {
-      const parsed = parseObjectName(name);
-      if (parsed !== undefined) yield { size, ...parsed };
-    }
-    onProgress(page.objects.length);
-    cursor = page.cursor;
-  } while (cursor !== undefined);
+export function listObjects(context: CheckContext, pool: PoolId) {
+  return listParsedObjects(context, pool, parseObjectName);
 }
 
 /** Returns the extents whose objects cannot supply their data. */

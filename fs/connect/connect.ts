@@ -51,10 +51,7 @@ export class FileSystemConnection extends ServiceConnection {
         return epoch;
       },
       ensurePools: (author, name) => this.ensurePools(author, name),
-      listPools: () =>
-        [...(client.map?.poolSettings ?? [])].flatMap(([pool, { application }]) =>
-          application === FS_SERVICE.application ? pool : [],
-        ),
+      listPools: () => this.listPools(),
       isPoolDeleted: (pool) =>
         client.map !== undefined && pool <= client.map.poolIdMax && !client.map.pools.has(pool),
       isPoolFull: (pool) => {

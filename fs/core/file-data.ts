@@ -186,7 +186,7 @@ export class FileData {
     return await this.#options.modify(write.caller, (context) => commitWrite(context, write, 0));
   }
 
-  /** Any object number will do, so new data can avoid an unavailable PG. */
+  /** Retries with another object number if the PG of the new object is unavailable. */
   async #createExtent(write: ObjectWrite): Promise<Outcome> {
     for (let attempt = 1; ; attempt++) {
       try {

@@ -34,7 +34,7 @@ const RETRY_DELAY_MS = 10_000;
 /** A collection defers a deletion or trim that takes longer, so that it delays no others. */
 const MAX_WAIT_MS = 1_000;
 const DELETE_TIMEOUT_MS = 10_000;
-/** Beyond this, each collection attempts the further tasks itself. */
+/** Maximum deferred tasks. Further ones are attempted again by every collection. */
 const MAX_DEFERRED_TASKS = 100_000;
 
 export class ObjectAllocator {

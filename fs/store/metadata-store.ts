@@ -40,7 +40,7 @@ const CHECKPOINT_DELAY_MS = 5_000;
 const MAX_UNFLUSHED_BYTES = 4 << 20;
 /** Changes to lagging shards wait once a checkpoint has carried this much over to the next. */
 const THROTTLE_CARRIED_BYTES = 1 << 20;
-/** Above this size, all changes wait. */
+/** All changes wait once a checkpoint has carried this much over to the next. */
 const MAX_CARRIED_BYTES = 16 << 20;
 
 export interface StoreOptions {
@@ -59,7 +59,7 @@ export interface StoreOptions {
 }
 
 export class MetadataStore {
-  /** For shards and data. It does not wait for an unavailable PG, because calls hold memory. */
+  /** The client for shards and data. It fails fast, because waiting calls would hold memory. */
   readonly client: StoreClient;
   readonly fence: WriteFence;
   readonly #shards: Shards;

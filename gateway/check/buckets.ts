@@ -1,7 +1,7 @@
 /** Checks and repairs one bucket: its record, its index shards and its versions. */
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { Location } from "../../cluster/client/damage.ts";
+import type { Location, Problem } from "../../cluster/client/damage.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
@@ -20,7 +20,7 @@ import {
 } from "../store/bucket-record.ts";
 import { failureToError } from "../store/operation.ts";
 import { newToken } from "./roots.ts";
-import { findDependency, type Problem, type Scan } from "./scan.ts";
+import { findDependency, type Scan } from "./scan.ts";
 import { fillGaps, surveyShards, toKeyRange, toShardProblem } from "./shards.ts";
 import { VersionCheck } from "./versions.ts";
 

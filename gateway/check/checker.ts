@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8 } from "../../cluster/base/bytes.ts";
-import type { CheckContext, Checker, Subject } from "../../cluster/client/damage.ts";
+import type { CheckContext, Checker, Problem, Subject } from "../../cluster/client/damage.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { BucketCatalog, fromBucketEntry } from "../store/bucket-catalog.ts";
@@ -27,7 +27,6 @@ import {
 } from "./roots.ts";
 import {
   ignoreUnreadable,
-  type Problem,
   type S3CheckerOptions,
   type Scan,
   startScan,

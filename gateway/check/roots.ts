@@ -1,5 +1,6 @@
 /** Checks and restores the key store, the webhooks, the bucket catalog and the owners' lists. */
 import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import type { Problem } from "../../cluster/client/damage.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import {
@@ -29,7 +30,7 @@ import {
   WEBHOOKS_OBJECT,
 } from "../store/roots.ts";
 import { NO_BACKLOGS } from "../webhooks/webhook-store.ts";
-import { findDependency, ignoreUnreadable, type Problem, type Scan, toProblem } from "./scan.ts";
+import { findDependency, ignoreUnreadable, type Scan, toProblem } from "./scan.ts";
 
 /** Size of the omap entries that fit in one operation, with a margin for their encoding. */
 const MAX_BATCH_BYTES = 2 << 20;
@@ -38,7 +39,7 @@ export function exists({ client, pool }: Scan, object: string): Promise<boolean>
   return objectExists(client, { pool, object });
 }
 
-/** Until a gateway of this release has run, the roots need not exist. */
+/** A root cannot be lost before `initializeRoots` has created it. */
 export async function isRootLost(scan: Scan, name: RootName): Promise<boolean> {
   return (await hasRoots({ ...scan, marker: scan.writer.marker })) && !(await exists(scan, name));
 }

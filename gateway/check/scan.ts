@@ -1,9 +1,9 @@
-/** What the parts of the S3 checker share: access to the pools, and the handling of failed reads. */
+/** Pool access and error handling for the S3 checker. */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { type CheckContext, type Finding, isUnavailable } from "../../cluster/client/damage.ts";
+import { type CheckContext, isUnavailable, type Problem } from "../../cluster/client/damage.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import type { OsdClient, PoolListing } from "../store/operation.ts";
 import type { GatewayPools } from "../store/pools.ts";
@@ -19,7 +19,7 @@ export interface S3CheckerOptions {
   readonly randomBytes: (size: number) => Uint8Array;
 }
 
-/** One call of the checker. As a pool, it reads the index pool through the context's client. */
+/** The state of one check or repair. `client` only reads; a repair writes through `writer`. */
 export interface Scan
   extends RootedPool,
     Pick<S3CheckerOptions, "clock" | "keyring" | "randomBytes"> {
@@ -30,8 +30,6 @@ export interface Scan
   readonly partialListing: PoolListing;
   readonly writer: RootedPool;
 }
-
-export type Problem = Omit<Finding, "subject" | "location">;
 
 /** Keeps a read of a missing root from creating it. */
 const ALWAYS_SET: RootMarker = { isSet: async () => true, set: async () => {} };

@@ -13,7 +13,7 @@ import {
   keyOfRow,
   rowKey,
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
-import type { Location } from "../../cluster/client/damage.ts";
+import type { Location, Problem } from "../../cluster/client/damage.ts";
 import {
   firstShardName,
   ignoreMissingShard,
@@ -25,7 +25,7 @@ import {
 import type { BucketRecord } from "../store/bucket-record.ts";
 import { NEW_SHARD } from "../store/buckets.ts";
 import { callIndex, isIndexError, type PoolListing } from "../store/operation.ts";
-import { ignoreUnreadable, type Problem, type Scan, toProblem } from "./scan.ts";
+import { ignoreUnreadable, type Scan, toProblem } from "./scan.ts";
 
 /** No shard assigns sequence numbers this fast, so the time bounds those of a lost shard. */
 const MAX_SEQUENCES_PER_MS = 1_000;

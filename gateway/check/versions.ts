@@ -18,7 +18,7 @@ import {
   MAX_PAGE_ITEMS,
 } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { Location } from "../../cluster/client/damage.ts";
+import type { Location, Problem } from "../../cluster/client/damage.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
@@ -31,7 +31,7 @@ import { KeyStore } from "../store/key-store.ts";
 import { callIndex, isIndexError, operateIfExists, rowsOf } from "../store/operation.ts";
 import { KEY_STORE_OBJECT } from "../store/roots.ts";
 import { mapToStripes } from "../store/stripes.ts";
-import { findDependency, type Problem, type Scan, toProblem } from "./scan.ts";
+import { findDependency, type Scan, toProblem } from "./scan.ts";
 
 const MAX_CONCURRENT_VERSIONS = 16;
 

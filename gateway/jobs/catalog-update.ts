@@ -1,5 +1,5 @@
 /**
- * Records the buckets that the catalog lacks: those of an earlier release, and those whose gateway
+ * Records the buckets that the catalog lacks: those of an earlier build, and those whose gateway
  * crashed while creating or changing them (invariant G18).
  */
 import { isServiceError } from "../service-error.ts";

@@ -10,6 +10,7 @@
  */
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
@@ -199,7 +200,7 @@ class WebhookQueue {
     if (this.#signal.aborted) return;
     const { clock, log, observe } = this.#options;
     const { name } = this.#ref;
-    const text = error instanceof Error ? error.message : String(error);
+    const text = messageOf(error);
     const message = toWellFormed(text.slice(0, MAX_ERROR_LENGTH));
     if (this.#failure === undefined) log.warn(`cannot notify webhook ${name}: ${message}`);
     this.#failure = { sinceMs: this.#failure?.sinceMs ?? clock.nowMs(), message };

@@ -68,7 +68,7 @@ export async function hasRoots({ client, pool, marker }: RootedPool): Promise<bo
   return (await marker.isSet()) || (await objectExists(client, { pool, object: CATALOG_OBJECT }));
 }
 
-/** Creates the roots unless that was ever done. Keeps those that an earlier release created. */
+/** Creates the roots, only once per pool. Keeps those that an earlier build created. */
 export async function initializeRoots(index: RootedPool): Promise<void> {
   const { client, pool, marker } = index;
   if (!(await hasRoots(index))) {

@@ -10,7 +10,7 @@ import { getHeapStatistics } from "node:v8";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ROLES, type Role } from "../../cluster/base/principal.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
@@ -536,7 +536,7 @@ export function buildTreeSettings(cfg: ZooCfg, keyring?: Keyring): TreeSettings 
 
 async function readText(path: string, description = "the configuration"): Promise<ConfigText> {
   const text = await readFile(path, "utf8").catch((cause: unknown) => {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = messageOf(cause);
     throw new ClusterError("CONFIG_INVALID", `cannot read ${description}: ${reason}`, { cause });
   });
   return { path, text };

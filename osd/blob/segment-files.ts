@@ -2,13 +2,13 @@
 import { constants } from "node:fs";
 import { type FileHandle, open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import {
   createDirectory,
+  ignoreMissing,
   needsDriveCacheFlush,
   syncDirectory,
 } from "../../cluster/kv/durable-directory.ts";
-import { ignoreMissing } from "../../cluster/kv/level-manifest.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
 
 /** Maximum number of segments that are kept open for reading. */
@@ -216,7 +216,7 @@ function rethrow(action: string, path: string): (error: unknown) => never {
 }
 
 function fileError(error: unknown, action: string, path: string): ClusterError {
-  const text = error instanceof Error ? error.message : String(error);
+  const text = messageOf(error);
   const code = isDiskFull(error) ? "STORE_FULL" : "STORE_FAILED";
   return new ClusterError(code, `cannot ${action} ${path}: ${text}`, { cause: error });
 }

@@ -11,7 +11,7 @@
 import { randomUUID } from "node:crypto";
 import { readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
@@ -198,6 +198,6 @@ function parseObject(text: string): Readonly<Record<string, unknown>> {
 }
 
 function storeFailure(message: string, cause: unknown): ClusterError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
+  const reason = messageOf(cause);
   return new ClusterError("STORE_FAILED", `${message}: ${reason}`, { cause });
 }

@@ -83,7 +83,7 @@ function listStates(
   if (scrubScheduler?.hasUnverifiedCopy) states.push("unverified");
   if (scrubScheduler?.runningScrub !== undefined) states.push("scrubbing");
   if (scrubScheduler?.runningScrub?.isDeep) states.push("deep");
-  if (scrubScheduler?.runningScrub?.trustPrimary) states.push("repair");
+  if (scrubScheduler?.runningScrub?.breaksTies) states.push("repair");
   return states;
 }
 

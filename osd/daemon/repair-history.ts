@@ -10,7 +10,7 @@ import { decode, encode, f64, record, type TypeOf, u53 } from "../../cluster/wir
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ObjectStore } from "../store/object-store.ts";
 
-/** Spans several deep scrubs, so that a disk that keeps failing cannot start over. */
+/** Spans several deep scrubs, so that the count of a disk that keeps failing is never reset. */
 export const REPAIR_MEMORY_MS = 30 * 24 * 3_600_000;
 
 const KEY = utf8("repairs");

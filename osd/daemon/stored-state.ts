@@ -1,4 +1,4 @@
-/** Loads what an OSD keeps in its store besides objects, and contains any damage to it. */
+/** Loads an OSD's map, PGs and repair history at startup, and marks damaged PGs for repair. */
 import type { Clock } from "../../cluster/base/clock.ts";
 import { epoch } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";

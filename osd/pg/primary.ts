@@ -190,7 +190,7 @@ export class Primary {
     }
     services.scrubScheduler.request({
       isDeep: command !== "scrub",
-      trustPrimary: command === "repair",
+      breaksTies: command === "repair",
       isReportOnly: command === "deep-scrub-no-repair",
     });
     return `PG ${name} will be scrubbed as soon as it is clean`;

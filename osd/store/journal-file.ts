@@ -11,11 +11,10 @@
 import { randomBytes } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, open, stat } from "node:fs/promises";
-import { ClusterError } from "../../cluster/base/error.ts";
-import { needsDriveCacheFlush } from "../../cluster/kv/durable-directory.ts";
+import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { ignoreMissing, needsDriveCacheFlush } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { readDamagedFile } from "../../cluster/kv/level-check.ts";
-import { ignoreMissing } from "../../cluster/kv/level-manifest.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
 
 /** Journal alignment. A multiple of the sector size, so a write cannot tear earlier entries. */
@@ -160,7 +159,7 @@ async function readFully(handle: FileHandle, into: Uint8Array, from: number): Pr
 }
 
 function fileError(error: unknown, action: string, path: string): ClusterError {
-  const text = error instanceof Error ? error.message : String(error);
+  const text = messageOf(error);
   const ioCode = isDiskFull(error) ? "STORE_FULL" : "STORE_FAILED";
   const code = error instanceof ClusterError ? error.code : ioCode;
   return new ClusterError(code, `cannot ${action} the journal ${path}: ${text}`, { cause: error });

@@ -11,8 +11,8 @@ import { readFile, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import type { ClusterError } from "../../cluster/base/error.ts";
+import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
-import { ignoreMissing } from "../../cluster/kv/level-manifest.ts";
 import {
   type LevelStore,
   type LevelStoreOptions,

@@ -18,7 +18,8 @@ import {
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { ignoreMissing, readDatabaseFiles } from "../../cluster/kv/level-manifest.ts";
+import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
+import { readDatabaseFiles } from "../../cluster/kv/level-manifest.ts";
 import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import { type Finding, type FsckProgress, fsck } from "./fsck.ts";
 import {

@@ -9,6 +9,7 @@
  */
 import { assert, unreachable } from "../../base/assert.ts";
 import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../base/clock.ts";
+import { messageOf } from "../../base/error.ts";
 import type { ByteStream, StreamNetwork } from "../../net/stream.ts";
 import { PacketDecoder } from "../protocol/packets.ts";
 import type { EventType } from "../protocol/records.ts";
@@ -142,7 +143,7 @@ export class SessionShell {
     this.#network.connect(server, abort.signal).then(
       (stream) => this.#onConnected(connection, stream),
       (error: unknown) => {
-        const reason = error instanceof Error ? error.message : String(error);
+        const reason = messageOf(error);
         this.submit({ type: "disconnected", attempt, reason });
       },
     );
@@ -173,7 +174,7 @@ export class SessionShell {
         this.submit({ type: "packetReceived", attempt, packet });
       }
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = messageOf(error);
       this.submit({ type: "disconnected", attempt, reason });
     }
   }

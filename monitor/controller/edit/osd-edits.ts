@@ -21,11 +21,8 @@ export interface Deferral {
   readonly prerequisite: { readonly map: OsdMap; readonly description: string } | undefined;
 }
 
-export function deferred(
-  reason: string,
-  when: Partial<Pick<Deferral, "prerequisite">> = {},
-): Deferral {
-  return { type: "deferred", reason, prerequisite: when.prerequisite };
+export function deferred(reason: string, prerequisite?: Deferral["prerequisite"]): Deferral {
+  return { type: "deferred", reason, prerequisite };
 }
 
 export function findFreeOsdId({ osds }: OsdMap): OsdId {

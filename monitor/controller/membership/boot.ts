@@ -122,7 +122,7 @@ function findBootDeferral(
   if (pending.osds.get(osd)?.up === true) {
     const map = withOsds(pending, [[osd, downFields(pending)]]);
     const description = `osd.${osd} marked down: restarted`;
-    return deferred(description, { prerequisite: { map, description } });
+    return deferred(description, { map, description });
   }
   const endMs = bootDelayEnd(state.flaps, osd, stallAdjustedMs);
   if (endMs === undefined || mayBeNeeded(pending, osd)) return undefined;

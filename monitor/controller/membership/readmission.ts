@@ -133,7 +133,7 @@ function markBlockingPeersDown(
     blockers.map((osd) => [osd, downFields(pending)]),
   );
   const description = `${listOsds(blockers)} marked down: ${reason}`;
-  return deferred(description, { prerequisite: { map, description } });
+  return deferred(description, { map, description });
 }
 
 function countHosts(map: OsdMap, osds: readonly OsdId[]): number {

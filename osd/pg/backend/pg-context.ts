@@ -18,7 +18,7 @@ export function requestHeader({ host, local, interval }: Omit<PgContext, "writer
 
 /**
  * Records that an object is damaged on this OSD. Damage tends to affect neighbouring records, so the
- * PG needs a deep scrub, unless one is what found the object.
+ * PG needs a deep scrub, unless a deep scrub found this damage.
  */
 export function recordDamage({ host, local, writer }: PgContext, needsScrub: boolean): void {
   host.recordRepair();

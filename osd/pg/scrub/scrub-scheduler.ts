@@ -21,7 +21,7 @@ import { Scrub, type ScrubOptions, type ScrubResult } from "./scrub.ts";
 
 /** Minimum delay between comparisons of an inconsistent object that clients keep writing to. */
 const RECHECK_MS = 5_000;
-const RECHECK: ScrubOptions = { isDeep: true, trustPrimary: false, isReportOnly: true };
+const RECHECK: ScrubOptions = { isDeep: true, breaksTies: false, isReportOnly: true };
 
 export class ScrubScheduler {
   runningScrub: ScrubOptions | undefined;
@@ -171,9 +171,9 @@ export class ScrubScheduler {
     const { listed, unlistedCount } = local.damage.scrubErrors;
     const isUrgent = this.hasUnverifiedCopy || (listed.length === 0 && unlistedCount > 0);
     if ((isUrgent || isDue(deepMs, deepScrubInterval)) && !flags.has("nodeep-scrub")) {
-      return { isDeep: true, trustPrimary: false };
+      return { isDeep: true, breaksTies: false };
     }
-    return isDue(shallowMs, scrubInterval) ? { isDeep: false, trustPrimary: false } : undefined;
+    return isDue(shallowMs, scrubInterval) ? { isDeep: false, breaksTies: false } : undefined;
   }
 
   /** A per-PG factor from 0.75 to 1.25, so that PGs created together are not scrubbed together. */

@@ -36,7 +36,7 @@ export interface ScrubOptions {
   /** Also compare object data. */
   readonly isDeep: boolean;
   /** Break ties in favour of the newest version, and then of the primary (`kelp pg repair`). */
-  readonly trustPrimary: boolean;
+  readonly breaksTies: boolean;
   /** Repair nothing, and report all differences as inconsistent. */
   readonly isReportOnly?: boolean;
 }
@@ -149,11 +149,11 @@ export class Scrub {
     object: ObjectRef,
     copies: ObjectCopies,
     verdict: ScrubVerdict,
-    { isDeep, trustPrimary, isReportOnly }: ScrubOptions,
+    { isDeep, breaksTies, isReportOnly }: ScrubOptions,
   ): Promise<boolean> {
     const { local, recovery, interval } = this.#context;
     const authoritative =
-      verdict.type === "repairable" ? verdict.authoritative : trustPrimary && breakTie(copies);
+      verdict.type === "repairable" ? verdict.authoritative : breaksTies && breakTie(copies);
     if (isReportOnly || !authoritative) return false;
     const good = [...copies].find(([osd]) => authoritative.includes(osd))?.[1];
     // Version zero makes recovery confirm the object's absence before it removes any copy.

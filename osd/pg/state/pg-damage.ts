@@ -1,4 +1,4 @@
-/** What an OSD remembers about damage to a PG. An undamaged PG has no such record. */
+/** An OSD's persistent record of damage to a PG. A PG that was never damaged has none. */
 import { epochCodec, osdIdCodec } from "../../../cluster/map/osd-info.ts";
 import { objectVersion } from "../../../cluster/message/object-version.ts";
 import {

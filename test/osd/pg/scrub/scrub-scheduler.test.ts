@@ -73,12 +73,12 @@ test("a new PG is not due for a scrub", async () => {
 
 test("a scrub that is requested during another one runs afterwards", async () => {
   const { scheduler } = createScheduler(HOUR_MS, { shallowMs: HOUR_MS, deepMs: HOUR_MS });
-  const deep = { isDeep: true, trustPrimary: false };
+  const deep = { isDeep: true, breaksTies: false };
   run.mockImplementation(async (options) => {
     if (options !== deep) scheduler.request(deep);
     return { objects: 0, repaired: 0, inconsistent: [], inconsistentCount: 0 };
   });
-  scheduler.request({ isDeep: false, trustPrimary: false });
+  scheduler.request({ isDeep: false, breaksTies: false });
   for (let round = 0; round < 3; round++) await scheduler.runDue();
   expect(run.mock.calls.map(([{ isDeep }]) => isDeep)).toEqual([false, true]);
 });
