@@ -3,17 +3,20 @@
  * LevelDB accepts a truncated manifest and a missing log. It then opens an older state of the
  * database, and deletes every table that the manifest does not list.
  */
+import { createReadStream } from "node:fs";
 import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError } from "../base/error.ts";
 import { ignoreMissing } from "./durable-directory.ts";
-import { readLogRecords } from "./level-log.ts";
+import { type PartialRecord, readLogBlocks } from "./level-log.ts";
 import { type ByteReader, readSizedBytes, readVarint } from "./snappy.ts";
 
 /** LevelDB appends a type (1) and a sequence number (7) to each key. */
 export const KEY_TRAILER_SIZE = 8;
 /** LevelDB deletes this manifest as the last step of creating a database. */
 const INITIAL_MANIFEST = "MANIFEST-000001";
+/** A manifest grows for as long as its database is open, so it is read in chunks of whole blocks. */
+const MANIFEST_CHUNK_BYTES = 256 << 10;
 
 /** An inclusive key range. Keys are latin1 strings, which sort like bytes and take less memory. */
 export interface KeySpan {
@@ -44,12 +47,17 @@ export interface DatabaseFiles extends Manifest {
 }
 
 /** Returns undefined if the manifest is corrupt. A torn last record is ignored. */
-export function parseManifest(bytes: Uint8Array): Manifest | undefined {
+export async function parseManifest(
+  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+): Promise<Manifest | undefined> {
   const manifest: Manifest = { tables: new Map(), compactionPointers: new Map(), logNumber: 0 };
   let sawBadRecord = false;
-  for (const record of readLogRecords(bytes)) {
-    if (record === undefined) sawBadRecord = true;
-    else if (sawBadRecord || !applyEdit(manifest, { bytes: record, at: 0 })) return undefined;
+  const partial: PartialRecord = {};
+  for await (const chunk of chunks) {
+    for (const record of readLogBlocks(chunk, partial)) {
+      if (record === undefined) sawBadRecord = true;
+      else if (sawBadRecord || !applyEdit(manifest, { bytes: record, at: 0 })) return undefined;
+    }
   }
   return manifest;
 }
@@ -104,7 +112,9 @@ export async function readDatabaseFiles(directory: string): Promise<DatabaseFile
   if (manifestName === undefined) {
     throw corruptFileError(directory, "the manifest or the file CURRENT is missing");
   }
-  const manifest = parseManifest(await readFile(join(directory, manifestName)));
+  const manifest = await parseManifest(
+    createReadStream(join(directory, manifestName), { highWaterMark: MANIFEST_CHUNK_BYTES }),
+  );
   if (!manifest?.logNumber) throw corruptFileError(directory, `${manifestName} is corrupt`);
   const names = new Set(listing);
   const log = fileName(manifest.logNumber, "log");

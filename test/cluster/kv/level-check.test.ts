@@ -153,21 +153,23 @@ afterAll(() => manifestFiles.remove());
 test("parseManifest lists the tables that LevelDB keeps", async () => {
   const tables = await manifestFiles.tables();
   expect(tables.length).toBeGreaterThan(1);
-  expect([...(parseManifest(manifest)?.tables.keys() ?? [])].sort()).toEqual(tables.sort());
+  expect([...((await parseManifest([manifest]))?.tables.keys() ?? [])].sort()).toEqual(
+    tables.sort(),
+  );
 });
 
-test("parseManifest ignores a torn last record", () => {
+test("parseManifest ignores a torn last record", async () => {
   const truncated = manifest.subarray(0, manifest.byteLength - 3);
-  expect(parseManifest(truncated)).toBeDefined();
+  expect(await parseManifest([truncated])).toBeDefined();
 });
 
-test("parseManifest returns undefined for a manifest that is corrupt before its end", () => {
+test("parseManifest returns undefined for a manifest that is corrupt before its end", async () => {
   const flipped = Uint8Array.from(manifest);
   flipped[10] = (flipped[10] ?? 0) ^ 0x40;
-  expect(parseManifest(flipped)).toBeUndefined();
+  expect(await parseManifest([flipped])).toBeUndefined();
 });
 
-test("parseManifest reassembles a record that spans two blocks", () => {
+test("parseManifest reassembles a record that spans two chunks", async () => {
   // The comparator's name fills the first 32 KiB block and continues in the second.
   const record = Buffer.concat([
     Buffer.of(1, 0x90, 0x80, 0x02),
@@ -175,9 +177,9 @@ test("parseManifest reassembles a record that spans two blocks", () => {
     Buffer.of(7, 0, 5, 1, 0, 0),
   ]);
   const first = (32 << 10) - 7;
-  const log = Buffer.concat([
+  const chunks = [
     logFragment("first", record.subarray(0, first)),
     logFragment("last", record.subarray(first)),
-  ]);
-  expect(parseManifest(log)?.tables.has("000005.ldb")).toBe(true);
+  ];
+  expect((await parseManifest(chunks))?.tables.has("000005.ldb")).toBe(true);
 });
