@@ -91,6 +91,11 @@ export class WitnessedStore implements KvStore {
     return new WitnessedStore(records, witnesses, Math.max(redo?.sequence ?? 0, applied.sequence));
   }
 
+  /** False for a new database, and for one whose first `build` was interrupted. */
+  static async isBuilt(witnesses: KvStore): Promise<boolean> {
+    return (await readRedo(witnesses)) !== undefined;
+  }
+
   /** Replaces all witnesses, which accepts the records as they are. */
   static async build(records: KvStore, witnesses: KvStore): Promise<WitnessedStore> {
     const rewrite = async (source: KvStore, toWrite: (entry: KeyValue) => Write) => {

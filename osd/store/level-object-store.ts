@@ -10,7 +10,7 @@
 import { readFile, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import type { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import {
@@ -18,6 +18,7 @@ import {
   type LevelStoreOptions,
   openLevelStore,
 } from "../../cluster/kv/level-store.ts";
+import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import type { BlobStore, BlobStoreKind } from "../blob/blob-store.ts";
 import { LevelBlobStore } from "../blob/kv-blob-store.ts";
 import { SegmentBlobStore } from "../blob/segment-blob-store.ts";
@@ -130,19 +131,13 @@ class StoreOpener {
   async open(): Promise<LevelStores> {
     const { directory, memory, blobStore, create = false } = this.#options;
     const writeBufferBytes = memory?.metaBufferBytes ?? META_STORE_OPTIONS.writeBufferBytes;
-    const hasWitness = (await ignoreMissing(stat(join(directory, "witness")))) !== undefined;
-    const meta = await this.#openDatabase("meta", {
-      ...META_STORE_OPTIONS,
-      writeBufferBytes,
-      // Without witnesses, the records that a repair drops would look deleted.
-      ...(!hasWitness && !create && { beforeRepair: undefined }),
-    });
     const witness = await this.#openDatabase("witness", {
       ...META_STORE_OPTIONS,
       writeBufferBytes: writeBufferBytes / 4,
       // An older store has none. `meta/` records whether it must exist (witnessed-store.ts).
       create: true,
     });
+    const meta = await this.#openMeta(writeBufferBytes, await WitnessedStore.isBuilt(witness));
     const extents = new LevelBlobStore(await this.#openDatabase("extent", EXTENT_STORE_OPTIONS));
     const journal = this.#track(await openJournalFile(join(directory, "journal"), { create }));
     const segments = blobStore === "files" ? await this.#openSegments(extents) : undefined;
@@ -154,6 +149,21 @@ class StoreOpener {
 
   async close(): Promise<void> {
     await Promise.all([...this.#others, ...this.databases].map((each) => each.close()));
+  }
+
+  /**
+   * New witnesses would confirm any damage, and the records that a repair drops would look deleted.
+   * A store without witnesses is therefore verified in full, and only fsck repairs it.
+   */
+  async #openMeta(writeBufferBytes: number, hasWitness: boolean): Promise<LevelStore> {
+    const options = { ...META_STORE_OPTIONS, writeBufferBytes };
+    if (hasWitness || this.#options.verifyAll) return await this.#openDatabase("meta", options);
+    const verified = { ...options, verifyFiles: "all", beforeRepair: undefined } as const;
+    return await this.#openDatabase("meta", verified).catch((cause: unknown) => {
+      if (!isClusterError(cause, "STORE_CORRUPT")) throw cause;
+      const message = `${cause.message}; kelp osd fsck --repair can rebuild a damaged table`;
+      throw new ClusterError("STORE_CORRUPT", message, { cause });
+    });
   }
 
   async #openSegments(smallBlobs: BlobStore): Promise<SegmentBlobStore> {

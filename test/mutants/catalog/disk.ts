@@ -48,8 +48,8 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     name: "disk/repairs-without-witnesses",
     invariant: "R9: metadata is dropped only if witnesses reveal the loss.",
     file: "osd/store/level-object-store.ts",
-    find: "!hasWitness && !create",
-    replace: "false",
+    find: "hasWitness || this.#options.verifyAll",
+    replace: "true",
     killedBy: { test: STORE_TEST, title: "without witnesses" },
   },
   {

@@ -4,6 +4,7 @@ import { cp, readFile, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
+import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import type { Finding } from "../../../osd/store/fsck.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
@@ -128,6 +129,21 @@ describe("a damaged table", () => {
     expect(await readFile(path)).toHaveLength(100);
   });
 
+  test.each([false, true])("of meta stops an upgrade (interrupted: %s)", async (isInterrupted) => {
+    const meta = await openLevelStore({ directory: join(directory, "meta") });
+    await meta.batch([{ type: "delete", key: Uint8Array.of(0) }], { durable: true });
+    await meta.close();
+    const witness = join(directory, "witness");
+    await rm(witness, { recursive: true });
+    if (isInterrupted) await (await openLevelStore({ directory: witness, create: true })).close();
+    const { path } = await tableOf("meta");
+    const nameAt = (await readFile(path)).lastIndexOf("20000");
+    await flipBit(path, nameAt + 4);
+    await expectRejection(open(), "STORE_CORRUPT", "fsck --repair");
+    expect(await runFsck(true)).toEqual(["store"]);
+    await expectAfterStart(4, 1);
+  });
+
   test("may take the batch markers with it", async () => {
     await rm((await tableOf("segment-index")).path);
     await expectAfterStart(4, 1);
@@ -158,6 +174,23 @@ describe("a damaged table", () => {
     expect(spawnSync(process.execPath, args, { cwd: directory }).signal).toBe("SIGABRT");
     await expectAfterStart(4, 1);
   });
+});
+
+test("a torn write of an object that contains a LevelDB log is not damage", async () => {
+  const store = await open();
+  for (let count = 0; count < 3; count++) {
+    await write(store, 100);
+    await store.list({ pool: keyOf("").pool, limit: 1 });
+  }
+  await store.close();
+  const embedded = await readFile((await largestFile(join(directory, "meta"), ".log")).path);
+  const extents = await openLevelStore({ directory: join(directory, "extent") });
+  const value = Buffer.concat([embedded, patternOf(100, 1)]);
+  await extents.batch([{ type: "put", key: new Uint8Array(8), value }], { durable: true });
+  await extents.close();
+  const { path, size } = await largestFile(join(directory, "extent"), ".log");
+  await truncate(path, size - 50);
+  await expectAfterStart(4, 0);
 });
 
 describe("damage in the newest journal entry", () => {
