@@ -91,12 +91,14 @@ export function chooseActing(
   authoritativeOsd: OsdId,
   { up, acting, size }: PgMapping,
 ): ActingChoice {
+  const authoritativeInfo = infos.get(authoritativeOsd) as PgInfo;
   const isRecoverable = (osd: OsdId, log: PgInfo): boolean => {
     const info = infos.get(osd);
+    // A log that was started anew (invariant O12) may begin after the authoritative one ends.
+    if (info !== undefined && !canRecoverFromLog(authoritativeInfo, info)) return false;
     return info !== undefined && isComplete(info) && canRecoverFromLog(info, log);
   };
   const candidates = [up.primary, acting.primary, authoritativeOsd, ...infos.keys()];
-  const authoritativeInfo = infos.get(authoritativeOsd) as PgInfo;
   const primary = assertDefined(
     candidates.find((osd) => osd !== undefined && isRecoverable(osd, authoritativeInfo)),
     "an OSD that can recover from the authoritative log",

@@ -142,6 +142,10 @@ export function findLostOsds(input: PriorSetInput): LostOsds {
     .map(([osd, { epoch }]) => ({ first: epoch, last: epoch, acting: [osd], primary: osd }));
   const intervals = [...input.intervals, ...forgotten];
   const down = new Set<OsdId>();
+  // Any OSD may have been a member of a forgotten interval.
+  for (const [osd, { up, downAt, lostAt }] of forgotten.length > 0 ? input.map.osds : []) {
+    if (!up && lostAt < downAt) down.add(osd);
+  }
   let hasLostOsd = false;
   for (const interval of intervals) {
     for (const osd of interval.acting) {
