@@ -1,6 +1,6 @@
 /** Prints the findings of a check as they arrive, as text or as one JSON document. */
 import type { CheckSummary } from "../../admin/check/check.ts";
-import { formatBytes, formatCount } from "../../cluster/base/format.ts";
+import { formatCount } from "../../cluster/base/format.ts";
 import { type Finding, formatSubject, type Location } from "../../cluster/client/damage.ts";
 import { wrapText } from "./text.ts";
 
@@ -78,7 +78,8 @@ function formatLocation(location: Location): string {
     }
     case "byte-range": {
       const snapshot = location.snapshot === undefined ? "" : ` of snapshot ${location.snapshot}`;
-      return `${formatBytes(location.length)} at offset ${location.offset}${snapshot}`;
+      // Operators zero this range, so a rounded length could destroy intact data.
+      return `${location.length} bytes at offset ${location.offset}${snapshot}`;
     }
     case "path":
       return quote(location.path);

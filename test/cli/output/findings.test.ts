@@ -40,3 +40,15 @@ test.each([0, 200])("JSON has all of %i findings, with exact names", (count) => 
   const findings = Array(count).fill(FINDING);
   expect(JSON.parse(render(createJsonPrinter, findings))).toEqual({ findings, summary: SUMMARY });
 });
+
+test("prints the exact length of a byte range", () => {
+  const output: string[] = [];
+  const length = 1_500 << 20;
+  createTextPrinter((text) => output.push(text), 80).print({
+    subject: { kind: "volume", name: "v" },
+    location: { type: "byte-range", offset: 0, length },
+    state: "damaged",
+    message: "the data is lost",
+  });
+  expect(output.join("")).toContain(String(length));
+});
