@@ -185,6 +185,7 @@ export class Primary {
     const { name } = this.#context.local;
     if (command === "revert-unfound" || command === "delete-unfound") {
       const shouldRevert = command === "revert-unfound";
+      await services.scrubScheduler.markCorruptUnfound();
       const { reverted, deleted } = await markUnfoundLost(services, shouldRevert);
       return `PG ${name}: ${reverted} objects reverted to an older version, ${deleted} deleted`;
     }

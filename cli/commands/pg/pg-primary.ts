@@ -165,14 +165,18 @@ export function registerPgPrimaryCommands(pg: Command): void {
     .option("--delete", "delete the objects even if an older version exists")
     .addHelpText("after", "\nA down OSD may still hold the objects; check kelp pg query first.")
     .action(async (id: PgId, flags: OsdFlags & ConfirmFlags & { readonly delete?: true }) => {
-      const { pg: name, unfound, isLogLost } = await queryPg(id, flags);
-      const objects = isLogLost ? "any object" : plural(unfound.length, "unfound object");
+      const { pg: name, unfound, inconsistent, isLogLost } = await queryPg(id, flags);
+      const corrupt = inconsistent.filter(({ copies }) =>
+        copies.every(({ state }) => state !== "there"),
+      );
+      const count = new Set([...unfound, ...corrupt.map(({ object }) => object)]).size;
+      const objects = isLogLost ? "any object" : plural(count, "unfound or corrupt object");
       requireConfirmation(
         flags,
         `this permanently discards the latest writes to ${objects} ` +
           `of PG ${name}; run "kelp check --pg ${name}" to list the affected data`,
       );
-      if (isLogLost || unfound.length > 0) {
+      if (isLogLost || count > 0) {
         await withController(flags, (session) =>
           session.execute({ type: "pgDeclareLost", pg: id }),
         );

@@ -12,6 +12,7 @@ import { requestHeader } from "../backend/pg-context.ts";
 import type { ActiveContext } from "../recovery/recovery.ts";
 import {
   countScrubErrors,
+  type InconsistentObject,
   isUnverified,
   mergeScrubErrors,
   type PgDamage,
@@ -105,6 +106,23 @@ export class ScrubScheduler {
     }
   }
 
+  /** Makes the objects that a scrub found corrupt on every replica unfound, as a read would. */
+  async markCorruptUnfound(): Promise<void> {
+    const { local, locks, recovery } = this.#context;
+    for (const { object, hash } of local.damage.scrubErrors.listed.filter(hasNoReadableCopy)) {
+      await locks.acquire(object, true);
+      try {
+        // A client may have replaced the object since the scrub.
+        const found = await this.#scrub.scrubChunk(rangeOfObject({ object, hash }), RECHECK);
+        if (!found?.inconsistent.some(hasNoReadableCopy)) continue;
+        await recovery.markCorrupt({ object, hash });
+        await recovery.recover({ object, hash });
+      } finally {
+        locks.release(object);
+      }
+    }
+  }
+
   /** Clears the errors of objects that have been repaired, overwritten or deleted. */
   async #recheckErrors(): Promise<void> {
     const { host, local, recovery } = this.#context;
@@ -181,4 +199,8 @@ export class ScrubScheduler {
     const { seed, pool } = this.#context.local.pg;
     return 0.75 + (((seed * 2_654_435_761 + pool * 40_503) >>> 0) % 512) / 1024;
   }
+}
+
+function hasNoReadableCopy({ copies }: InconsistentObject): boolean {
+  return copies.every(({ copy }) => copy === undefined || copy.isCorrupt);
 }

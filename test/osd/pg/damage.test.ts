@@ -258,13 +258,30 @@ describe.each(["corrupt info", "missing info", "corrupt log entry", "missing log
 );
 
 describe("O13: an object that is corrupt on every replica", () => {
-  async function withLostObject() {
-    const { cluster, osds } = await start({ osds: 4 });
+  async function withLostObject(options: PgClusterOptions = {}) {
+    const { cluster, osds } = await start({ osds: 4, ...options });
     await cluster.put("a", LARGE);
     for (const osd of osds) await cluster.corruptExtents(osd);
     await scrub(cluster, "deep-scrub");
     return { cluster, osds };
   }
+
+  test.each([true, false])("can be given up before any read (logged: %s)", async (isLogged) => {
+    const { cluster } = await withLostObject();
+    if (!isLogged) await cluster.overflowLog();
+    await cluster.runCommand("revert-unfound");
+    expect(await cluster.copiesOf("a")).toEqual([undefined, undefined, undefined]);
+    await untilHealthy(cluster);
+  });
+
+  test("is not given up once it has been replaced", async () => {
+    const { cluster } = await withLostObject({ size: 1, minSize: 1 });
+    await cluster.advance(1_000);
+    await cluster.put("a", "new");
+    expect(pgStatus(cluster).scrubErrors).toBe(1);
+    await cluster.runCommand("delete-unfound");
+    expect(await cluster.get("a")).toBe("new");
+  });
 
   test("does not lose its omap to a full write", async () => {
     const { cluster } = await withLostObject();
