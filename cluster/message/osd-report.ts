@@ -23,7 +23,7 @@ import { messageBody } from "../wire/registry.ts";
 import { osdPort } from "./probe.ts";
 
 export const MAX_PGS_PER_REPORT = 4_096;
-const MAX_OSDS_PER_PG = 64;
+export const MAX_OSDS_PER_PG = 64;
 
 export const pgIdCodec: Codec<PgId> = record({ pool: poolIdCodec, seed: u32 });
 const osdList = list(osdIdCodec, { max: MAX_OSDS_PER_PG });
@@ -53,6 +53,8 @@ const pgStat = record({
   scrubErrors: u32,
   /** Outstanding recovery and backfill. Each member of the up and acting sets can be a target. */
   transfers: list(transfer, { max: 2 * MAX_OSDS_PER_PG }),
+  /** The current and past members of a PG that is waiting for OSDs. Absent if there are too many. */
+  holders: optional(osdList),
 });
 export type PgStat = TypeOf<typeof pgStat>;
 

@@ -7,7 +7,7 @@ import { utf8Size } from "../../cluster/base/bytes.ts";
 import { isSameList, membersOf } from "../../cluster/map/pg-interval.ts";
 import { formatPgState, type PgStateName, pgState } from "../../cluster/map/pg-state.ts";
 import { formatVersion } from "../../cluster/message/object-version.ts";
-import type { PgStat, Transfer } from "../../cluster/message/osd-report.ts";
+import { MAX_OSDS_PER_PG, type PgStat, type Transfer } from "../../cluster/message/osd-report.ts";
 import type { ScrubbedObject } from "../message/peer-messages.ts";
 import type { PgPeer } from "../pg/backend/pg-peer.ts";
 import type { Primary } from "../pg/primary.ts";
@@ -39,7 +39,16 @@ export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
     unfound: primary.unfoundCount,
     scrubErrors: countScrubErrors(local.damage.scrubErrors),
     transfers: listTransfers(pg),
+    holders: listHolders(pg),
   };
+}
+
+function listHolders({ local, primary }: PrimaryPg): PgStat["holders"] {
+  if (primary.blocker === undefined && primary.unfoundCount === 0) return undefined;
+  const { up, acting } = primary.interval.mapping;
+  const past = local.info.pastIntervals.flatMap((interval) => interval.acting);
+  const osds = new Set([...past, ...membersOf(up), ...membersOf(acting)]);
+  return osds.size <= MAX_OSDS_PER_PG ? [...osds] : undefined;
 }
 
 /** The primary pushes objects to its peers, and pulls those that it is missing itself. */

@@ -16,6 +16,9 @@ export interface PgReport {
   readonly acting: readonly OsdId[];
   /** The primary's map epoch at the time of the report. */
   readonly epoch: Epoch;
+  readonly lastClean?: Epoch;
+  /** The OSDs that may have data of a waiting PG, if known. */
+  readonly holders?: readonly OsdId[] | undefined;
 }
 
 export interface PgReports {

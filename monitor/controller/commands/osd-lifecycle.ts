@@ -149,7 +149,7 @@ function giveUpData(
   { stats }: CommandContext,
 ): OsdMap | Rejection {
   // Every PG is unknown just after an election, which must not turn a routine removal into a loss.
-  const pgs = listPgsAtStake(pending, stats, { includeUnknown: action === "marked lost" });
+  const pgs = listPgsAtStake(pending, osd, stats, { includeUnknown: action === "marked lost" });
   if (confirm) return withLostPgs(pending, pgs);
   const risk =
     pgs[0] === undefined

@@ -67,9 +67,13 @@ export function findDestroyRisk(
   return `${pgNames(unclean)} ${isOrAre(unclean.length)} not active+clean`;
 }
 
-/** Returns the PGs that cannot recover unless a down OSD returns or its data is given up. */
+/**
+ * Returns the PGs that wait for down OSDs, unless their reports show that they do not need `target`.
+ * When in doubt a PG is included, because an unrecorded loss can hide reverted data from a check.
+ */
 export function listPgsAtStake(
   { osds }: OsdMap,
+  target: OsdId,
   stats: PgReports,
   { includeUnknown }: { readonly includeUnknown: boolean },
 ): PgId[] {
@@ -77,7 +81,14 @@ export function listPgsAtStake(
     (state === 0 && includeUnknown) ||
     (state & WAITING_STATES) !== 0 ||
     (isInState(state, "stale") && !acting.some((osd) => osds.get(osd)?.up));
-  return [...stats.reports()].filter(isAtStake).map(({ pg }) => pg);
+  const downAt = osds.get(target)?.downAt ?? 0;
+  const mayNeedTarget = ({ epoch, lastClean, holders }: PgReport): boolean =>
+    (lastClean ?? 0) <= downAt &&
+    (holders === undefined || epoch < downAt || holders.includes(target));
+  return [...stats.reports()]
+    .filter(isAtStake)
+    .filter(mayNeedTarget)
+    .map(({ pg }) => pg);
 }
 
 /** Returns the reason why stopping the OSDs is unsafe, or undefined. */

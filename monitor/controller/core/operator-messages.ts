@@ -148,8 +148,9 @@ function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generato
   do {
     const request = { filter, after, limit: MAX_PG_PAGE_SIZE };
     const page = listPgPage(pgs, pipeline.published, request, nowMs);
-    for (const { pg, state, up, acting, reportEpoch } of page.rows) {
-      yield { pg, state, up, acting, epoch: reportEpoch } as PgReport;
+    for (const { pg, state, up, acting, reportEpoch, lastClean } of page.rows) {
+      const holders = pgs.pools.get(pg.pool)?.holders.get(pg.seed);
+      yield { pg, state, up, acting, epoch: reportEpoch, lastClean, holders } as PgReport;
     }
     after = page.next;
   } while (after !== undefined);

@@ -57,6 +57,8 @@ export interface PoolPgStats {
   readonly stuckSinceMs: Readonly<Record<StuckState, Float64Array>>;
   /** Outstanding recovery and backfill by seed. PGs without any have no entry. */
   readonly transfers: Map<number, readonly Transfer[]>;
+  /** `PgStat.holders` by seed. */
+  readonly holders: Map<number, readonly OsdId[]>;
   /** PGs per state. Zero counts are removed. */
   readonly counts: Map<PgState, number>;
   readonly sums: PgSums;
@@ -92,6 +94,7 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
     columns: recordOf(SUMMED_FIELDS, column),
     stuckSinceMs: recordOf(STUCK_STATES, since),
     transfers: new Map(),
+    holders: new Map(),
     counts: new Map(pgNum === 0 ? [] : [[UNKNOWN, pgNum]]),
     sums: recordOf(SUMMED_FIELDS, () => 0),
     reportedCount: 0,
@@ -101,12 +104,13 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
 /** Returns the statistics after a split. The children are unknown until they are reported. */
 export function growPoolPgStats(old: PoolPgStats, pgNum: number, nowMs: number): PoolPgStats {
   assert(pgNum > old.pgNum, "pg_num must not decrease");
-  const { pool, transfers, sums, reportedCount } = old;
+  const { pool, transfers, holders, sums, reportedCount } = old;
   const counts = new Map(old.counts);
   counts.set(UNKNOWN, (counts.get(UNKNOWN) ?? 0) + pgNum - old.pgNum);
   const grown = {
     ...createPoolPgStats(pool, pgNum, nowMs),
     transfers,
+    holders,
     counts,
     sums,
     reportedCount,
@@ -164,6 +168,8 @@ export function updatePg(
   }
   if (stat.transfers.length > 0) stats.transfers.set(seed, stat.transfers);
   else stats.transfers.delete(seed);
+  if (stat.holders !== undefined) stats.holders.set(seed, stat.holders);
+  else stats.holders.delete(seed);
   stats.reportedStates[seed] = stat.state;
   setState(stats, seed, stat.state, nowMs);
 }

@@ -167,3 +167,14 @@ test("a PG description reports the primary's view as JSON", async () => {
     inconsistent: [],
   });
 });
+
+test("a down PG reports the OSDs that may have its data", async () => {
+  const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
+  const [first, second] = cluster.acting as TwoOsds;
+  cluster.stop(second);
+  await cluster.put("a", "only on the first");
+  cluster.stop(first);
+  await cluster.restart(second);
+  await cluster.until("a down PG", () => cluster.primary?.blocker?.type === "down");
+  expect(new Set(buildPgStat(primaryPg(cluster)).holders)).toEqual(new Set([first, second]));
+});

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
-import { osdId } from "../../../../cluster/base/ids.ts";
+import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import { isInLostPg } from "../../../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { pgState } from "../../../../cluster/map/pg-state.ts";
@@ -33,6 +33,21 @@ test.each([
   expect(message).toContain("1.0, 1.1");
   expect(message).toContain("kelp check --pg 1.0");
   expect(lostSeeds(runCommand(DOWN, { type, osd, confirm: true }, context).map)).toEqual(seeds);
+});
+
+test("purging an OSD does not record the PGs that wait only for other OSDs", () => {
+  const state = pgState("peering", "down");
+  const changes = [
+    { state, holders: osds(0, 3) },
+    { state, holders: osds(0, 1), epoch: MAP.epoch },
+    { state, holders: osds(0, 1) },
+    { state: pgState("active", "stale"), acting: [], lastClean: epoch(DOWN.epoch + 1) },
+  ];
+  const reports = () =>
+    cleanReports(DOWN, ({ pg: { pool, seed } }) => (pool === 1 && changes[seed]) || {});
+  const context = { stats: { remappedAt: DOWN.epoch, reports } };
+  const { map } = runCommand(DOWN, { type: "osdPurge", osd, confirm: true }, context);
+  expect(lostSeeds(map)).toEqual([0, 1]);
 });
 
 test("a loss covers the same names after a split", () => {
