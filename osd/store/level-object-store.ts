@@ -7,7 +7,7 @@
  * witness, and each extent against the record that references it (invariant R4).
  */
 
-import { readFile, stat } from "node:fs/promises";
+import { readFile, rm, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
@@ -53,6 +53,8 @@ const META_STORE_OPTIONS = {
 
 /** Holds `ObjectStore.fileRepairCount` in decimal. It is created by the first repair. */
 const REPAIRS_FILE = "repairs";
+/** Exists from before a repair of the segment index until its derived records have been rebuilt. */
+const REBUILD_FILE = "rebuild-index";
 const MAX_OPEN_ATTEMPTS = 4;
 
 export interface StoreMemory {
@@ -122,7 +124,6 @@ class StoreOpener {
   readonly databases: LevelStore[] = [];
   readonly #options: LevelObjectStoreOptions;
   readonly #others: { close(): Promise<void> }[] = [];
-  readonly #repairedDatabases = new Set<string>();
 
   constructor(options: LevelObjectStoreOptions) {
     this.#options = options;
@@ -170,18 +171,21 @@ class StoreOpener {
     const { directory, create = false } = this.#options;
     const files = this.#track(await SegmentDirectory.open(join(directory, "segments"), { create }));
     const index = await this.#openDatabase("segment-index", SEGMENT_INDEX_OPTIONS);
-    const isIndexRepaired = this.#repairedDatabases.has("segment-index");
+    const marker = join(directory, REBUILD_FILE);
+    const isIndexRepaired = (await ignoreMissing(stat(marker))) !== undefined;
     const name = `the segment index in ${directory}`;
-    return this.#track(
+    const segments = this.#track(
       await SegmentBlobStore.open({ smallBlobs, index, isIndexRepaired, files, name }),
     );
+    if (isIndexRepaired) await rm(marker);
+    return segments;
   }
 
   async #openDatabase(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
     const { directory, create, verifyAll, onRepair } = this.#options;
     const beforeRepair = async (problem: string): Promise<void> => {
       await countRepair(directory);
-      this.#repairedDatabases.add(name);
+      if (name === "segment-index") await writeDurableFile(join(directory, REBUILD_FILE), "");
       onRepair?.(`${name} ${problem}`);
     };
     const database = await openLevelStore({

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
+import { SegmentIndex } from "../../../osd/blob/segment-index.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import type { Finding } from "../../../osd/store/fsck.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
@@ -142,6 +143,17 @@ describe("a damaged table", () => {
     await expectRejection(open(), "STORE_CORRUPT", "fsck --repair");
     expect(await runFsck(true)).toEqual(["store"]);
     await expectAfterStart(4, 1);
+  });
+
+  test("of the segment index leads to a rebuild even after an interrupted start", async () => {
+    await rm((await tableOf("segment-index")).path);
+    const rebuild = vi.spyOn(SegmentIndex.prototype, "rebuild");
+    rebuild.mockRejectedValueOnce(new Error("crash"));
+    await expect(open()).rejects.toThrow("crash");
+    await expectAfterStart(4, 1);
+    await expectAfterStart(4, 1);
+    expect(rebuild).toHaveBeenCalledTimes(2);
+    rebuild.mockRestore();
   });
 
   test("may take the batch markers with it", async () => {
