@@ -63,7 +63,7 @@ export function decodeBackup(stored: StoredBackup): ObjectBackup | undefined {
   const rows = [...stored.partitions.values()]
     .flatMap((data) => decode(partition, data).rows)
     .sort((left, right) => compareBytes(left.key, right.key));
-  return { ...decode(header, stored.header), rows };
+  return { rows };
 }
 
 /** Throws BADVERSION if `old` is outdated. */

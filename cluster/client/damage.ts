@@ -48,7 +48,6 @@ export type Problem = Omit<Finding, "subject" | "location">;
 
 /** The contents of a catalog or of the key store. */
 export interface ObjectBackup {
-  readonly createdMs: number;
   readonly rows: readonly OmapEntry[];
 }
 

@@ -7,7 +7,7 @@ import { ALLOW_WHEN_FULL } from "./class/space.ts";
 import type { OperationResult } from "./pg-queue.ts";
 
 /** The xattr of an object whose restore is incomplete. */
-const RESTORING = { name: "restoring", value: Uint8Array.of(1) };
+export const RESTORING = { name: "restoring", value: Uint8Array.of(1) };
 const RESTORE_BATCH_BYTES = 256 << 10;
 
 export const REQUIRE_OBJECT: readonly ObjectStep[] = [

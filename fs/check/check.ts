@@ -13,7 +13,7 @@ import {
 import { type Inspection, inspect, type Target } from "./inspection.ts";
 import type { Metadata, MetadataProblem } from "./metadata.ts";
 import { confirmFaults, type FaultyExtent, findFaultyExtents } from "./objects.ts";
-import { classifyFault } from "./snapshot.ts";
+import { classifyFault, type Fault } from "./snapshot.ts";
 
 function describeFault(object: string, fault: FaultyExtent["fault"]): Problem {
   const advice = fault === "unfound" ? "; see kelp health" : "";
@@ -21,6 +21,12 @@ function describeFault(object: string, fault: FaultyExtent["fault"]): Problem {
     state: fault === "unavailable" ? fault : "damaged",
     message: `${object} is ${fault}${advice}`,
   };
+}
+
+function describeMetadataFault(object: string, fault: Fault): Problem {
+  if (fault !== "unfound") return describeFault(object, fault);
+  const message = `${object} is unfound; run kelp pg give-up-unfound before a repair`;
+  return { state: "damaged", message, isRepairBlocked: true };
 }
 
 export function checkFileSystem(target: Target, context: CheckContext): Promise<void> {
@@ -45,7 +51,7 @@ class FileSystemCheck {
     const inspection = await inspect(this.#context, this.#target).catch(classifyFault);
     if (inspection === undefined) return;
     if (typeof inspection === "string")
-      return this.#report(describeFault("the journal", inspection));
+      return this.#report(describeMetadataFault("the journal", inspection));
     const { metadata, shards, listingError } = inspection;
     if (this.#context.isSelected) this.#reportDependents(metadata);
     // The contents of an unreadable shard would look lost.
@@ -107,7 +113,8 @@ class FileSystemCheck {
     const faulty = new Map<number, Problem>();
     const repair = isRepairable && { repair: "recreate the shard" };
     for (const [shard, fault] of shards)
-      if (fault) faulty.set(shard, { ...describeFault(`shard ${shard}`, fault), ...repair });
+      if (fault)
+        faulty.set(shard, { ...describeMetadataFault(`shard ${shard}`, fault), ...repair });
     const unnamed = new Map(faulty);
     for (const { ino } of metadata.snapshot.listInodes()) {
       const shard = shardOf(inodeTable(ino));

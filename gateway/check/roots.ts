@@ -1,6 +1,7 @@
 /** Checks and restores the key store, the webhooks, the bucket catalog and the owners' lists. */
 import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import type { Problem } from "../../cluster/client/damage.ts";
+import { isMissing, REQUIRE_OBJECT, RESTORING } from "../../cluster/client/required-object.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import {
@@ -20,7 +21,7 @@ import {
   type StoredBucket,
 } from "../store/bucket-record.ts";
 import { KeyStore } from "../store/key-store.ts";
-import { failureToError, listObjectNames, listRows, objectExists } from "../store/operation.ts";
+import { failureToError, listObjectNames, listRows } from "../store/operation.ts";
 import {
   CATALOG_OBJECT,
   hasRoots,
@@ -35,8 +36,12 @@ import { findDependency, ignoreUnreadable, type Scan, toProblem } from "./scan.t
 /** Size of the omap entries that fit in one operation, with a margin for their encoding. */
 const MAX_BATCH_BYTES = 2 << 20;
 
-export function exists({ client, pool }: Scan, object: string): Promise<boolean> {
-  return objectExists(client, { pool, object });
+/** An object whose restore is incomplete counts as missing. */
+export async function exists({ client, pool }: Scan, object: string): Promise<boolean> {
+  const result = await client.operate({ pool, object }, REQUIRE_OBJECT);
+  if (isMissing(result)) return false;
+  if (result.type === "failed") throw failureToError(result.failure, { pool, object });
+  return true;
 }
 
 /** A root cannot be lost before `initializeRoots` has created it. */
@@ -103,12 +108,14 @@ export const ROOT_REPAIRS: Readonly<Record<RootName, (scan: Scan) => Promise<voi
     );
   },
   async buckets(scan) {
-    if (await isRootLost(scan, CATALOG_OBJECT)) {
-      await createWithRows(scan, CATALOG_OBJECT, await recoverLostEntries(scan));
-    }
     const catalog = new BucketCatalog(scan.writer);
-    for await (const object of listObjectNames(scan.listing))
-      await catalog.adopt(object, () => newToken(scan));
+    const adoptSurvivors = async () => {
+      for await (const object of listObjectNames(scan.listing))
+        await catalog.adopt(object, () => newToken(scan));
+    };
+    if (await isRootLost(scan, CATALOG_OBJECT)) {
+      await createWithRows(scan, CATALOG_OBJECT, await recoverLostEntries(scan), adoptSurvivors);
+    } else await adoptSurvivors();
     for await (const owner of listOwners(scan)) {
       if (!(await exists(scan, ownerObjectName(owner)))) await rebuildOwnerList(scan, owner);
     }
@@ -193,14 +200,21 @@ async function* listOwned(
 }
 
 /**
- * Creates an object with as many of its rows as one operation allows, so that no reader or backup
- * sees it empty, and then adds the others. Never replaces an object or a row.
+ * Creates an object with as many of its rows as one operation allows, so that no gateway sees it
+ * empty, and then adds the others. Never replaces a row. Checks and backups treat the object as
+ * missing until `addMore` has finished, so an interrupted restore is repeated.
  */
-async function createWithRows({ writer }: Scan, object: string, rows: readonly OmapEntry[]) {
+async function createWithRows(
+  { writer }: Scan,
+  object: string,
+  rows: readonly OmapEntry[],
+  addMore?: () => Promise<void>,
+) {
   const address = { pool: writer.pool, object };
-  const write = async (guard: ObjectStep, batch: readonly OmapEntry[]) => {
-    const result = await writer.client.operate(address, [guard, { type: "setRows", rows: batch }]);
-    if (result.type === "done" || ["EXISTS", "MISMATCH"].includes(result.failure.code)) return;
+  const write = async (...steps: ObjectStep[]): Promise<boolean> => {
+    const result = await writer.client.operate(address, steps);
+    if (result.type === "done") return true;
+    if (["EXISTS", "MISMATCH"].includes(result.failure.code)) return false;
     throw failureToError(result.failure, address);
   };
   let size = 0;
@@ -208,7 +222,19 @@ async function createWithRows({ writer }: Scan, object: string, rows: readonly O
     size += key.byteLength + value.byteLength;
     return size <= MAX_BATCH_BYTES;
   });
-  await write({ type: "create", isExclusive: true }, first);
-  for (const row of rows.slice(first.length))
-    await write({ type: "compareRow", key: row.key, value: undefined }, [row]);
+  const isCreated = await write(
+    { type: "create", isExclusive: true },
+    { type: "setAttributes", attributes: new Map([[RESTORING.name, RESTORING.value]]) },
+    { type: "setRows", rows: first },
+  );
+  const guard: ObjectStep = { type: "compareAttribute", ...RESTORING };
+  for (const row of rows.slice(isCreated ? first.length : 0)) {
+    await write(
+      guard,
+      { type: "compareRow", key: row.key, value: undefined },
+      { type: "setRows", rows: [row] },
+    );
+  }
+  await addMore?.();
+  await write(guard, { type: "removeAttributes", names: [RESTORING.name] });
 }

@@ -34,6 +34,9 @@ export interface Scan
 /** Keeps a read of a missing root from creating it. */
 const ALWAYS_SET: RootMarker = { isSet: async () => true, set: async () => {} };
 
+/** An object of the index pool is corrupt on every replica. */
+class CorruptIndexError extends ServiceError {}
+
 export function startScan(
   { pools, client, marker, ...options }: S3CheckerOptions,
   context: CheckContext,
@@ -42,9 +45,12 @@ export function startScan(
     context.signal.throwIfAborted();
     const result = await context.client.operate(address, steps);
     if (result.type === "done" || result.failure.code !== "UNFOUND") return result;
-    const hint =
-      address.pool === pools.index ? "; run kelp pg give-up-unfound before a repair" : "";
-    throw new ServiceError("DATA_DAMAGED", `${address.object} has no readable replica${hint}`);
+    const message = `${address.object} has no readable replica`;
+    if (address.pool !== pools.index) throw new ServiceError("DATA_DAMAGED", message);
+    throw new CorruptIndexError(
+      "DATA_DAMAGED",
+      `${message}; run kelp pg give-up-unfound before a repair`,
+    );
   };
   return {
     ...options,
@@ -67,6 +73,9 @@ export function startScan(
 /** Describes a read that failed because of its object or PG. Throws any other error again. */
 export function toProblem(error: unknown): Problem {
   if (isUnavailable(error)) return { state: "unavailable", message: error.message };
+  if (error instanceof CorruptIndexError) {
+    return { state: "damaged", message: error.message, isRepairBlocked: true };
+  }
   if (isServiceError(error, "DATA_DAMAGED") || isClusterError(error, "POOL_MISSING")) {
     return { state: "damaged", message: error.message };
   }

@@ -109,7 +109,7 @@ export class DamageFixture {
     const { rows } = rowsOf(
       await this.operate("catalog", { type: "getRange", from: EMPTY_BYTES, limit: 100 }),
     );
-    this.#backup = { createdMs: 0, rows };
+    this.#backup = { rows };
     return this.#backup;
   }
 

@@ -237,3 +237,16 @@ describe("the consistency check", () => {
     await expect(checkWithTrims(100)).rejects.toThrow("fell behind the journal");
   });
 });
+
+test.each([JOURNAL, SHARD])("a corrupt $object blocks a repair", async ({ object }) => {
+  const { client } = await Fixture.create();
+  const context = createCheckContext({
+    list: client.list.bind(client),
+    operate: async (address, steps) =>
+      address.object === object
+        ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
+        : await client.operate(address, steps),
+  });
+  await checkFileSystem({ ...LAYOUT, name: "test", root: DEFAULT_ROOT }, context);
+  expect(context.findings[0]).toMatchObject({ state: "damaged", isRepairBlocked: true });
+});

@@ -143,7 +143,7 @@ class Fixture extends ServerFixture {
   async backUp(): Promise<Partial<CheckContext>> {
     const page = await readRange(this.objects, CATALOG_ADDRESS, { from: EMPTY_BYTES, limit: 9 });
     return {
-      readBackup: async () => ({ createdMs: 0, rows: page?.rows ?? [] }),
+      readBackup: async () => ({ rows: page?.rows ?? [] }),
     };
   }
 }

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import type { CheckContext, Finding, ObjectBackup } from "../../../cluster/client/damage.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
@@ -83,7 +83,7 @@ async function start(...boundaries: string[]) {
       for (const object of ROOT_OBJECTS) {
         const rows = [];
         for await (const row of listRows(client, { pool: INDEX_POOL, object })) rows.push(row);
-        backups.set(object, { createdMs: 0, rows });
+        backups.set(object, { rows });
       }
       return backups;
     },
@@ -375,6 +375,32 @@ test("a repair that is interrupted at any step can be repeated", async () => {
     await repair();
     expect([count, await check(), (await alice.get("/bucket/c")).text]).toEqual([count, [], "c"]);
   }
+});
+
+test("an interrupted rebuild of the catalog does not look complete", async () => {
+  for (let count = 0, isDone = false; !isDone; count++) {
+    const { fixture, lose, check, repair } = await start();
+    await lose("buckets");
+    const client = new FakeClient(fixture.cluster);
+    isDone = (await Promise.race([client.pauseAfter(count), repair(client)])) !== undefined;
+    await repair();
+    await lose("bucket.bucket");
+    expect([count, await check()]).toEqual([count, ["damaged bucket"]]);
+  }
+});
+
+test("a corrupt shard blocks a repair, but a corrupt stripe does not", async () => {
+  const { client, alice, shard, stripe, check } = await start("b");
+  await alice.put("/bucket/a", LARGE);
+  const operate = client.operate.bind(client);
+  vi.spyOn(client, "operate").mockImplementation(async (address, ...rest) =>
+    [shard(1), stripe(0).object].includes(address.object)
+      ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
+      : await operate(address, ...rest),
+  );
+  const findings: Finding[] = [];
+  await check(client, { report: (finding) => findings.push(finding) });
+  expect(findings.map(({ isRepairBlocked }) => isRepairBlocked)).toEqual([undefined, true]);
 });
 
 describe("stripes", () => {
