@@ -33,6 +33,7 @@ import {
   findAuthoritativeOsd,
   findBestSurvivor,
   isComplete,
+  type PgInfos,
 } from "./authoritative-log.ts";
 
 /** How often blocked peering is retried when no new map arrives. */
@@ -97,7 +98,8 @@ export async function runPeering(
       }
     }
     onBlocked(undefined);
-    const choice = chooseActing(collected.infos, authoritativeOsd, interval.mapping);
+    const candidates = withoutUnrelatedLogs(context, collected.infos, authoritativeOsd);
+    const choice = chooseActing(candidates, authoritativeOsd, interval.mapping);
     if (!isCurrentActing(choice, interval)) {
       host.requestPgTemp(local.pg, choice.acting);
       await interval.sleep(RETRY_MS);
@@ -116,6 +118,25 @@ export async function runPeering(
     }
     return { choice, ...collected };
   }
+}
+
+/**
+ * Omits the copies whose lost log was replaced by an empty one, if the authoritative log began before
+ * that. The two logs share no entry, so those copies need backfill (invariant O12).
+ */
+function withoutUnrelatedLogs(
+  { lostLogs }: PeeringState,
+  infos: PgInfos,
+  authoritativeOsd: OsdId,
+): PgInfos {
+  const authoritative = assertDefined(infos.get(authoritativeOsd), "the authoritative PG info");
+  // An incomplete OSD cannot be the source of a backfill.
+  if (!isComplete(authoritative)) return infos;
+  const isUnrelated = (osd: OsdId, { logTail, lastUpdate }: PgInfo) =>
+    lostLogs.get(osd)?.isAccepted &&
+    isSameVersion(logTail, lastUpdate) &&
+    compareVersions(authoritative.logTail, logTail) < 0;
+  return new Map([...infos].filter(([osd, info]) => !isUnrelated(osd, info)));
 }
 
 /** Continues with a partly backfilled OSD after an operator has marked all complete ones lost. */

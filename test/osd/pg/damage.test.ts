@@ -207,25 +207,33 @@ describe.each(["corrupt info", "missing info", "corrupt log entry", "missing log
       expect(await cluster.copiesOf("a")).toEqual(["two", "two", "two"]);
     });
 
-    test("is given up only after the down OSDs, and yields to one that returns", async () => {
-      const { cluster, osds } = await start();
-      const [damaged, ...others] = osds;
-      cluster.stop(damaged);
-      await cluster.put("a", "two");
-      cluster.stopAtOnce(others);
-      await cluster.restart(damaged);
-      await cluster.advance(100);
-      await damage(cluster, damaged);
-      await restart(cluster, [damaged]);
-      expect(cluster.primary?.blockingLostLogs).toEqual([]);
-      for (const osd of others) cluster.markLost(osd);
-      await cluster.until("a lost log", () => cluster.primary?.blockingLostLogs.length === 1);
-      await cluster.waitFor(assertDefined(cluster.primary, "the primary").acceptLostLogs());
-      await cluster.until("a peered PG", () => cluster.primary?.phase === "peered");
-      for (const osd of others) await cluster.restart(osd);
-      await untilHealthy(cluster);
-      expect(await cluster.copiesOf("a")).toEqual(["two", "two", "two"]);
-    });
+    test.each([false, true])(
+      "is given up only after the down OSDs, and yields to them (down on their return: %s)",
+      async (isDown) => {
+        const { cluster, osds } = await start();
+        const [damaged, ...others] = osds;
+        cluster.stop(damaged);
+        await cluster.put("a", "two");
+        cluster.stopAtOnce(others);
+        await cluster.restart(damaged);
+        await cluster.advance(100);
+        await damage(cluster, damaged);
+        await restart(cluster, [damaged]);
+        expect(cluster.primary?.blockingLostLogs).toEqual([]);
+        for (const osd of others) cluster.markLost(osd);
+        await cluster.until("a lost log", () => cluster.primary?.blockingLostLogs.length === 1);
+        await cluster.waitFor(assertDefined(cluster.primary, "the primary").acceptLostLogs());
+        await cluster.until("a peered PG", () => cluster.primary?.phase === "peered");
+        if (isDown) cluster.stop(damaged);
+        for (const osd of others) await cluster.restart(osd);
+        if (isDown) {
+          await cluster.put("b", "new");
+          await cluster.restart(damaged);
+        }
+        await untilHealthy(cluster);
+        expect(await cluster.copiesOf("a")).toEqual(["two", "two", "two"]);
+      },
+    );
 
     test.each([false, true])(
       "is used at an operator's request if it is the last (remapped: %s)",
