@@ -21,7 +21,7 @@ import {
   updateDamageList,
 } from "../../cluster/coordination/damage-list.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
-import { isInLostPg } from "../../cluster/map/lost-pgs.ts";
+import { isInLostPg, wasInLostPg } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";
@@ -108,6 +108,7 @@ export class CheckPass {
       signal,
       isSelected: pg && isSelected,
       isLost: (pool, object) => isInLostPg(map, pool, object),
+      wasLost: (pool, object) => wasInLostPg(map, pool, object),
       readBackup: async (address) => decodeBackup(await loadBackup(zookeeper, address)),
       report: (finding) => {
         countFinding(this.counts, finding);
@@ -130,10 +131,13 @@ export class CheckPass {
       if (pg === undefined || application === APPLICATION_BY_ROLE[role])
         await this.#checkService(role, checker, check);
     }
-    const lost = (pg ?? subject) === undefined ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
+    const isWholeCluster = (pg ?? subject) === undefined;
+    const lost = isWholeCluster ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
     const isComplete = counts.unavailable === 0 && (await this.#areActive(lost));
-    if (isComplete && !this.#isRepairPending && lost.length > 0) {
-      await this.#access.controller.execute({ type: "lostPgsClear", epoch: map.epoch });
+    const hasDamage = counts.damaged > 0;
+    const canForgetLosses = isWholeCluster && !hasDamage && map.checkedLostPgs.size > 0;
+    if (isComplete && !this.#isRepairPending && (lost.length > 0 || canForgetLosses)) {
+      await this.#access.controller.execute({ type: "lostPgsClear", epoch: map.epoch, hasDamage });
     }
     return { ...counts, isComplete, lostPgs: lost.map(formatPgId) };
   }

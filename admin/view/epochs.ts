@@ -70,6 +70,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   "temporary primary of PG": ({ primaryTemp }) => ({ osd: solePgValue(primaryTemp) }),
   "creation of PG": ({ creating }) => ({ epoch: solePgValue(creating) }),
   "loss of PG": ({ lostPgs }) => ({ ...solePgValue(lostPgs) }),
+  "checked loss of PG": ({ checkedLostPgs }) => ({ ...solePgValue(checkedLostPgs) }),
   "blocked client": ({ blocklist }) => ({ untilMs: soleValue(blocklist) }),
   "CRUSH bucket": ({ crush }) => bucketValue(crush.buckets.find((bucket) => bucket !== undefined)),
   "CRUSH rule": ({ crush }) => ({ ...crush.rules.find((rule) => rule !== undefined) }),

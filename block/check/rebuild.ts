@@ -60,7 +60,7 @@ export class SurvivorSearch {
  * version entry too, so that reads fail instead of returning zeros or an older version.
  */
 export async function rebuildPages(
-  { isLost, signal }: CheckContext,
+  { wasLost, signal }: CheckContext,
   map: ObjectMap,
   volume: VolumeRecord,
   survivors: ReadonlyMap<number, readonly ObjectId[]>,
@@ -74,7 +74,7 @@ export async function rebuildPages(
   const findLost = (index: number, existing: readonly number[]): ObjectId[] => {
     const lost = [...layers].filter(
       (layer) =>
-        isLost(volume.pool, map.dataAddress({ index, layer }).object) && !existing.includes(layer),
+        wasLost(volume.pool, map.dataAddress({ index, layer }).object) && !existing.includes(layer),
     );
     const all = [...existing, ...lost].sort((left, right) => left - right);
     const versions = all.map((layer) => ({ layer, hasData: true }));

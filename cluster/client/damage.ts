@@ -65,6 +65,8 @@ export interface CheckContext {
   };
   /** Whether the name belongs to a PG that was declared lost and has not been repaired since. */
   readonly isLost: (pool: PoolId, object: string) => boolean;
+  /** Like `isLost`, but includes the earlier losses since the last check that found no damage. */
+  readonly wasLost: (pool: PoolId, object: string) => boolean;
   readonly readBackup: (address: ObjectAddress) => Promise<ObjectBackup | undefined>;
   /**
    * Set by `kelp check --pg`. The checker then also reports what depends on the selected objects,

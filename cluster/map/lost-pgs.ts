@@ -1,9 +1,9 @@
 /** The PGs whose data an operator has given up, until `kelp check` has accounted for the loss. */
-import type { PoolId } from "../base/ids.ts";
+import type { Epoch, PoolId } from "../base/ids.ts";
 import { nextEpoch } from "./incremental.ts";
 import type { OsdMap } from "./osd-map.ts";
 import type { PgId } from "./pg-id.ts";
-import { pgEntry, updatePgTable } from "./pg-table.ts";
+import { pgEntries, pgEntry, updatePgTable, withoutPgEntries } from "./pg-table.ts";
 import { objectHashOf, stableMod } from "./pool.ts";
 
 export function withLostPgs(map: OsdMap, pgs: readonly PgId[]): OsdMap {
@@ -16,7 +16,32 @@ export function withLostPgs(map: OsdMap, pgs: readonly PgId[]): OsdMap {
   return { ...map, lostPgs: updatePgTable(map.lostPgs, entries) };
 }
 
-export function isInLostPg({ pools, lostPgs }: OsdMap, pool: PoolId, object: string): boolean {
+/** Ends the losses that were declared up to `epoch`, but remembers them while damage remains. */
+export function withCheckedLosses(map: OsdMap, epoch: Epoch, hasDamage: boolean): OsdMap {
+  const isChecked = (loss: { epoch: Epoch }) => loss.epoch <= epoch;
+  const entries = [...pgEntries(map.lostPgs)]
+    .filter(([, loss]) => isChecked(loss))
+    .map(([pg, loss]) => {
+      const { pgNum } = pgEntry(map.checkedLostPgs, pg) ?? loss;
+      return [pg, { ...loss, pgNum }] as const;
+    });
+  const checkedLostPgs = hasDamage
+    ? updatePgTable(map.checkedLostPgs, entries)
+    : withoutPgEntries(map.checkedLostPgs, isChecked);
+  return { ...map, lostPgs: withoutPgEntries(map.lostPgs, isChecked), checkedLostPgs };
+}
+
+/** Like `isInLostPg`, but includes the checked losses. */
+export function wasInLostPg(map: OsdMap, pool: PoolId, object: string): boolean {
+  const checked = { pools: map.pools, lostPgs: map.checkedLostPgs };
+  return isInLostPg(map, pool, object) || isInLostPg(checked, pool, object);
+}
+
+export function isInLostPg(
+  { pools, lostPgs }: Pick<OsdMap, "pools" | "lostPgs">,
+  pool: PoolId,
+  object: string,
+): boolean {
   const [info, losses] = [pools.get(pool), lostPgs.get(pool)];
   if (info === undefined || losses === undefined) return false;
   const hash = objectHashOf(info, object);

@@ -175,6 +175,11 @@ export const SECTIONS: readonly Section[] = [
     name: "loss of PG",
     ...pgRows(record({ epoch: epochCodec, pgNum: u32 })),
   }),
+  field("checkedLostPgs", NOT_UNDOABLE, {
+    id: 22,
+    name: "checked loss of PG",
+    ...pgRows(record({ epoch: epochCodec, pgNum: u32 })),
+  }),
   field("blocklist", NOT_UNDOABLE, { id: 13, name: "blocked client", ...keyedRows(str, u53) }),
   crushField("buckets", {
     id: 32,

@@ -73,6 +73,8 @@ export interface OsdMap {
   readonly creating: PgTable<Epoch>;
   /** The epoch and pg_num at which each PG was declared lost (see lost-pgs.ts). */
   readonly lostPgs: PgTable<{ readonly epoch: Epoch; readonly pgNum: number }>;
+  /** Former entries of `lostPgs`, which are kept while any data is still damaged. */
+  readonly checkedLostPgs: OsdMap["lostPgs"];
   /** Blocklisted client addresses, with their wall-clock expiry times. */
   readonly blocklist: ReadonlyMap<string, number>;
 }
@@ -114,5 +116,6 @@ export const BLANK_MAP: OsdMap = {
   primaryTemp: EMPTY,
   creating: EMPTY,
   lostPgs: EMPTY,
+  checkedLostPgs: EMPTY,
   blocklist: EMPTY,
 };

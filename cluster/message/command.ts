@@ -151,7 +151,7 @@ const COMMANDS = {
   /** Records a loss before the PG's unfound objects are given up. */
   pgDeclareLost: { id: 66, body: record({ pg: pgIdCodec }) },
   /** Sent by `kelp check`, for the losses that were declared up to this epoch. */
-  lostPgsClear: { id: 67, body: record({ epoch: epochCodec }) },
+  lostPgsClear: { id: 67, body: record({ epoch: epochCodec, hasDamage: bool }) },
 
   undo: { id: 70, body: record({ epoch: epochCodec }) },
 

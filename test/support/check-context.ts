@@ -14,6 +14,7 @@ export function createCheckContext(
       waitForEpoch: async () => {},
     },
     isLost: () => false,
+    wasLost: overrides.isLost ?? (() => false),
     readBackup: async () => undefined,
     report: (finding) => void findings.push(finding),
     onProgress: () => {},

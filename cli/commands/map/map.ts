@@ -38,6 +38,7 @@ export function toMapJson(map: OsdMap): object {
     primaryTemp: pgTableToJson(map.primaryTemp, "osd"),
     creating: pgTableToJson(map.creating, "epoch"),
     lostPgs: pgTableToJson(map.lostPgs, "declared"),
+    checkedLostPgs: pgTableToJson(map.checkedLostPgs, "declared"),
     blocklist: [...map.blocklist].map(([address, untilMs]) => ({ address, untilMs })),
     crush: toCrushJson(map.crush),
   };

@@ -7,17 +7,12 @@
 
 import { hasWeights, poolConstraints } from "../../../cluster/balancer/upmap-changes.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
-import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
+import { withCheckedLosses, withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { isInState } from "../../../cluster/map/pg-state.ts";
-import {
-  type PgTable,
-  pgEntry,
-  updatePgTable,
-  withoutPgEntries,
-} from "../../../cluster/map/pg-table.ts";
+import { type PgTable, pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import { isOsd, type OsdOrNone } from "../../../cluster/map/placement.ts";
 import { satisfiesRule } from "../../../cluster/map/rule-constraints.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
@@ -208,7 +203,10 @@ export function pgDeclareLost(pending: OsdMap, { pg }: CommandOf<"pgDeclareLost"
   return checkPgExists(pending, pg) ?? edit(withLostPgs(pending, [pg]), description);
 }
 
-export function lostPgsClear(pending: OsdMap, { epoch }: CommandOf<"lostPgsClear">): CommandResult {
-  const lostPgs = withoutPgEntries(pending.lostPgs, (loss) => loss.epoch <= epoch);
-  return edit({ ...pending, lostPgs }, `checked the PGs that were lost up to epoch ${epoch}`);
+export function lostPgsClear(
+  pending: OsdMap,
+  { epoch, hasDamage }: CommandOf<"lostPgsClear">,
+): CommandResult {
+  const map = withCheckedLosses(pending, epoch, hasDamage);
+  return edit(map, `checked the PGs that were lost up to epoch ${epoch}`);
 }

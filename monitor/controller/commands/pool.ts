@@ -375,6 +375,7 @@ function withoutPool(map: OsdMap, id: PoolId): OsdMap {
     primaryTemp: withoutKey(map.primaryTemp, id),
     creating: withoutKey(map.creating, id),
     lostPgs: withoutKey(map.lostPgs, id),
+    checkedLostPgs: withoutKey(map.checkedLostPgs, id),
     crush: map.crush.chooseArgs.has(id)
       ? { ...map.crush, chooseArgs: withoutKey(map.crush.chooseArgs, id) }
       : map.crush,

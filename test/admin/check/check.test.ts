@@ -182,8 +182,29 @@ test("a loss stays declared until it is repaired, and repairs exclude each other
   ]);
   expect(recreated).toEqual(["a"]);
   expect(client.commandPg).not.toHaveBeenCalled();
-  expect(controller.execute).toHaveBeenCalledWith({ type: "lostPgsClear", epoch: MAP.epoch });
+  expect(controller.execute).toHaveBeenCalledWith({
+    type: "lostPgsClear",
+    epoch: MAP.epoch,
+    hasDamage: false,
+  });
   expect(await repair()).toMatchObject({ type: "done" });
+});
+
+test("a checked loss is remembered until no damage remains", async () => {
+  const { checker, client, controller, declareLost, check } = await setUp();
+  const command = { type: "lostPgsClear", epoch: MAP.epoch };
+  checker.check = async (subject, { wasLost, report }) => {
+    if (wasLost(pool, "a"))
+      report({ subject, location: { type: "all" }, state: "damaged", message: "lost" });
+  };
+  declareLost("a");
+  await check();
+  expect(controller.execute).toHaveBeenLastCalledWith({ ...command, hasDamage: true });
+  client.map = { ...MAP, checkedLostPgs: client.map.lostPgs };
+  expect(await check()).toMatchObject({ damaged: 1, lostPgs: [] });
+  checker.check = async () => {};
+  await check();
+  expect(controller.execute).toHaveBeenLastCalledWith({ ...command, hasDamage: false });
 });
 
 test.each([

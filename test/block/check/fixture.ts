@@ -138,6 +138,7 @@ export class DamageFixture {
   #createContext(overrides?: Partial<CheckContext>) {
     return createCheckContext(this.client, {
       isLost: (_, object) => this.#lost.has(object),
+      wasLost: (_, object) => this.#lost.has(object),
       readBackup: async () => this.#backup,
       ...overrides,
     });

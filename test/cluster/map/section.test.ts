@@ -223,7 +223,7 @@ describe("the sections of the OSD map", () => {
       2, 4, 6, 7, 8, 9, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41,
     ]);
     expect(SECTIONS.filter(({ isUndoable }) => !isUndoable).map(({ id }) => id)).toEqual([
-      14, 15, 1, 3, 20, 5, 10, 11, 12, 21, 13,
+      14, 15, 1, 3, 20, 5, 10, 11, 12, 21, 22, 13,
     ]);
   });
 
@@ -238,6 +238,7 @@ describe("the sections of the OSD map", () => {
       pgTemp: pgTable([[pg, [osdId(1), NONE]]]),
       primaryTemp: pgTable([[pg, osdId(1)]]),
       creating: pgTable([[pg, epoch(1)]]),
+      checkedLostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 4 }]]),
       lostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 4 }]]),
       poolScaling: new Map([[pg.pool, { pgNumTarget: 64, autoscale: false }]]),
       blocklist: new Map([["10.0.0.1:0", 5]]),

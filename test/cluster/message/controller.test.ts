@@ -259,7 +259,7 @@ const EXAMPLES: Command[] = [
   { type: "pgTempClear", pg },
   { type: "pgRecreate", pg, confirm: true },
   { type: "pgDeclareLost", pg },
-  { type: "lostPgsClear", epoch: epoch(3) },
+  { type: "lostPgsClear", epoch: epoch(3), hasDamage: true },
   { type: "undo", epoch: epoch(12) },
   { type: "featureEnable", feature: "pg-split" },
   { type: "maintenanceEnter", host: "h" },

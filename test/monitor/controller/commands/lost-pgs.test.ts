@@ -63,10 +63,20 @@ test("a loss covers the same names after a split", () => {
   }
 });
 
+test("a checked loss stays in the map while damage remains", () => {
+  const lost = published(MAP, runCommand(MAP, { type: "pgDeclareLost", pg: PG }).map);
+  const clear = { type: "lostPgsClear", epoch: lost.epoch } as const;
+  const { map } = runCommand(lost, { ...clear, hasDamage: true });
+  expect([lostSeeds(map), map.checkedLostPgs]).toEqual([[], lost.lostPgs]);
+  expect(runCommand(map, { ...clear, hasDamage: false }).map.checkedLostPgs.size).toBe(0);
+});
+
 test("a check does not clear a loss that was declared after it started", () => {
   const first = published(MAP, runCommand(MAP, { type: "pgDeclareLost", pg: PG }).map);
   const second = runCommand(first, { type: "pgDeclareLost", pg: pg(1, 5) }).map;
-  expect(lostSeeds(runCommand(second, { type: "lostPgsClear", epoch: first.epoch }).map)).toEqual([
-    5,
-  ]);
+  expect(
+    lostSeeds(
+      runCommand(second, { type: "lostPgsClear", epoch: first.epoch, hasDamage: false }).map,
+    ),
+  ).toEqual([5]);
 });
