@@ -10,7 +10,7 @@ import type { CheckContext } from "../../cluster/client/damage.ts";
 import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { Catalog } from "../volume/catalog.ts";
-import { type BlockEnvironment, checkResult } from "../volume/environment.ts";
+import type { BlockEnvironment } from "../volume/environment.ts";
 import { RESTORED_LAYER_GAP } from "../volume/layers.ts";
 import { EVICT_MS } from "../volume/lock.ts";
 import { countClones } from "../volume/maintenance.ts";
@@ -75,12 +75,9 @@ export async function restoreCatalog(
 ): Promise<void> {
   const { clock, client } = environment;
   const catalog = new Catalog(environment);
-  const address = { pool: catalog.requirePool(), object: CATALOG_OBJECT };
-  const candidates = await readSavedRecords(context, catalog);
-  if (!(await catalog.isMissing())) {
-    for await (const volume of catalog.list()) candidates.push(volume);
-    checkResult(await client.operate(address, [{ type: "remove" }]));
-  }
+  const saved = await readSavedRecords(context, catalog);
+  const suspended = await catalog.suspend();
+  const candidates = [...saved, ...suspended];
   // The lock holders may be unknown, but they cannot renew their leases without the catalog.
   await sleep(clock, EVICT_MS);
   const footprints = await readFootprints(context, pools);
@@ -115,7 +112,7 @@ export async function restoreCatalog(
       await search.take(context, volume),
     );
   context.signal.throwIfAborted();
-  await catalog.restore([...records.values()].map(resetRecord));
+  await catalog.restore([...records.values()].map(resetRecord), suspended);
 }
 
 async function readSavedRecords(context: CheckContext, catalog: Catalog): Promise<VolumeRecord[]> {

@@ -7,11 +7,13 @@
  * before that work is done; see `finishPendingWork`.
  */
 import { sleep } from "../../cluster/base/clock.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import { withFailFast } from "../../cluster/client/fencing.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type Transaction } from "./catalog.ts";
 import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
@@ -19,7 +21,13 @@ import { isVolumeError, MissingObjectError, VolumeError } from "./errors.ts";
 import { AttachedError, checkDetached, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
 import { countClones, type Progress, progressOf, runMaintenance } from "./maintenance.ts";
-import { ObjectMap } from "./object-map.ts";
+import {
+  CONCURRENCY,
+  ignoreDeletedPool,
+  listPageNumbers,
+  ObjectMap,
+  PAGE_OBJECTS,
+} from "./object-map.ts";
 import {
   checkComplete,
   checkName,
@@ -217,13 +225,31 @@ export class Volumes {
   /** Starts removing a volume with its snapshots. The name is free once that work is finished. */
   async remove(name: string, confirm?: Confirm, signal?: AbortSignal): Promise<VolumeRecord> {
     await this.#explainClones(name);
-    return await this.changeLocked({ name, signal }, (volume) => {
+    const change = (volume: VolumeRecord): VolumeRecord => {
       if (volume.isRemoving) return volume;
       for (const snapshot of volume.snapshots) checkNoClones(name, snapshot);
       checkDetached(volume, { matches: () => true });
       confirm?.(volume);
       return { ...volume, isRemoving: true, collectFrom: 0, flattenFrom: undefined };
-    });
+    };
+    return await this.changeLocked({ name, signal }, change, (lock, volume) =>
+      this.#requirePages(lock, volume),
+    );
+  }
+
+  /** Throws if a page of the map is damaged. An unavailable page only delays a removal. */
+  async #requirePages({ client }: VolumeLock, volume: VolumeRecord): Promise<void> {
+    const map = new ObjectMap(withFailFast(client), volume);
+    await forEachConcurrently(
+      listPageNumbers(volume),
+      new Semaphore(CONCURRENCY),
+      async (number) => {
+        await map.readVersions(number * PAGE_OBJECTS).catch((error: unknown) => {
+          reportIfMissing(this.#environment, volume.name, error);
+          if (!(error instanceof PgUnavailableError)) ignoreDeletedPool(error);
+        });
+      },
+    );
   }
 
   /** Grants a client access to a volume and its snapshots, or revokes it if `access` is undefined. */

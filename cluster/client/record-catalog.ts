@@ -14,7 +14,7 @@ import { ALLOW_WHEN_FULL } from "./class/space.ts";
 import type { Subject } from "./damage.ts";
 import type { FencingEnvironment, ObjectClient } from "./fencing.ts";
 import type { OperationResult } from "./pg-queue.ts";
-import { isMissing, REQUIRE_OBJECT, restoreObject } from "./required-object.ts";
+import { isMissing, REQUIRE_OBJECT, RESTORING, restoreObject } from "./required-object.ts";
 import { createChecks, type Rows, type Service } from "./service.ts";
 
 export const CATALOG_OBJECT = "catalog";
@@ -75,10 +75,14 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   }
 
   /** Yields the records in name order, starting after the name `after`. */
-  async *list(after = ""): AsyncGenerator<Entry> {
+  list(after = ""): AsyncGenerator<Entry> {
+    return this.#list(after, (step) => this.#query(step));
+  }
+
+  async *#list(after: string, query: (step: ObjectStep) => Promise<Rows>): AsyncGenerator<Entry> {
     for (let last = utf8(after); ; ) {
       const range = { from: successorOf(last), until: undefined, limit: LIST_PAGE_SIZE };
-      const { rows, isComplete } = await this.#query({ type: "getRange", ...range });
+      const { rows, isComplete } = await query({ type: "getRange", ...range });
       for (const { key, value } of rows) {
         yield decode(this.#codec, value);
         last = key;
@@ -142,8 +146,36 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     return false;
   }
 
-  /** Recreates a missing catalog from records that may be stale. Throws if it is not missing. */
-  async restore(records: readonly Entry[]): Promise<void> {
+  /**
+   * Makes the catalog count as missing until `restore`, and returns its records. They stay in the
+   * object, so an interrupted restore finds them again.
+   */
+  async suspend(): Promise<Entry[]> {
+    const attributes = new Map([[RESTORING.name, RESTORING.value]]);
+    const result = await this.#send([
+      { type: "assertExists" },
+      { type: "setAttributes", attributes },
+      ALLOW_WHEN_FULL,
+    ]);
+    if (!this.#checks.checkResult(result, "NOT_FOUND")) return [];
+    const query = async (step: ObjectStep) => this.#checks.rowsOf(await this.#send([step]));
+    const records: Entry[] = [];
+    for await (const record of this.#list("", query)) records.push(record);
+    return records;
+  }
+
+  /**
+   * Recreates a missing catalog from records that may be stale, in place of those that `suspend`
+   * returned. Throws if it is not missing.
+   */
+  async restore(records: readonly Entry[], suspended: readonly Entry[] = []): Promise<void> {
+    const names = new Set(records.map(({ name }) => name));
+    for (const { name } of suspended.filter((each) => !names.has(each.name))) {
+      const remove: ObjectStep = { type: "removeRows", keys: [utf8(name)] };
+      this.#checks.checkResult(
+        await this.#send([{ type: "compareAttribute", ...RESTORING }, remove, ALLOW_WHEN_FULL]),
+      );
+    }
     const rows = records.map((record) => ({
       key: utf8(record.name),
       value: encode(this.#codec, { ...record, revision: record.revision + RESTORED_REVISION_GAP }),

@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { withExport } from "../../../block/transfer/export.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { ALLOW_WHEN_FULL } from "../../../cluster/client/class/space.ts";
 import type { CheckContext } from "../../../cluster/client/damage.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { createCheckContext } from "../../support/check-context.ts";
@@ -80,6 +81,7 @@ describe("a lost page", () => {
     await site.finish(volumes.flatten("b"));
     await site.lose(`map.${a}.0`);
     await expect(site.remove("a")).rejects.toMatchObject(IO);
+    expect(await site.read("a")).toBe("!!!!e.");
     await site.repair();
     await site.remove("a");
     expect(await site.readAll()).toEqual({ b: INTACT.b });
@@ -103,6 +105,13 @@ describe("a lost page", () => {
     expect(await site.readAll()).toEqual({ a: "!!!.e.", "a@s": "a!c.e.", b: INTACT.b });
     expect(summarize(await site.check())).toEqual(["damaged a 0+3", "damaged a@s 1+1"]);
     expect(await site.remove("b", "a")).toEqual([]);
+  });
+
+  test("keeps the ranges of an earlier, checked loss unreadable", async () => {
+    const { site, a } = await setUp();
+    await site.lose(`data.${a}.0.2`, `data.${a}.1.1`, `map.${a}.0`);
+    await site.repair({ isLost: (_, object) => object === `map.${a}.0` });
+    expect(await site.read("a")).toBe("!!..e.");
   });
 
   test("is detected and rebuilt in a volume from before pages were recorded", async () => {
@@ -252,6 +261,30 @@ describe("a lost catalog", () => {
     await site.repair();
     expect(await site.readAll()).toEqual(views);
     expect(await site.check()).toEqual([]);
+  });
+
+  test("keeps the records of a reverted catalog if a repair is interrupted at any write", async () => {
+    for (let count = 0, isDone = false; !isDone; count++) {
+      const { site, volumes } = await setUp();
+      await volumes.create("empty", { size: SIZE });
+      await site.create("removed", "r");
+      const { rows } = await site.backUp();
+      await site.remove("removed");
+      await site.create("c", "c");
+      const views = await site.readAll();
+      await site.lose("catalog");
+      await site.operate("catalog", { type: "setRows", rows });
+      const operate = site.client.operate.bind(site.client);
+      let remaining = count;
+      site.client.operate = (address, steps) =>
+        steps.includes(ALLOW_WHEN_FULL) && remaining-- === 0
+          ? unavailable()
+          : operate(address, steps);
+      const noBackup = { readBackup: async () => undefined };
+      await site.repair(noBackup).catch(() => site.repair(noBackup));
+      isDone = remaining >= 0;
+      expect(await site.readAll()).toEqual(views);
+    }
   });
 
   test("ends the attachment of a server, and blocklists it", async () => {
