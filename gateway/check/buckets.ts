@@ -21,7 +21,13 @@ import {
 import { failureToError } from "../store/operation.ts";
 import { newToken } from "./roots.ts";
 import { findDependency, type Scan } from "./scan.ts";
-import { fillGaps, surveyShards, toKeyRange, toShardProblem } from "./shards.ts";
+import {
+  fillGaps,
+  findUnlinkedShards,
+  surveyShards,
+  toKeyRange,
+  toShardProblem,
+} from "./shards.ts";
 import { VersionCheck } from "./versions.ts";
 
 /** `findLost` returns the copy of the bucket if its record is lost. */
@@ -43,7 +49,9 @@ export async function checkBucket(
     report({ type: "all" }, { state: "damaged", message, repair });
   }
   const versions = new VersionCheck(scan, bucket);
+  let mayHaveReverted = false;
   for await (const item of surveyShards(scan, bucket.id)) {
+    mayHaveReverted ||= "header" in item && scan.context.wasLost(scan.pool, item.object);
     const range = toKeyRange("header" in item ? item.header : item);
     report(range, findDependency(scan, item.object));
     const problem =
@@ -56,6 +64,11 @@ export async function checkBucket(
     // The garbage collector removes the shards of a bucket that was deleted during the check.
     if (stored !== undefined && (await readBucket(scan, name))?.id !== bucket.id) return;
     report(range, problem);
+  }
+  if (!mayHaveReverted) return;
+  for (const { object, header } of await findUnlinkedShards(scan, bucket.id)) {
+    const message = `index shard ${object} is unreachable, because an earlier shard has reverted to an older version; these keys may be missing or outdated`;
+    report(toKeyRange(header), { state: "damaged", message });
   }
 }
 

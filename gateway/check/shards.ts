@@ -89,6 +89,17 @@ export async function* surveyShards(
   }
 }
 
+/**
+ * Returns the shards that are in service but not linked, because an earlier shard has reverted to
+ * before a split. A split links its target before it opens it, so the links are read last.
+ */
+export async function findUnlinkedShards(scan: Scan, bucket: string): Promise<Shard[]> {
+  const shards = await searchShards({ ...scan, bucket }, scan.listing, ignoreUnreadableShard);
+  const linked = new Set<string>();
+  for await (const { object } of walk(scan, bucket, async () => shards)) linked.add(object);
+  return shards.filter(({ object, header }) => header.state !== "filling" && !linked.has(object));
+}
+
 /** Rejects unless the whole index pool can be listed, because any PG may hold a surviving shard. */
 export async function fillGaps(scan: Scan, bucket: BucketRecord): Promise<void> {
   const { client, pool } = scan.writer;

@@ -154,7 +154,13 @@ async function abortSplit(context: SplitContext, { object, target, token }: Spli
   const { client, pool } = context;
   const callShard = createShardCaller(context);
   const { isAborted } = await callShard(object, indexClass.abortSplit, { token });
-  if (isAborted) await client.operate({ pool, object: target }, [{ type: "remove" }]);
+  if (!isAborted) return;
+  // The target is in service if the loss of an OSD has reverted the source (invariant G18).
+  const found = await callShard(target, indexClass.header, {}).catch((error: unknown) => {
+    if (!isIndexError(error, "GONE")) throw error;
+  });
+  if (found?.header.state === "filling")
+    await client.operate({ pool, object: target }, [{ type: "remove" }]);
 }
 
 /**

@@ -8,6 +8,7 @@ import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listRows, removeObject } from "../../../gateway/store/operation.ts";
 import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
+import { recoverSplit } from "../../../gateway/store/splitter.ts";
 import { writeStripe } from "../../../gateway/store/stripes.ts";
 import { WEBHOOK } from "../../sim/gateway/notifications.ts";
 import { createCheckContext } from "../../support/check-context.ts";
@@ -236,6 +237,33 @@ describe("index shards", () => {
       expect(await check()).toEqual([]);
     }
   });
+
+  test.each(["beginSplit", "closeSplit"])(
+    "reports and keeps a shard whose source reverted to before %s",
+    async (method) => {
+      const { fixture, client, alice, shard, check, repair } = await start();
+      const lost = { wasLost: () => true };
+      for (const key of KEYS) await alice.put(`/bucket/${key}`, key);
+      const gateway = fixture.startGateway();
+      let revert = () => {};
+      gateway.client.before(method, async () => {
+        revert = fixture.cluster.saveObject(INDEX_POOL, shard(0));
+        expect(await check(client, lost)).toEqual([]);
+      });
+      await (await gateway.buckets.get(NAME)).index.split("a");
+      expect(await check(client, lost)).toEqual([]);
+      const objects = fixture.cluster.namesIn(INDEX_POOL);
+      revert();
+      await recoverSplit(
+        { client, pool: INDEX_POOL, bucket: (await gateway.buckets.get(NAME)).id },
+        shard(0),
+      );
+      await repair(client, lost);
+      await fixture.collectAfter(DAY_MS, 2);
+      expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(objects);
+      expect(await check(client, lost)).toEqual(["damaged bucket c"]);
+    },
+  );
 
   test("an unavailable shard is reported and never replaced", async () => {
     const { fixture, shard, lose, check, repair } = await start("b", "c");

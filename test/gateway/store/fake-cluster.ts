@@ -87,6 +87,12 @@ export class FakeCluster {
     return names.map((name) => name.slice(name.indexOf("/") + 1)).sort();
   }
 
+  /** Returns a function that reverts an existing object to its present state. */
+  saveObject(pool: PoolId, name: string): () => void {
+    const saved = this.#objects.get(`${pool}/${name}`) as FakeObject;
+    return () => this.#objects.set(`${pool}/${name}`, saved);
+  }
+
   sizeOf(pool: PoolId, name: string): number {
     return this.#objects.get(`${pool}/${name}`)?.data.byteLength ?? 0;
   }
