@@ -130,7 +130,7 @@ test("a failed read of the first stripe returns an S3 error, logged and counted"
   await removeStripe(0);
   const response = await fixture.client().get("/bucket/key");
   expect([response.outcome, response.etag]).toEqual(["500 InternalError", ""]);
-  expect(fixture.errors).toEqual([expect.stringContaining("NOT_FOUND")]);
+  expect(fixture.errors).toEqual([expect.stringContaining("gateway0.00000002.0")]);
   expect(observe.mock.calls).toMatchObject([[{ operation: "GetObject", status: 500 }]]);
 });
 
@@ -138,7 +138,7 @@ test("a failed read of a later stripe resets the connection, logged and counted"
   const { fixture, removeStripe, observe } = await startWithTwoStripes();
   await removeStripe(1);
   await expect(fixture.client().get("/bucket/key")).rejects.toMatchObject({ code: "ECONNRESET" });
-  expect(fixture.errors).toEqual([expect.stringMatching(/response aborted.*NOT_FOUND/)]);
+  expect(fixture.errors).toEqual([expect.stringMatching(/response aborted.*gateway0\.00000002\.1/)]);
   expect(observe).toHaveBeenLastCalledWith({ operation: "GetObject", isAborted: true });
 });
 
