@@ -161,7 +161,9 @@ export async function openChecksummedStore(
   if (options.hasRepairedFiles && (await verifyBatchMarkers(inner))) await rewriteMarkers(inner);
   const rows: KeyValue[] = [];
   for await (const [key, stored] of inner.iterate({ lt: MARKERS_END })) {
-    rows.push([key, verifyOrThrow(key, stored, options)]);
+    const value = verifyChecksum(key, stored);
+    if (value === undefined) throw corruptionError("recent writes are damaged or lost", options);
+    rows.push([key, value]);
   }
   if (rows.length === 0 && (await isEmpty(inner))) {
     await inner.batch(buildInitialWrites().map(addChecksumToWrite), { durable: true });
