@@ -119,6 +119,9 @@ async function writeMyId(path: string, id: number): Promise<void> {
   await writeDurableFile(path, `${id}\n`, { mode: WORLD_READABLE });
 }
 
+/** An empty file in `dataDir` that records that the store has been created. */
+export const STORE_MARKER_FILE = "kelp.created";
+
 export interface RunningMonitor {
   readonly monitor: Monitor;
   /** The bound addresses. A monitor with only a secure port has it as `clientAddress` too. */
@@ -176,7 +179,8 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const server = await buildServerOptions(cfg, keyring);
   const { network = DEFAULT_MACHINE.network } = options;
   const secureNetwork = await openSecureNetwork(cfg, { network, keyring, log });
-  const store = options.store ?? (await openStore(cfg));
+  const isAlone = members.length === 1 || options.forceStandalone === true;
+  const store = options.store ?? (await openRecordedStore(cfg, isAlone));
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
 
   const peers = createPeers(config, keyring, options);
@@ -355,6 +359,16 @@ async function serveBackups(
   const backups = await BackupService.start({ ...source, escrows, clock: realClock, log, fail });
   shutdown.register({ name: "backups", phase: "stop accepting", close: () => backups.close() });
   return (stream) => backups.accept(stream);
+}
+
+/** A monitor with no peer to sync from creates its store only once (invariant R8). */
+async function openRecordedStore(cfg: ZooCfg, isAlone: boolean): Promise<KvStore> {
+  const marker = join(cfg.dataDir, STORE_MARKER_FILE);
+  if (existsSync(marker)) return await openStore(cfg, { create: !isAlone });
+  const store = await openStore(cfg);
+  await createDirectory(cfg.dataDir);
+  await writeDurableFile(marker, "");
+  return store;
 }
 
 /**

@@ -24,7 +24,7 @@ import {
   type MonitorConfig,
   openMonitorKeyring,
   type RunningMonitor,
-  readMonitorConfig,
+  readMonitorConfig, STORE_MARKER_FILE,
   runMonitor,
 } from "../../../monitor/daemon/monitor-process.ts";
 import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
@@ -177,7 +177,8 @@ async function rejoin({ config: path, id: ownId }: Options): Promise<void> {
     throw new CommandError(
       EXIT_CODE.failure,
       `mon.${member.id} is the only member, so it has no peer to sync from. Restore ` +
-        `${cfg.storeDir} from a backup, or move it away to start empty`,
+        `${cfg.storeDir} from a backup. To start empty, move it away and delete ` +
+ `${cfg.dataDir}/${STORE_MARKER_FILE}`,
     );
   }
   const movedTo = await setStoreAside(cfg.storeDir);

@@ -142,6 +142,15 @@ describe("corruption in a standalone monitor's store", () => {
     await client.create("/healed");
   });
 
+  test("a missing store is not created again", async () => {
+    const member = await withTableAndLog();
+    await rm(member.storeDir, { recursive: true });
+    member.start();
+    const { code, stderr } = await member.daemon.waitForExit();
+    expect(code).toBe(1);
+    expect(stderr).toContain("STORE_CORRUPT");
+  });
+
   test.each([".log", ".ldb"] as const)(
     "a flipped byte in a %s file is fatal and suggests a remedy",
     async (extension) => {
