@@ -63,7 +63,7 @@ export async function runMaintenance(options: MaintenanceOptions): Promise<void>
     });
   if (collectFrom !== undefined) {
     if (!(await runSteps(options, "collect", collect(writer, collectFrom)))) return;
-    if (isRemoving) await writer.map.deletePages();
+    if (isRemoving && !(await writer.map.deletePages(options.shouldStop))) return;
     await finish(async (transaction, volume) => {
       if (isRemoving) {
         await releaseParent(transaction, volume);

@@ -105,12 +105,19 @@ export class WritableMap extends ObjectMap {
     if (hasEntry(INTENT_TAG)) await this.settle([{ isWhiteout: hasEntry(VERSION_TAG), ...object }]);
   }
 
-  /** Deletes all pages, including any that a crashed holder created but did not record. */
-  async deletePages(): Promise<void> {
+  /**
+   * Deletes all pages, including any that a crashed holder created but did not record. Returns
+   * false if it has stopped early.
+   */
+  async deletePages(shouldStop: () => boolean): Promise<boolean> {
     this.pages = (await this.#lock.update((volume) => ({ ...volume, pages: EMPTY_BYTES }))).pages;
+    let hasStopped = false;
     await this.#forEachPage(async (number) => {
+      hasStopped ||= shouldStop();
+      if (hasStopped) return;
       checkResult(await this.client.operate(this.pageAddress(number), REMOVE_STEPS), "NOT_FOUND");
     });
+    return !hasStopped;
   }
 
   /**

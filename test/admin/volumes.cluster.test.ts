@@ -128,7 +128,7 @@ test("lists the volumes with a prefix in pages", { timeout: TIMEOUT_MS }, async 
 });
 
 test("a monitor that stops releases its locks", { timeout: TIMEOUT_MS }, async () => {
-  // Removing the largest volume reads 16,384 pages of its object map, which takes seconds.
+  // Removing the largest volume deletes 16,384 pages of its object map, which takes seconds.
   await request("POST /volumes", { name: "huge", size: 2 ** 44 });
   const read = () => request("GET /volumes/huge");
   const pid = await cluster.pidOf("mon.1");
