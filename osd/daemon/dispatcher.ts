@@ -198,13 +198,14 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       kind,
       () => `${kind} of ${message.object} in ${formatPgId(message.pg)} for ${from}`,
     );
-    let bytes = 0;
+    let bytes: number | undefined = 0;
     try {
       const response = await this.#operate(received, operation, context);
       bytes =
         kind === "write"
           ? payloadBytes(received.payload) + methodInputBytes(message)
           : payloadBytes(response.payload) + methodOutputBytes(response.message);
+      if (response.message.type === "backoff") bytes = undefined;
       return response;
     } finally {
       operation.end(bytes);

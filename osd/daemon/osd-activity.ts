@@ -27,8 +27,8 @@ const ZERO_COUNTS = {
 export type ActivityCounts = typeof ZERO_COUNTS;
 
 export interface ClientOperation extends Pick<TrackedOperation, "step"> {
-  /** Finishes the operation. `bytes` is the amount read or written. */
-  end(bytes: number): void;
+  /** Finishes the operation. `bytes` is the amount read or written, undefined after a backoff. */
+  end(bytes: number | undefined): void;
 }
 
 export class OsdActivity {
@@ -57,7 +57,7 @@ export class OsdActivity {
       step: (what) => tracked.step(what),
       end: (bytes) => {
         tracked.end();
-        this.#recordOperation(kind, bytes, this.#clock.nowMs() - startMs);
+        if (bytes !== undefined) this.#recordOperation(kind, bytes, this.#clock.nowMs() - startMs);
       },
     };
   }
