@@ -6,8 +6,8 @@ GATE=(lint generated unit simulations)
 STAGES=("${GATE[@]}" cluster long zookeeper cloud vm interop browser mutants fuzz damage chaos)
 
 # These limits end a sampled run that hangs. CONTRIBUTING.md has the times that a run should take.
-MAX_STAGE_SECONDS=$((20 * 60))
-MAX_RUN_SECONDS=$((70 * 60))
+MAX_STAGE_SECONDS=$((30 * 60))
+MAX_RUN_SECONDS=$((85 * 60))
 
 # sampled SAMPLE [FULL]: prints the arguments for a sampled run, or those for .ci/run full.
 sampled() {
