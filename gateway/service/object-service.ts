@@ -9,6 +9,7 @@
  * the commit. The index rejects the commit if those settings have changed since (invariant G1).
  */
 import { utf8Size } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import {
   type IndexCondition,
   indexClass,
@@ -249,7 +250,7 @@ export class ObjectService {
     const content = needsKeyCheck(selection)
       ? await this.#unseal(selection).catch(abort)
       : selection;
-    const body = readRange(this.#stripesOf(selection), content, selection.range);
+    const body = readRange(this.#stripesOf(selection, select), content, selection.range);
     return { selection, body: body instanceof Uint8Array ? body : readers.endAfter(read, body) };
   }
 
@@ -268,7 +269,10 @@ export class ObjectService {
       readers.pin(read, source.data);
       const content = needsKeyCheck(source) ? await this.#unseal(source) : source;
       return await write(source, (range, hashers) => ({
-        source: new CopyReader(readRange(this.#stripesOf(source), content, range), hashers),
+        source: new CopyReader(
+          readRange(this.#stripesOf(source, findSource), content, range),
+          hashers,
+        ),
         size: range.length,
       }));
     });
@@ -450,9 +454,20 @@ export class ObjectService {
     return openDataKey(this.#options.keys, envelope, customerKey);
   }
 
-  #stripesOf({ bucket }: ReadableContent): StripePool {
+  /** A missing stripe is damage only if the index still references it (see invariant G7). */
+  #stripesOf(
+    { bucket, data }: ReadableContent,
+    lookUp: () => Promise<ReadableContent>,
+  ): StripePool {
     const { stripes, reportDamage } = this.#options;
-    return { onDamage: (problem) => reportDamage(bucketSubject(bucket), problem), ...stripes };
+    const idOf = (each: typeof data) => each.type === "striped" && each.segments[0]?.stripes;
+    const onDamage = async (problem: string): Promise<void> => {
+      const current = await lookUp().catch(() => undefined);
+      if (current === undefined || idOf(current.data) !== idOf(data))
+        throw new ClusterError("REMOTE_FAILED", `${problem}; the object may have been replaced`);
+      reportDamage(bucketSubject(bucket), problem);
+    };
+    return { onDamage, ...stripes };
   }
 
   async #unseal({ data, metadata: { envelope }, customerKey }: ReadableContent) {

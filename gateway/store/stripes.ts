@@ -22,8 +22,8 @@ export interface StripePool {
   readonly client: OsdClient;
   /** The default data pool. */
   readonly pool: PoolId;
-  /** Called when a read finds a stripe missing or truncated. */
-  readonly onDamage?: (problem: string) => void;
+  /** Called when a read finds a stripe missing or truncated. May reject with another cause. */
+  readonly onDamage?: (problem: string) => Promise<void>;
 }
 
 export function stripesIdInPool(id: string, pool: PoolId | undefined): string {
@@ -158,7 +158,7 @@ async function readStripeRange(
     if (result.data.byteLength === length) return format.decode(range, result.data);
   } else if (!isNotFound(result)) throw failureToError(result.failure, { pool, object });
   const problem = `${object} is ${result.type === "done" ? "shorter than expected" : "missing"}`;
-  onDamage?.(`stripe ${problem}`);
+  await onDamage?.(`stripe ${problem}`);
   throw new ServiceError("DATA_DAMAGED", `Stripe ${problem}.`);
 }
 

@@ -23,6 +23,8 @@ import {
 import { WEBHOOK } from "./notifications.ts";
 import { S3Workload, type WorkloadContext } from "./workload.ts";
 
+/** OSDs accept a clock jump once heartbeats show it on the other hosts (invariant G20). */
+const CLOCK_EXCHANGE_MS = 1_500;
 const RETRY_MS = 250;
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
@@ -103,7 +105,7 @@ class Audit {
       return names.filter((name) => ids.some((id) => name.includes(id)));
     };
     // Shards are removed from last to first, possibly only one per pass.
-    for (let count = (await remaining()).length; count > 0; count--) await this.#collectAll();
+    await this.#collectAll(GC_PASSES * (await remaining()).length);
     await this.#expectStripes([]);
     const names = await remaining();
     if (names.length > 0)
@@ -235,9 +237,11 @@ class Audit {
     }
   }
 
-  async #collectAll(): Promise<void> {
-    for (let round = 0; round < GC_PASSES; round++) {
+  async #collectAll(passCount = GC_PASSES): Promise<void> {
+    for (let round = 0; round < passCount; round++) {
       this.#options.jumpClocks(DAY_MS);
+      // Only the first passes wait for grace periods to end.
+      if (round < GC_PASSES) await sleep(this.#env, CLOCK_EXCHANGE_MS);
       while (!(await tryAction(this.#env, () => collectOnce(this.#running)))) {
         await sleep(this.#env, RETRY_MS);
       }
