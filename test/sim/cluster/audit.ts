@@ -96,6 +96,8 @@ async function checkAccounting(
   const isOwnedBy = ({ local }: Pg, { key }: ListedObject): boolean =>
     local.owns({ object: key.name, hash: key.hash });
   for (const object of stored) {
+    // A head that resurfaces after the removal of its PG is listed as corrupt, and never used.
+    if (hasBitRot() && object.version.number === 0) continue;
     if ([...pgs, ...running.osd.pgs].some((pg) => isOwnedBy(pg, object))) continue;
     reportViolation(`osd.${osd} stores ${object.key.name}, but not its PG`);
   }
