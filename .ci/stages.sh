@@ -3,7 +3,7 @@
 source .ci/install.sh
 
 GATE=(lint generated unit simulations)
-STAGES=("${GATE[@]}" cluster long zookeeper cloud vm interop browser mutants fuzz damage chaos)
+STAGES=("${GATE[@]}" cluster long zookeeper cloud vm interop benchmarks browser mutants fuzz damage chaos)
 
 # These limits end a sampled run that hangs. CONTRIBUTING.md has the times that a run should take.
 MAX_STAGE_SECONDS=$((30 * 60))
@@ -31,11 +31,12 @@ run_interop_tests() {
       test/interop/openstack/* | test/deploy/*) owner=cloud ;;
       test/interop/vm/libvirt.*) owner=$(sampled none vm) ;;
       test/interop/vm/*) owner=vm ;;
+      test/bench/smoke.*) owner=benchmarks ;;
       *) owner=interop ;;
     esac
     if [[ $owner == "$STAGE" ]]; then files+=("$file"); fi
   done
-  run_tests test:interop "${files[@]}"
+  run_tests test:interop "${files[@]}" "$@"
 }
 
 stage_build() {
@@ -112,6 +113,11 @@ stage_interop() {
   run_interop_tests
 }
 
+stage_benchmarks() {
+  install_debian_packages system zookeeper tools swift s3-clients nbd-clients
+  run_interop_tests -t "$(sampled "bench '(s3|store|placement)'|npm run bench|unique" .)"
+}
+
 stage_browser() {
   install_debian_packages browser
   run_tests test:browser
@@ -127,7 +133,7 @@ stage_fuzz() {
 }
 
 stage_damage() {
-  npm run damage -- $(sampled "--faults 24")
+  npm run damage -- $(sampled "--faults 12 --clusters 2")
 }
 
 stage_chaos() {
