@@ -4086,9 +4086,12 @@ paths:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
+                    hasDamage:
+                      type: boolean
                   required:
                     - type
                     - epoch
+                    - hasDamage
                 - type: object
                   additionalProperties: false
                   properties:
@@ -5044,9 +5047,12 @@ paths:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
+                    hasDamage:
+                      type: boolean
                   required:
                     - type
                     - epoch
+                    - hasDamage
                 - type: object
                   additionalProperties: false
                   properties:
