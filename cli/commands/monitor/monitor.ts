@@ -24,8 +24,9 @@ import {
   type MonitorConfig,
   openMonitorKeyring,
   type RunningMonitor,
-  readMonitorConfig, STORE_MARKER_FILE,
+  readMonitorConfig,
   runMonitor,
+  STORE_MARKER_FILE,
 } from "../../../monitor/daemon/monitor-process.ts";
 import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
 import { CommandError, EXIT_CODE } from "../../args/errors.ts";
@@ -178,7 +179,7 @@ async function rejoin({ config: path, id: ownId }: Options): Promise<void> {
       EXIT_CODE.failure,
       `mon.${member.id} is the only member, so it has no peer to sync from. Restore ` +
         `${cfg.storeDir} from a backup. To start empty, move it away and delete ` +
- `${cfg.dataDir}/${STORE_MARKER_FILE}`,
+        `${cfg.dataDir}/${STORE_MARKER_FILE}`,
     );
   }
   const movedTo = await setStoreAside(cfg.storeDir);

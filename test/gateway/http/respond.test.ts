@@ -138,7 +138,9 @@ test("a failed read of a later stripe resets the connection, logged and counted"
   const { fixture, removeStripe, observe } = await startWithTwoStripes();
   await removeStripe(1);
   await expect(fixture.client().get("/bucket/key")).rejects.toMatchObject({ code: "ECONNRESET" });
-  expect(fixture.errors).toEqual([expect.stringMatching(/response aborted.*gateway0\.00000002\.1/)]);
+  expect(fixture.errors).toEqual([
+    expect.stringMatching(/response aborted.*gateway0\.00000002\.1/),
+  ]);
   expect(observe).toHaveBeenLastCalledWith({ operation: "GetObject", isAborted: true });
 });
 
