@@ -25,7 +25,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     invariant: "R8: tables that a truncated manifest omits are not deleted.",
     file: "cluster/kv/level-repair.ts",
     find: "!hasUnlisted || isExplained",
-    replace: "true",
+    replace: "missing.length > 0",
     killedBy: { test: LEVEL_TEST, title: "has lost any number of records" },
   },
   {
