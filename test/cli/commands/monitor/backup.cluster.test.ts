@@ -92,7 +92,12 @@ test("an online backup is restored into an ensemble with other members", async (
   await client.create("/later");
   const { lastZxid, sessionId } = client;
   expect((await kelp("restore", file, "--config", configOf(1))).err).toContain("STORE_LOCKED");
-  expect((await readdir(join(directory, "1"))).sort()).toEqual(["kelp", "myid", "zoo.cfg"]);
+  expect((await readdir(join(directory, "1"))).sort()).toEqual([
+    "kelp",
+    "kelp.created",
+    "myid",
+    "zoo.cfg",
+  ]);
   await client.close();
   await old.stop();
 
