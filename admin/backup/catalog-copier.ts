@@ -1,7 +1,7 @@
 /** Keeps the backup of a catalog or of the key store up to date (invariant C13). */
 
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
-import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, successorOf, toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -19,7 +19,7 @@ import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
-import { masterKeyRecord } from "../../gateway/store/key-store.ts";
+import { hasAllVersions, masterKeyRecord } from "../../gateway/store/key-store.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { ROOT_OBJECTS, rootSubject } from "../../gateway/store/roots.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
@@ -148,10 +148,10 @@ export class CatalogCopier {
   }
 }
 
-/** Versions of master keys are never removed, so a missing one is damage. */
+/** A key version is never removed or changed, so either is damage. Throws if a key does not decode. */
 function lacksKeys(current: readonly OmapEntry[], backup: readonly OmapEntry[]): boolean {
-  const listVersions = ({ value }: OmapEntry) =>
-    decode(masterKeyRecord, value).versions.map(({ id }) => id);
-  const present = new Set(current.flatMap(listVersions));
-  return backup.flatMap(listVersions).some((id) => !present.has(id));
+  const byName = new Map(current.map(({ key, value }) => [toHex(key), value]));
+  if (backup.some(({ key, value }) => !hasAllVersions(byName.get(toHex(key)), value))) return true;
+  for (const { value } of current) decode(masterKeyRecord, value);
+  return false;
 }

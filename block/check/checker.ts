@@ -2,121 +2,95 @@
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import {
-  type CheckContext,
-  type Checker,
-  isUnavailable,
-  type Problem,
-  type Subject,
-} from "../../cluster/client/damage.ts";
-import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
+import { CatalogChecker } from "../../cluster/client/catalog-checker.ts";
+import type { CheckContext, Checker } from "../../cluster/client/damage.ts";
 import { Catalog } from "../volume/catalog.ts";
 import type { BlockEnvironment } from "../volume/environment.ts";
 import { isVolumeError } from "../volume/errors.ts";
 import { VolumeLock } from "../volume/lock.ts";
 import { CONCURRENCY, listPageNumbers, ObjectMap } from "../volume/object-map.ts";
-import { restartPendingWork } from "../volume/record.ts";
-import { describeFailure, RangeCheck } from "./ranges.ts";
+import { restartPendingWork, type VolumeRecord } from "../volume/record.ts";
+import { RangeCheck } from "./ranges.ts";
 import { rebuildPages, SurvivorSearch } from "./rebuild.ts";
-import { isCatalogStale, restoreCatalog } from "./restore.ts";
+import { isCatalogStale, planRecords, readCatalog, restoreCatalog } from "./restore.ts";
+import { UnrecordedObjects } from "./unrecorded.ts";
 
-export class VolumeChecker implements Checker {
-  readonly #environment: BlockEnvironment;
-  readonly #listPools: () => PoolId[];
-  readonly #search = new SurvivorSearch();
+/** `listPools` returns the pools that may hold volumes. */
+export function createVolumeChecker(
+  environment: BlockEnvironment,
+  listPools: () => PoolId[],
+): Checker {
+  const { findPool } = environment;
+  const search = new SurvivorSearch();
+  const unrecorded = new UnrecordedObjects();
+  const openCatalog = ({ client }: CheckContext) => new Catalog({ client, findPool });
+  const isStale = (context: CheckContext) =>
+    isCatalogStale(context, openCatalog(context), listPools());
+  return new CatalogChecker<VolumeRecord>({
+    kind: "volume",
+    openCatalog: (context) => (findPool() === undefined ? undefined : openCatalog(context)),
+    isCorrupt: (error) => isVolumeError(error, "IO"),
 
-  /** `listPools` returns the pools that may hold volumes. */
-  constructor(environment: BlockEnvironment, listPools: () => PoolId[]) {
-    this.#environment = environment;
-    this.#listPools = listPools;
-  }
+    async planRestore(context, isMissing) {
+      if (!isMissing && !(await isStale(context))) return undefined;
+      const catalog = openCatalog(context);
+      const saved = await catalog.readBackup(context);
+      const current = isMissing ? [] : (await readCatalog(catalog)).values();
+      return await planRecords(environment, context, listPools(), [...saved, ...current]);
+    },
 
-  async *listSubjects(context: CheckContext): AsyncGenerator<Subject> {
-    if (this.#environment.findPool() === undefined) return;
-    const catalog = this.#openCatalog(context);
-    yield catalog.subject;
-    try {
-      if (await catalog.isMissing()) return;
-    } catch (error) {
-      // The check of the catalog reports these failures.
-      if (isUnavailable(error) || isVolumeError(error, "IO")) return;
-      throw error;
-    }
-    for await (const { name } of catalog.list()) yield { kind: "volume", name };
-  }
+    describeRestore: () =>
+      "restore the catalog, without grants, from its backup and the volumes' objects",
 
-  async check(subject: Subject, context: CheckContext): Promise<void> {
-    if (subject.kind === "catalog") {
-      const problem = await this.#checkCatalog(context);
-      if (problem !== undefined) context.report({ subject, location: { type: "all" }, ...problem });
-      return;
-    }
-    const catalog = this.#openCatalog(context);
-    const volume = await catalog.read(subject.name);
-    if (volume === undefined) return;
-    const check = new RangeCheck(context, catalog, volume);
-    await check.run();
-    this.#search.setMissingPages(volume, check.missingPages);
-  }
+    async restore(context, isMissing) {
+      if (isMissing || (await isStale(context)))
+        await restoreCatalog(environment, context, listPools());
+    },
 
-  async repair({ kind, name }: Subject, context: CheckContext): Promise<void> {
-    if (kind === "volume") await this.#repairVolume(name, context);
-    else if ((await this.#findCatalogDamage(context)) !== undefined)
-      await restoreCatalog(this.#environment, context, this.#listPools());
-  }
+    async checkRecord(volume, context, catalog) {
+      const check = new RangeCheck(context, catalog, volume);
+      await check.run();
+      search.setMissingPages(volume, check.missingPages);
+      await unrecorded.report(context, volume);
+    },
 
-  async #checkCatalog(context: CheckContext): Promise<Problem | undefined> {
-    const catalog = this.#openCatalog(context);
-    if (context.isSelected?.(catalog.requirePool(), CATALOG_OBJECT))
-      return { state: "dependent", message: "the catalog, which all volumes need, is in this PG" };
-    try {
-      const message = await this.#findCatalogDamage(context);
-      const repair =
-        "restore the catalog, without grants, from its backup and the volumes' objects";
-      return message === undefined ? undefined : { state: "damaged", message, repair };
-    } catch (error) {
-      return describeFailure("the catalog", error);
-    }
-  }
+    async repairRecord(name, context) {
+      const volume = await openCatalog(context).read(name);
+      if (volume === undefined) return;
+      await unrecorded.adopt(environment, context, volume);
+      if (volume.pages !== undefined)
+        await repairMissingPages(environment, context, search, volume);
+    },
+  });
+}
 
-  async #findCatalogDamage(context: CheckContext): Promise<string | undefined> {
-    const catalog = this.#openCatalog(context);
-    if (await catalog.isMissing()) return "the catalog is missing";
-    // A lost PG may have been recovered from an outdated replica.
-    if (!context.isLost(catalog.requirePool(), CATALOG_OBJECT)) return undefined;
-    const isStale = await isCatalogStale(context, catalog, this.#listPools());
-    return isStale ? "the catalog has reverted to an older version" : undefined;
-  }
-
-  async #repairVolume(name: string, context: CheckContext): Promise<void> {
-    const current = await this.#openCatalog(context).read(name);
-    if (current?.pages === undefined) return;
-    const map = new ObjectMap(context.client, current);
-    const missing = new Set<number>();
-    await forEachConcurrently(
-      listPageNumbers(current),
-      new Semaphore(CONCURRENCY),
-      async (number) => {
-        if (map.usesPage(number) && (await map.readRecords(number)) === undefined)
-          missing.add(number);
-      },
-    );
-    if (missing.size === 0) return;
-    this.#search.setMissingPages(current, missing);
-    // A listing can take minutes, during which the volume's client keeps the lock.
-    const survivors = await this.#search.take(context, current);
-    const { signal } = context;
-    const { lock, volume } = await VolumeLock.acquire(this.#environment, current, { signal });
-    try {
-      // An unfinished flatten must replace the copies that were lost.
-      await lock.update(restartPendingWork);
-      await rebuildPages(context, new ObjectMap(lock.client, volume), volume, survivors);
-    } finally {
-      await lock.release();
-    }
-  }
-
-  #openCatalog({ client }: CheckContext): Catalog {
-    return new Catalog({ client, findPool: this.#environment.findPool });
+async function repairMissingPages(
+  environment: BlockEnvironment,
+  context: CheckContext,
+  search: SurvivorSearch,
+  current: VolumeRecord,
+): Promise<void> {
+  const map = new ObjectMap(context.client, current);
+  const missing = new Set<number>();
+  await forEachConcurrently(
+    listPageNumbers(current),
+    new Semaphore(CONCURRENCY),
+    async (number) => {
+      if (map.usesPage(number) && (await map.readRecords(number)) === undefined)
+        missing.add(number);
+    },
+  );
+  if (missing.size === 0) return;
+  search.setMissingPages(current, missing);
+  // A listing can take minutes, during which the volume's client keeps the lock.
+  const survivors = await search.take(context, current);
+  const { signal } = context;
+  const { lock, volume } = await VolumeLock.acquire(environment, current, { signal });
+  try {
+    // An unfinished flatten must replace the copies that were lost.
+    await lock.update(restartPendingWork);
+    await rebuildPages(context, new ObjectMap(lock.client, volume), volume, survivors);
+  } finally {
+    await lock.release();
   }
 }

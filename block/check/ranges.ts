@@ -40,7 +40,7 @@ interface ProblemRange {
 }
 
 /** Converts the failure to read `what` into a problem. Rethrows unexpected errors. */
-export function describeFailure(what: string, error: unknown): Problem {
+function describeFailure(what: string, error: unknown): Problem {
   if (isUnavailable(error)) return { state: "unavailable", message: `${what} is unavailable` };
   if (error instanceof MissingObjectError)
     return { state: "damaged", message: `${what} is missing` };
@@ -54,14 +54,18 @@ export class RangeCheck {
   /** The volume's own pages that are missing. */
   readonly missingPages = new Set<number>();
   readonly #context: CheckContext;
-  readonly #catalog: Catalog;
+  readonly #catalog: Pick<Catalog, "read" | "require">;
   readonly #subject: Subject;
   #volume: VolumeRecord;
   #ancestors: Lineage = [];
   /** The last range of each view, which the next one may extend. */
   readonly #openRanges = new Map<string | undefined, ProblemRange>();
 
-  constructor(context: CheckContext, catalog: Catalog, volume: VolumeRecord) {
+  constructor(
+    context: CheckContext,
+    catalog: Pick<Catalog, "read" | "require">,
+    volume: VolumeRecord,
+  ) {
     this.#context = context;
     this.#catalog = catalog;
     this.#subject = { kind: "volume", name: volume.name };

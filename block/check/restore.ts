@@ -6,9 +6,8 @@ import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import { recoveredName, renameDuplicates } from "../../cluster/client/catalog-checker.ts";
 import type { CheckContext } from "../../cluster/client/damage.ts";
-import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
-import { decode } from "../../cluster/wire/codec.ts";
 import { Catalog } from "../volume/catalog.ts";
 import type { BlockEnvironment } from "../volume/environment.ts";
 import { RESTORED_LAYER_GAP } from "../volume/layers.ts";
@@ -29,7 +28,6 @@ import {
   MAX_SNAPSHOTS,
   restartPendingWork,
   type VolumeRecord,
-  volumeRecord,
 } from "../volume/record.ts";
 import { listVolumeObjects, rebuildPages, SurvivorSearch } from "./rebuild.ts";
 
@@ -52,7 +50,7 @@ export async function isCatalogStale(
   catalog: Catalog,
   pools: readonly PoolId[],
 ): Promise<boolean> {
-  const saved = await readSavedRecords(context, catalog);
+  const saved = await catalog.readBackup(context);
   const before = await readCatalog(catalog);
   if (saved.some(({ id, revision }) => revision > (before.get(id)?.revision ?? revision)))
     return true;
@@ -67,19 +65,13 @@ export async function isCatalogStale(
   });
 }
 
-/** Replaces a catalog that is missing or stale. */
-export async function restoreCatalog(
-  environment: BlockEnvironment,
+/** Returns the best record of each volume, given those of the backup and the catalog. Changes nothing. */
+export async function planRecords(
+  { clock }: BlockEnvironment,
   context: CheckContext,
   pools: readonly PoolId[],
-): Promise<void> {
-  const { clock, client } = environment;
-  const catalog = new Catalog(environment);
-  const saved = await readSavedRecords(context, catalog);
-  const suspended = await catalog.suspend();
-  const candidates = [...saved, ...suspended];
-  // The lock holders may be unknown, but they cannot renew their leases without the catalog.
-  await sleep(clock, EVICT_MS);
+  candidates: VolumeRecord[],
+): Promise<VolumeRecord[]> {
   const footprints = await readFootprints(context, pools);
   const records: Records = new Map();
   for (const volume of candidates.sort((left, right) => left.revision - right.revision)) {
@@ -89,12 +81,33 @@ export async function restoreCatalog(
     const known = await findNewestRecord(context, id, footprint, records.get(id));
     records.set(id, known ?? guessRecord(id, footprint, clock.wallMs()));
   }
-  renameDuplicates(records, footprints);
+  // A volume that has objects keeps its name.
+  const rank = ({ id }: VolumeRecord) => Number(!footprints.has(id));
+  const ranked = [...records.values()].sort((left, right) => rank(left) - rank(right));
+  for (const volume of renameDuplicates(ranked)) records.set(volume.id, volume);
   relinkClones(records);
-  await forEachConcurrently([...records.values()], new Semaphore(CONCURRENCY), async (volume) => {
+  return [...records.values()].map((volume) => {
     const footprint = footprints.get(volume.id);
-    const covered = footprint ? coverObjects(volume, footprint) : volume;
-    records.set(volume.id, await fence(environment, covered));
+    return footprint ? coverObjects(volume, footprint) : volume;
+  });
+}
+
+/** Replaces a catalog that is missing or stale. */
+export async function restoreCatalog(
+  environment: BlockEnvironment,
+  context: CheckContext,
+  pools: readonly PoolId[],
+): Promise<void> {
+  const { clock, client } = environment;
+  const catalog = new Catalog(environment);
+  const saved = await catalog.readBackup(context);
+  const suspended = await catalog.suspend();
+  // The lock holders may be unknown, but they cannot renew their leases without the catalog.
+  await sleep(clock, EVICT_MS);
+  const records: Records = new Map();
+  const planned = await planRecords(environment, context, pools, [...saved, ...suspended]);
+  await forEachConcurrently(planned, new Semaphore(CONCURRENCY), async (volume) => {
+    records.set(volume.id, await fence(environment, volume));
   });
 
   // Pages are rebuilt before the new top layers exist, in which nothing can have been lost.
@@ -115,12 +128,7 @@ export async function restoreCatalog(
   await catalog.restore([...records.values()].map(resetRecord), suspended);
 }
 
-async function readSavedRecords(context: CheckContext, catalog: Catalog): Promise<VolumeRecord[]> {
-  const backup = await context.readBackup({ pool: catalog.requirePool(), object: CATALOG_OBJECT });
-  return backup?.rows.map(({ value }) => decode(volumeRecord, value)) ?? [];
-}
-
-async function readCatalog(catalog: Catalog): Promise<Records> {
+export async function readCatalog(catalog: Catalog): Promise<Records> {
   const records: Records = new Map();
   for await (const volume of catalog.list()) records.set(volume.id, volume);
   return records;
@@ -189,10 +197,6 @@ function guessRecord(id: string, { pool, objectSpan, maxSize }: Footprint, wallM
   return createRecord({ name: recoveredName(id), id, pool, objectSize, size }, wallMs);
 }
 
-function recoveredName(id: string): string {
-  return `recovered-${id}`;
-}
-
 function coverObjects(
   volume: VolumeRecord,
   { pages, objectSpan, maxLayer }: Footprint,
@@ -200,16 +204,6 @@ function coverObjects(
   const covered = withPages({ ...volume, layer: Math.max(volume.layer, maxLayer) }, [...pages]);
   if (objectSpan <= volume.objectSpan) return covered;
   return { ...covered, objectSpan, size: objectSpan * volume.objectSize };
-}
-
-/** A name may have been reused since the backup. The volume that has objects keeps it. */
-function renameDuplicates(records: Records, footprints: ReadonlyMap<string, Footprint>): void {
-  const names = new Set<string>();
-  for (const id of new Set([...footprints.keys(), ...records.keys()])) {
-    const volume = records.get(id) as VolumeRecord;
-    if (names.has(volume.name)) records.set(id, { ...volume, name: recoveredName(id) });
-    names.add(volume.name);
-  }
 }
 
 /** The records of a clone and its parent can be of different ages, so clones are counted again. */

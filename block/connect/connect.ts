@@ -6,7 +6,7 @@ import {
   type ConnectionOptions,
   ServiceConnection,
 } from "../../cluster/client/service-connection.ts";
-import { VolumeChecker } from "../check/checker.ts";
+import { createVolumeChecker } from "../check/checker.ts";
 import { BLOCK_SERVICE } from "../volume/environment.ts";
 import { Volumes } from "../volume/volumes.ts";
 import { ZnodeWakeups } from "./wakeups.ts";
@@ -27,7 +27,7 @@ export class BlockConnection extends ServiceConnection {
   }
 
   createChecker(): Checker {
-    return new VolumeChecker({ ...this.fencing, wakeups: this.#wakeups }, () => this.listPools());
+    return createVolumeChecker({ ...this.fencing, wakeups: this.#wakeups }, () => this.listPools());
   }
 
   /** Close all attachments first. */

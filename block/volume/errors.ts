@@ -38,3 +38,9 @@ export class MissingObjectError extends VolumeError {
     this.problem = problem;
   }
 }
+
+/** The error for work that could destroy data if the catalog or a page is outdated (invariant C15). */
+export function revertedError({ pool, object }: ObjectAddress): VolumeError {
+  const problem = `object ${object} in pool ${pool} may be outdated, because its PG was declared lost`;
+  return new VolumeError("IO", `${problem}; run kelp check`);
+}

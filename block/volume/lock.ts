@@ -9,13 +9,16 @@
  * later, so a holder that has one abandons the lock, and its successor has to blocklist it.
  */
 import { sleep } from "../../cluster/base/clock.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
-import { Latch } from "../../cluster/base/waiters.ts";
+import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import { guardClient, withFailFast } from "../../cluster/client/fencing.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
-import { VolumeError } from "./errors.ts";
+import { revertedError, VolumeError } from "./errors.ts";
+import { CONCURRENCY, listPageNumbers, ObjectMap } from "./object-map.ts";
 import type { LockOwner, VolumeRecord, VolumeRef } from "./record.ts";
 import { WritableMap } from "./writable-map.ts";
 
@@ -101,6 +104,11 @@ export class VolumeLock {
     return this.#environment.clock.nowMs() < this.#leaseUntilMs;
   }
 
+  /** Whether the object is in a lost PG that has not been checked (invariant C15). */
+  mayHaveReverted({ pool, object }: ObjectAddress): boolean {
+    return this.#session.mayHaveReverted(pool, object);
+  }
+
   throwIfEnded(): void {
     if (this.#endReason !== undefined) throw this.#endReason;
   }
@@ -150,9 +158,24 @@ export class VolumeLock {
       poll: () => this.#renewLease(),
       onFailure: (error) => this.#end(error),
     });
+    if (this.mayHaveReverted(this.catalog.address)) await this.#checkTopLayer(volume);
     if (volume.pages !== undefined) return volume;
     const held = { client: this.#waitingClient, update: this.update.bind(this) };
     return await new WritableMap(held, volume).upgrade();
+  }
+
+  /** With a reverted record, writes would change a snapshot and delete the layers above it. */
+  async #checkTopLayer(volume: VolumeRecord): Promise<void> {
+    const map = new ObjectMap(this.#waitingClient, volume);
+    await forEachConcurrently(
+      listPageNumbers(volume),
+      new Semaphore(CONCURRENCY),
+      async (number) => {
+        const copies = (await map.readRecords(number)) ?? [];
+        if (copies.some(({ layer }) => layer > volume.layer))
+          throw revertedError(this.catalog.address);
+      },
+    );
   }
 
   async #waitForLock(signal: AbortSignal | undefined): Promise<VolumeRecord> {

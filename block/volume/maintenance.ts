@@ -9,6 +9,7 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Transaction } from "./catalog.ts";
+import { revertedError } from "./errors.ts";
 import { BASE_LAYER, findGarbage, findVisible, pruneBranches } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type MapPage, type ObjectId, PAGE_OBJECTS, pageOf } from "./object-map.ts";
@@ -105,6 +106,8 @@ async function* collect(writer: VolumeWriter, from: number): AsyncGenerator<numb
   const { map, reader, volume } = writer;
   if (from >= volume.objectSpan) return;
   for await (const page of map.scan(from, volume.objectSpan)) {
+    const suspect = writer.findSuspectMetadata(page.number);
+    if (suspect !== undefined && !volume.isRemoving) throw revertedError(suspect);
     // An intent may belong to a write in progress, which holds the object's lock.
     await forEachConcurrently(page.intents, new Semaphore(CONCURRENCY), (object) =>
       reader.locks.run(object.index, () => map.settleOrphan(object)),
@@ -158,6 +161,9 @@ async function* flatten(
   for (let start = from; start < objectSpan; ) {
     const end = Math.min(objectSpan, (pageOf(start) + 1) * PAGE_OBJECTS);
     const page = await source.resolver.page(pageOf(start));
+    // The map of any ancestor may lack objects, which the clone would then lose with its parent.
+    for (const address of source.resolver.listPageAddresses(pageOf(start)))
+      if (lock.mayHaveReverted(address)) throw revertedError(address);
     const batch: number[] = [];
     for (; start < end && batch.length < COPY_BATCH; start++)
       if (page.hasData(start)) batch.push(start);

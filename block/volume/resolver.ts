@@ -125,6 +125,11 @@ export class Resolver {
     (await cached?.catch(() => undefined))?.set(index, version);
   }
 
+  /** Returns the address of a loaded page in each volume of the lineage. */
+  listPageAddresses(number: number): ObjectAddress[] {
+    return this.#lineage?.map(({ map }) => map.pageAddress(number)) ?? [];
+  }
+
   invalidate(index: number): void {
     this.#context.cache.pages.delete(this.#firstKey + pageOf(index));
   }
@@ -149,7 +154,7 @@ export class Resolver {
 }
 
 export async function readLineage(
-  context: Omit<ReadContext, "cache">,
+  context: Pick<ReadContext, "client"> & { readonly catalog: Pick<Catalog, "read"> },
   top: ViewRef,
 ): Promise<Lineage> {
   const { client, catalog } = context;

@@ -9,10 +9,11 @@
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import { type ByteRange, splitRange } from "../../cluster/client/striping.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
-import { isVolumeError, MissingObjectError } from "./errors.ts";
+import { isVolumeError, MissingObjectError, revertedError } from "./errors.ts";
 import { findGarbage, listViews, type Version, type View } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type ObjectId, pageOf } from "./object-map.ts";
@@ -55,6 +56,7 @@ export class VolumeWriter {
   readonly views: readonly View[];
   readonly reader: VolumeReader;
   readonly map: WritableMap;
+  readonly #lock: VolumeLock;
   readonly #client: ObjectClient;
   readonly #copySlots: Semaphore;
 
@@ -72,6 +74,7 @@ export class VolumeWriter {
     this.map = new WritableMap(lock, volume);
     const ref = { name, id, layer: undefined, map: this.map };
     this.reader = new VolumeReader({ client, catalog, cache }, ref, objectSize);
+    this.#lock = lock;
     this.#client = client;
     this.#copySlots = copySlots;
   }
@@ -129,6 +132,19 @@ export class VolumeWriter {
     await this.#commit({ hasData: true, ...object }, versions);
   }
 
+  /** Returns the catalog or this page if it may have reverted (invariant C15). */
+  findSuspectMetadata(page: number): ObjectAddress | undefined {
+    const addresses = [this.#lock.catalog.address, this.map.pageAddress(page)];
+    return addresses.find((address) => this.#lock.mayHaveReverted(address));
+  }
+
+  /** A reverted map can lack an object with acknowledged data, which a copy-up would replace. */
+  async #checkUnused(object: ObjectId, suspect: ObjectAddress): Promise<void> {
+    const result = await this.#client.operate(this.map.dataAddress(object), [{ type: "stat" }]);
+    const stat = checkResult(result, "NOT_FOUND")?.results[0];
+    if (stat?.type === "stat" && stat.size > 0) throw revertedError(suspect);
+  }
+
   #isWhole(index: number, { offset, length }: ByteRange): boolean {
     const { objectSize, size } = this.volume;
     return offset === 0 && (length === objectSize || index * objectSize + length === size);
@@ -170,6 +186,8 @@ export class VolumeWriter {
         return;
       throw new MissingObjectError(address);
     }
+    const suspect = this.findSuspectMetadata(pageOf(index));
+    if (suspect !== undefined) await this.#checkUnused({ index, layer }, suspect);
     if (isWhole || !page.hasData(index))
       return await this.createVersion({ index, layer }, Promise.resolve(EMPTY_BYTES), edit);
     await this.#copySlots.acquire();

@@ -12,6 +12,7 @@ import type { PgUnavailableError } from "../base/pg-unavailable.ts";
 import { Waiters } from "../base/waiters.ts";
 import { MapSubscription } from "../coordination/map-subscription.ts";
 import { RECOVERY_AUTHOR } from "../coordination/recoveries.ts";
+import { isInLostPg } from "../map/lost-pgs.ts";
 import type { OsdMap } from "../map/osd-map.ts";
 import type { PgId } from "../map/pg-id.ts";
 import type { ClientMessage, ObjectStep, PgCommand } from "../message/osd-op.ts";
@@ -148,6 +149,16 @@ export class ClusterClient {
   /** Returns an error if earlier operations have shown that the object's PG is unavailable. */
   findOutage({ pool, object }: ObjectAddress): PgUnavailableError | undefined {
     return this.#closeReason ? undefined : this.#objecter.findOutage(pool, object);
+  }
+
+  /**
+   * Whether the object, or by default any object of the pool, is in a lost PG that has not been
+   * checked. Call it after reading metadata and before deleting data on that basis (invariant C15).
+   */
+  mayHaveReverted(pool: PoolId, object?: string): boolean {
+    const { map } = this;
+    if (!map?.lostPgs.get(pool)?.size) return false;
+    return object === undefined || isInLostPg(map, pool, object);
   }
 
   /** Resolves once a map is available. Rejects if the client fails or closes first. */

@@ -14,7 +14,7 @@ export type ObjectClient = Pick<ClusterClient, "operate" | "waitForEpoch">;
 export interface LockClient {
   readonly name: PeerName;
   readonly client: ObjectClient &
-    Pick<ClusterClient, "close" | "findOutage" | "listDisconnectedOsds">;
+    Pick<ClusterClient, "close" | "findOutage" | "listDisconnectedOsds" | "mayHaveReverted">;
 }
 
 /** What a service needs from the cluster. `ServiceConnection` and the simulator supply it. */

@@ -9,9 +9,10 @@ import { assertDefined } from "../base/assert.ts";
 import { successorOf, utf8 } from "../base/bytes.ts";
 import type { PoolId } from "../base/ids.ts";
 import type { ObjectStep } from "../message/osd-op.ts";
-import { type Codec, decode, encode } from "../wire/codec.ts";
+import { type Codec, decode, encode, tryDecode } from "../wire/codec.ts";
 import { ALLOW_WHEN_FULL } from "./class/space.ts";
-import type { Subject } from "./damage.ts";
+import type { ObjectAddress } from "./cluster-client.ts";
+import type { CheckContext, Subject } from "./damage.ts";
 import type { FencingEnvironment, ObjectClient } from "./fencing.ts";
 import type { OperationResult } from "./pg-queue.ts";
 import { isMissing, REQUIRE_OBJECT, RESTORING, restoreObject } from "./required-object.ts";
@@ -63,6 +64,16 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     this.#checks = createChecks(service);
     this.#codec = codec;
     this.#access = access;
+  }
+
+  get address(): ObjectAddress {
+    return { pool: this.requirePool(), object: CATALOG_OBJECT };
+  }
+
+  /** Returns the records of the automatic backup. */
+  async readBackup({ readBackup }: CheckContext): Promise<Entry[]> {
+    const backup = await readBackup(this.address);
+    return backup?.rows.flatMap(({ value }) => tryDecode(this.#codec, value) ?? []) ?? [];
   }
 
   async read(name: string): Promise<Entry | undefined> {
@@ -195,7 +206,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   }
 
   #send(steps: readonly ObjectStep[]): Promise<OperationResult> {
-    return this.#access.client.operate({ pool: this.requirePool(), object: CATALOG_OBJECT }, steps);
+    return this.#access.client.operate(this.address, steps);
   }
 
   async #operate(steps: readonly ObjectStep[]): Promise<OperationResult> {

@@ -13,6 +13,7 @@ export const JOB_HEALTH_CODES = [
   "TOO_FEW_HOSTS",
   "NOTIFICATIONS_DELAYED",
   "CATALOG_BACKUP_STALE",
+  "CATALOG_UPDATE_FAILED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

@@ -1,14 +1,12 @@
 /** Rebuilds a lost or reverted catalog from its backup, the records' copies and the pools. */
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { recoveredName, renameDuplicates } from "../../cluster/client/catalog-checker.ts";
 import type { CheckContext } from "../../cluster/client/damage.ts";
-import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
-import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import {
   type Catalog,
   DEFAULT_SETTINGS,
   type FileSystemRecord,
-  fileSystemRecord,
   SECRET_SIZE,
 } from "../catalog/record.ts";
 import { readRecordCopy } from "../catalog/record-copy.ts";
@@ -24,14 +22,14 @@ interface Remains {
 /** Returns the records of the new catalog. Changes nothing. */
 export async function rebuildRecords(
   environment: FileSystemEnvironment,
-  metadataPool: PoolId,
+  catalog: Catalog,
   context: CheckContext,
   listed?: ReadonlyMap<string, Remains>,
 ): Promise<FileSystemRecord[]> {
   const { clock, randomBytes, syncMap } = environment;
   const fenceEpoch = await syncMap();
-  const backup = await context.readBackup({ pool: metadataPool, object: CATALOG_OBJECT });
-  const saved = backup?.rows.flatMap(({ value }) => tryDecode(fileSystemRecord, value) ?? []) ?? [];
+  const metadataPool = catalog.requirePool();
+  const saved = await catalog.readBackup(context);
   const remains = listed ?? (await findRemains(environment, metadataPool, context));
   const records: FileSystemRecord[] = [];
   for (const [id, { dataPool }] of remains) {
@@ -40,7 +38,7 @@ export async function rebuildRecords(
     const old = saved.find((each) => each.id === id);
     const newest = (old?.revision ?? 0) > (copy?.revision ?? 0) ? old : copy;
     const record = newest ?? {
-      name: `recovered-${id}`,
+      name: recoveredName(id),
       revision: 0,
       createdMs: Math.floor(clock.wallMs()),
       secret: randomBytes(SECRET_SIZE),
@@ -58,12 +56,11 @@ export async function rebuildRecords(
       record.isInitialized && !context.isLost(metadataPool, journalAddress(record).object);
     if (!remains.has(record.id) && !wasRemoved) records.push(record);
   }
-  return records.map((record) => {
-    const { id, name } = record;
-    const isFirst = records.find((each) => each.name === name) === record;
+  return renameDuplicates(records).map((record) => {
+    const { id } = record;
     // Without the journal, the generation may be stale. A new secret invalidates all old handles.
     const secret = remains.get(id)?.hasJournal ? record.secret : randomBytes(SECRET_SIZE);
-    return { ...record, name: isFirst ? name : `recovered-${id}`, secret, fenceEpoch };
+    return { ...record, secret, fenceEpoch };
   });
 }
 
@@ -77,12 +74,11 @@ export async function findRevertedRecords(
   context: CheckContext,
 ): Promise<FileSystemRecord[]> {
   const pool = catalog.requirePool();
-  if (!context.isLost(pool, CATALOG_OBJECT)) return [];
   // The catalog is read twice, because file systems can be created and removed meanwhile.
   const revisions = new Map<string, number>();
   for await (const { id } of catalog.list()) revisions.set(id, Number.POSITIVE_INFINITY);
   const remains = await findRemains(environment, pool, context);
-  const records = await rebuildRecords(environment, pool, context, remains);
+  const records = await rebuildRecords(environment, catalog, context, remains);
   for await (const { id, revision } of catalog.list()) revisions.set(id, revision);
   return records.filter(({ id, revision }) => {
     const current = revisions.get(id);
@@ -97,7 +93,7 @@ export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): P
     const current = await transaction.read(record.name);
     if (current === undefined) transaction.put(record);
     else if (current.id !== id) {
-      const name = `recovered-${id}`;
+      const name = recoveredName(id);
       if ((await transaction.read(name)) === undefined) transaction.put({ ...record, name });
     } else if (current.revision < revision)
       transaction.put({ ...current, revision, settings, generation });

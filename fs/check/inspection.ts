@@ -12,7 +12,15 @@ import {
   readShardList,
   readUsage,
 } from "../store/journal.ts";
-import { GARBAGE_TABLE, type Layout, RESERVED_TABLE, ROOT_INO } from "../store/schema.ts";
+import {
+  GARBAGE_TABLE,
+  journalAddress,
+  type Layout,
+  RESERVED_TABLE,
+  ROOT_INO,
+  shardAddress,
+  shardOf,
+} from "../store/schema.ts";
 import { type FileExtent, Metadata } from "./metadata.ts";
 import { listObjects } from "./objects.ts";
 import { type Fault, Snapshot, withSnapshot } from "./snapshot.ts";
@@ -58,9 +66,14 @@ export async function inspect(
     counters.nextObject > stored.nextObject ||
     [...orphanObjects.keys()].some((object) => object >= latest.nextObject);
   const journalProblem = problem ?? (isOutdated ? OUTDATED_JOURNAL : undefined);
+  const mayHaveReverted = [
+    journalAddress(target),
+    shardAddress(target, shardOf(RESERVED_TABLE)),
+  ].some(({ pool, object }) => context.isLost(pool, object));
   for (const object of orphanObjects.keys()) {
-    // Without the journal, a reserved object may hold acknowledged data.
-    const isReserved = object >= stored.nextObject || snapshot.get(RESERVED_TABLE, object);
+    // If metadata was lost or has reverted, a reserved object may hold acknowledged data.
+    const isReserved =
+      object >= stored.nextObject || (!mayHaveReverted && snapshot.get(RESERVED_TABLE, object));
     if (snapshot.get(GARBAGE_TABLE, object) || (isReserved && journalProblem === undefined))
       orphanObjects.delete(object);
     else counters.nextObject = Math.max(counters.nextObject, object + 1);
@@ -68,13 +81,17 @@ export async function inspect(
   return { metadata, shards, journalProblem, ...objects };
 }
 
-async function loadMetadata({ client, onProgress }: CheckContext, layout: Layout) {
+async function loadMetadata(context: CheckContext, layout: Layout) {
+  const { client, onProgress, isLost } = context;
   // A server cannot start unless the saved replies decode.
   for await (const _ of readSavedReplies(client, layout));
   const listShards = async () => readShardList(client, layout, await readHead(client, layout));
+  // A reverted journal does not list the newer shards.
+  const { pool, object } = journalAddress(layout);
+  const found = isLost(pool, object) ? await searchShards(context, layout) : [];
   return await withSnapshot(client, layout, async (snapshot) => {
     const shards = new Map<number, Fault | undefined>();
-    for (const shard of await listShards()) {
+    for (const shard of new Set([...(await listShards()), ...found])) {
       const fault = await snapshot.loadShard(shard, async (rowCount) => {
         await snapshot.catchUp();
         onProgress(rowCount);
@@ -97,10 +114,16 @@ async function salvageMetadata(context: CheckContext, layout: Layout, problem: s
   const snapshot = new Snapshot(client, layout, head);
   await snapshot.applyRecords(head);
   const shards = new Map<number, Fault | undefined>();
-  for await (const { id, kind, number } of listObjects(context, layout.metadataPool))
-    if (id === layout.id && kind === "shard")
-      shards.set(number, await snapshot.loadShard(number, onProgress));
+  for (const shard of await searchShards(context, layout))
+    shards.set(shard, await snapshot.loadShard(shard, onProgress));
   return { snapshot, shards, problem };
+}
+
+async function searchShards(context: CheckContext, layout: Layout): Promise<number[]> {
+  const shards: number[] = [];
+  for await (const { id, kind, number } of listObjects(context, layout.metadataPool))
+    if (id === layout.id && kind === "shard") shards.push(number);
+  return shards;
 }
 
 async function listData(context: CheckContext, layout: Layout, { extents }: Metadata) {

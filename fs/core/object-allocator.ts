@@ -8,6 +8,7 @@
 import type { Timer } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import { FileError } from "../store/errors.ts";
 import type { MetadataStore, StoreOptions } from "../store/metadata-store.ts";
 import { checkResult, succeedsWithin } from "../store/objects.ts";
 import {
@@ -200,6 +201,9 @@ export class ObjectAllocator {
       const range = { from, until, limit: BATCH_SIZE };
       const rows = await this.#store.transact((transaction) => transaction.scan(table, range));
       const keys = rows.map(({ key }) => key);
+      // A reverted shard can list objects as reserved that files now use (invariant C15).
+      if (keys.length > 0 && this.#options.mayHaveReverted?.())
+        throw new FileError("IO", "a PG of the metadata pool was declared lost; run kelp check");
       if (keys.length > 0) yield keys;
       if (keys.length < BATCH_SIZE) return;
       from = Math.max(...keys) + 1;

@@ -7,6 +7,7 @@
  */
 import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import { guardClient, type LockClient, type ObjectClient } from "../../cluster/client/fencing.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
@@ -21,12 +22,15 @@ import {
 } from "../catalog/record.ts";
 import { writeRecordCopy } from "../catalog/record-copy.ts";
 import { FileSystem } from "../core/file-system.ts";
+import { readHead } from "../store/journal.ts";
 import { isStall } from "../store/objects.ts";
 import type { PageCache } from "../store/page-cache.ts";
 import { journalAddress } from "../store/schema.ts";
 
 /** A release that takes longer is abandoned. Less than the deadline of a process's shutdown. */
 const RELEASE_TIMEOUT_MS = 5_000;
+const SUSPECT_JOURNAL = "the journal's PG was declared lost; run kelp check";
+const SUSPECT_POLL_MS = 500;
 
 export interface ServerContext {
   readonly environment: FileSystemEnvironment;
@@ -64,6 +68,8 @@ export class Tenure {
   #phase: "claiming" | "waiting" | "owning" | "releasing" = "claiming";
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
   #fileSystem: FileSystem | undefined;
+  /** Parks calls while the tenure waits for a check. */
+  #outage: PgUnavailableError | undefined;
 
   constructor(context: ServerContext, record: FileSystemRecord, events: TenureEvents) {
     const { openLockClient, findPool } = context.environment;
@@ -92,7 +98,7 @@ export class Tenure {
 
   /** Throws a PgUnavailableError if the journal's PG is known to be unavailable. */
   checkJournalAvailable(): void {
-    const outage = this.#session.client.findOutage(journalAddress(this.#record));
+    const outage = this.#outage ?? this.#session.client.findOutage(journalAddress(this.#record));
     if (outage !== undefined) throw outage;
   }
 
@@ -141,6 +147,7 @@ export class Tenure {
     const predecessor = await this.#claim();
     if (predecessor !== undefined) await sleep(clock, LEASE_WAIT_MS);
     await this.#client.waitForEpoch(this.#record.fenceEpoch);
+    if (this.#isJournalSuspect) await this.#waitForCheck();
     this.#ended.signal.throwIfAborted();
     this.#phase = "owning";
     const { id, metadataPool, dataPool, isInitialized, root } = this.#record;
@@ -154,6 +161,7 @@ export class Tenure {
       root,
       quota: () => this.#record.settings,
       isFull: () => isPoolFull(metadataPool),
+      mayHaveReverted: () => this.#session.client.mayHaveReverted(metadataPool),
       waitForLease: this.#waitForLease,
       onFailure: this.abandon,
       onDamage: this.#events.onDamage,
@@ -169,8 +177,29 @@ export class Tenure {
     );
   }
 
+  get #isJournalSuspect(): boolean {
+    const { pool, object } = journalAddress(this.#record);
+    return (
+      Boolean(this.#record.isInitialized) && this.#session.client.mayHaveReverted(pool, object)
+    );
+  }
+
+  /** A reverted journal would reissue the numbers of surviving inodes and objects (invariant C15). */
+  async #waitForCheck(): Promise<void> {
+    const { clock, log } = this.#context.environment;
+    // A missing journal fails calls instead of delaying them.
+    await readHead(this.#client, this.#record);
+    log.warn(`cannot serve file system ${this.#record.name} yet: ${SUSPECT_JOURNAL}`);
+    this.#outage = new PgUnavailableError(SUSPECT_JOURNAL, () => sleep(clock, SUSPECT_POLL_MS));
+    while (this.#isJournalSuspect && !this.#stopping.isReleased)
+      await sleep(clock, SUSPECT_POLL_MS);
+    this.#outage = undefined;
+  }
+
   /** Accepts calls until the release, and keeps the journal's copy of the record up to date. */
   async #serve(fileSystem: FileSystem): Promise<void> {
+    // The replay may have waited for a PG that has been declared lost since.
+    if (this.#isJournalSuspect) throw new ClusterError("INTERRUPTED", SUSPECT_JOURNAL);
     if (!this.#record.isInitialized)
       await this.#catalog.update(this.#record, (record) => ({ ...record, isInitialized: true }));
     let copied = this.#record;

@@ -52,6 +52,8 @@ export interface StoreOptions {
   readonly maxReplies: () => number;
   /** Returns undefined while no other server can have taken over. Rejects once one may have. */
   readonly waitForLease: () => Promise<void> | undefined;
+  /** Pauses garbage collection while it returns true (invariant C15). */
+  readonly mayHaveReverted?: () => boolean;
   /** Called when the store stops after an error. Operations may still be in flight. */
   readonly onFailure: (error: unknown) => void;
   /** Called when a shard or data object turns out to be missing or corrupt. */

@@ -24,6 +24,7 @@ import { findDependency, type Scan } from "./scan.ts";
 import {
   fillGaps,
   findUnlinkedShards,
+  mergeUnlinkedShards,
   surveyShards,
   toKeyRange,
   toShardProblem,
@@ -68,7 +69,7 @@ export async function checkBucket(
   if (!mayHaveReverted) return;
   for (const { object, header } of await findUnlinkedShards(scan, bucket.id)) {
     const message = `index shard ${object} is unreachable, because an earlier shard has reverted to an older version; these keys may be missing or outdated`;
-    report(toKeyRange(header), { state: "damaged", message });
+    report(toKeyRange(header), { state: "damaged", message, repair: "merge it into the index" });
   }
 }
 
@@ -90,6 +91,7 @@ export async function repairBucket(scan: Scan, name: BucketName): Promise<void> 
   if (current?.id !== bucket.id || current.closing !== undefined) return;
   const index = new BucketIndex({ ...scan.writer, clock: scan.clock, bucket: bucket.id, newId });
   await index.callAll(indexClass.configure, current);
+  await mergeUnlinkedShards(scan, bucket.id, index);
 }
 
 /**

@@ -1,5 +1,7 @@
 /** Checks and restores the key store, the webhooks, the bucket catalog and the owners' lists. */
 import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { call } from "../../cluster/client/class/class-method.ts";
 import type { Problem } from "../../cluster/client/damage.ts";
 import { isMissing, REQUIRE_OBJECT, RESTORING } from "../../cluster/client/required-object.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
@@ -21,7 +23,14 @@ import {
   type StoredBucket,
 } from "../store/bucket-record.ts";
 import { KeyStore } from "../store/key-store.ts";
-import { failureToError, listObjectNames, listRows } from "../store/operation.ts";
+import {
+  failureToError,
+  listObjectNames,
+  listRows,
+  operateIfExists,
+  operateOrThrow,
+  rowsOf,
+} from "../store/operation.ts";
 import {
   CATALOG_OBJECT,
   hasRoots,
@@ -62,7 +71,13 @@ export async function checkRoot(
   if (await isRootLost(scan, name)) {
     const message = `${ROOT_TITLES[name]} is missing`;
     report({ state: "damaged", message, repair: await describeRestore(scan, name) });
-  } else if (name === KEY_STORE_OBJECT) {
+    return;
+  }
+  for await (const { object, row } of findRevertedRows(scan, name)) {
+    const message = `${object} has reverted to a version without ${decodeUtf8(row.key)}`;
+    report({ state: "damaged", message, repair: "add it again" });
+  }
+  if (name === KEY_STORE_OBJECT) {
     const keys = new KeyStore(scan);
     for (const row of (await readBackup(scan, name).catch(ignoreUnreadable)) ?? []) {
       if (await keys.includes(row)) continue;
@@ -74,6 +89,64 @@ export async function checkRoot(
       report(findDependency(scan, ownerObjectName(owner)));
       report(await checkOwnerList(scan, owner).catch(toProblem));
     }
+  }
+}
+
+/** Yields the entries that the webhooks, the catalog or an owner's list have lost by reverting. */
+async function* findRevertedRows(scan: Scan, name: RootName) {
+  const { client, pool } = scan;
+  for await (const { object, row } of listExpectedRows(scan, name)) {
+    const step = { type: "getRows", keys: [row.key] } as const;
+    const found = await operateIfExists(client, { pool, object }, [step]);
+    if (found !== undefined && rowsOf(found[0]).length === 0) yield { object, row };
+  }
+}
+
+async function* listExpectedRows(scan: Scan, name: RootName) {
+  const isLost = (object: string) => scan.context.isLost(scan.pool, object);
+  if (name === WEBHOOKS_OBJECT && isLost(name)) {
+    yield* ((await readBackup(scan, name)) ?? []).map((row) => ({ object: name, row }));
+  }
+  if (name !== CATALOG_OBJECT) return;
+  if (isLost(name)) {
+    const rows = (await recoverLostEntries(scan)).filter(({ key }) => isLost(decodeUtf8(key)));
+    yield* rows.map((row) => ({ object: name, row }));
+  }
+  for await (const bucket of listBuckets(scan, isLost(name))) {
+    const object = ownerObjectName(bucket.owner);
+    if (isLost(object)) yield { object, row: toOwnedRow(bucket, "pending") };
+  }
+}
+
+/** Yields the catalog's buckets. A reverted catalog lacks some, which only the pool has. */
+async function* listBuckets(scan: Scan, searchesPool = false): AsyncGenerator<StoredBucket> {
+  const recorded = new Set<string>();
+  for await (const entry of listCatalog(scan)) {
+    const bucket = fromBucketEntry(entry);
+    if (bucket === undefined) continue;
+    recorded.add(bucketObjectName(bucket));
+    yield bucket;
+  }
+  for await (const object of searchesPool ? listObjectNames(scan.listing) : []) {
+    const name = parseBucketObjectName(object);
+    const bucket = name && !recorded.has(object) && (await readBucket(scan, name));
+    if (bucket) yield bucket;
+  }
+}
+
+/** A gateway verifies a pending entry against the bucket's record. */
+function toOwnedRow(bucket: StoredBucket, state: "pending" | "confirmed"): OmapEntry {
+  return { key: utf8(bucket.name), value: encode(ownedBucket, { ...bucket, state }) };
+}
+
+async function restoreRevertedRows(scan: Scan, name: RootName): Promise<void> {
+  const { client, pool } = scan.writer;
+  for await (const { object, row } of findRevertedRows(scan, name)) {
+    await operateOrThrow(client, { pool, object }, [
+      { type: "assertExists" },
+      { type: "compareRow", key: row.key, value: undefined },
+      call(indexClass.setRowEvenIfFull, row),
+    ]);
   }
 }
 
@@ -100,7 +173,8 @@ export const ROOT_REPAIRS: Readonly<Record<RootName, (scan: Scan) => Promise<voi
     for (const row of rows) if (!(await keys.includes(row))) await keys.merge(row);
   },
   async webhooks(scan) {
-    if (!(await isRootLost(scan, WEBHOOKS_OBJECT))) return;
+    if (!(await isRootLost(scan, WEBHOOKS_OBJECT)))
+      return await restoreRevertedRows(scan, WEBHOOKS_OBJECT);
     await createWithRows(
       scan,
       WEBHOOKS_OBJECT,
@@ -108,7 +182,7 @@ export const ROOT_REPAIRS: Readonly<Record<RootName, (scan: Scan) => Promise<voi
     );
   },
   async buckets(scan) {
-    const catalog = new BucketCatalog(scan.writer);
+    const catalog = new BucketCatalog({ ...scan.writer, isRestoring: true });
     const adoptSurvivors = async () => {
       for await (const object of listObjectNames(scan.listing))
         await catalog.adopt(object, () => newToken(scan));
@@ -116,6 +190,7 @@ export const ROOT_REPAIRS: Readonly<Record<RootName, (scan: Scan) => Promise<voi
     if (await isRootLost(scan, CATALOG_OBJECT)) {
       await createWithRows(scan, CATALOG_OBJECT, await recoverLostEntries(scan), adoptSurvivors);
     } else await adoptSurvivors();
+    await restoreRevertedRows(scan, CATALOG_OBJECT);
     for await (const owner of listOwners(scan)) {
       if (!(await exists(scan, ownerObjectName(owner)))) await rebuildOwnerList(scan, owner);
     }
@@ -141,20 +216,15 @@ async function* listOwners(scan: Scan): AsyncGenerator<string> {
 /** The owner cannot create or delete a bucket while the list is missing. */
 async function rebuildOwnerList(scan: Scan, owner: string): Promise<void> {
   const rows: OmapEntry[] = [];
-  for await (const entry of listCatalog(scan)) {
-    const bucket = fromBucketEntry(entry);
-    if (bucket?.owner !== owner) continue;
-    rows.push({
-      key: utf8(bucket.name),
-      value: encode(ownedBucket, { ...bucket, state: "confirmed" }),
-    });
+  for await (const bucket of listBuckets(scan)) {
+    if (bucket.owner === owner) rows.push(toOwnedRow(bucket, "confirmed"));
   }
   await createWithRows(scan, ownerObjectName(owner), rows);
 }
 
 /**
  * Returns the catalog entries of the objects that were lost together with the catalog. The backup
- * may be outdated, so an owner's list decides which buckets exist, unless that is lost too.
+ * may be outdated, so an owner's list decides which buckets exist, unless its PG is lost too.
  */
 export async function recoverLostEntries(scan: Scan): Promise<OmapEntry[]> {
   const backup = (await readBackup(scan, CATALOG_OBJECT)) ?? [];
@@ -171,10 +241,13 @@ export async function recoverLostEntries(scan: Scan): Promise<OmapEntry[]> {
   for (const owner of owners) {
     const hasList = await exists(scan, ownerObjectName(owner));
     if (!hasList) entries.push(toOwnerEntry(ownerObjectName(owner)));
-    const buckets = hasList
-      ? listOwned(scan, owner, copies)
-      : [...copies.values()].filter((copy) => copy.owner === owner);
-    for await (const bucket of buckets) {
+    const isTrusted = hasList && !scan.context.isLost(scan.pool, ownerObjectName(owner));
+    const saved = isTrusted ? [] : [...copies.values()].filter((copy) => copy.owner === owner);
+    const buckets = new Map(saved.map((copy) => [copy.name, copy]));
+    for await (const owned of listOwned(scan, owner, copies)) {
+      if (!buckets.has(owned.name)) buckets.set(owned.name, owned);
+    }
+    for (const bucket of buckets.values()) {
       if (!(await exists(scan, bucketObjectName(bucket)))) entries.push(toBucketEntry(bucket));
     }
   }
@@ -200,9 +273,9 @@ async function* listOwned(
 }
 
 /**
- * Creates an object with as many of its rows as one operation allows, so that no gateway sees it
- * empty, and then adds the others. Never replaces a row. Checks and backups treat the object as
- * missing until `addMore` has finished, so an interrupted restore is repeated.
+ * Creates an object with as many of its rows as one operation allows, and then adds the others.
+ * Never replaces a row. The object counts as missing until `addMore` has finished, so an interrupted
+ * restore is repeated.
  */
 async function createWithRows(
   { writer }: Scan,

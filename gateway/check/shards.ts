@@ -1,5 +1,5 @@
 /**
- * Finds and fills the gaps in a bucket's chain of index shards (invariant G19).
+ * Fills the gaps in a bucket's chain of index shards, and merges unlinked shards (invariant G19).
  *
  * A gap starts at a shard that is linked but missing, and ends at the next shard that survived. The
  * repair creates one empty shard for the whole gap, under the name that the link already has. That
@@ -14,7 +14,9 @@ import {
   rowKey,
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import type { Location, Problem } from "../../cluster/client/damage.ts";
+import { isServiceError } from "../service-error.ts";
 import {
+  type BucketIndex,
   firstShardName,
   ignoreMissingShard,
   readHeader,
@@ -25,6 +27,7 @@ import {
 import type { BucketRecord } from "../store/bucket-record.ts";
 import { NEW_SHARD } from "../store/buckets.ts";
 import { callIndex, isIndexError, type PoolListing } from "../store/operation.ts";
+import { recoverSplit } from "../store/splitter.ts";
 import { ignoreUnreadable, type Scan, toProblem } from "./scan.ts";
 
 /** No shard assigns sequence numbers this fast, so the time bounds those of a lost shard. */
@@ -58,7 +61,10 @@ async function* walk(
       survivors ??= await search();
       // Only the unreadable source of a split knows whether its target is complete.
       const successor: Shard | undefined = survivors.find(
-        ({ header }) => header.state !== "filling" && compareBytes(header.from, from) > 0,
+        ({ header }) =>
+          header.state !== "detached" &&
+          header.state !== "filling" &&
+          compareBytes(header.from, from) > 0,
       );
       yield { object, from, error, successor };
       range = successor && { object: successor.object, from: successor.header.from };
@@ -94,10 +100,60 @@ export async function* surveyShards(
  * before a split. A split links its target before it opens it, so the links are read last.
  */
 export async function findUnlinkedShards(scan: Scan, bucket: string): Promise<Shard[]> {
-  const shards = await searchShards({ ...scan, bucket }, scan.listing, ignoreUnreadableShard);
+  const shards = await searchShards({ ...scan, bucket }, scan.listing);
   const linked = new Set<string>();
   for await (const { object } of walk(scan, bucket, async () => shards)) linked.add(object);
   return shards.filter(({ object, header }) => header.state !== "filling" && !linked.has(object));
+}
+
+/** Copies the versions of unlinked shards to the linked ones, which must have no gaps. */
+export async function mergeUnlinkedShards(
+  scan: Scan,
+  bucket: string,
+  index: BucketIndex,
+): Promise<void> {
+  const { client, pool } = scan.writer;
+  const unlinked = await findUnlinkedShards(scan, bucket);
+  for (const { object } of unlinked) {
+    const { header } = await callIndex(client, { pool, object }, indexClass.detach, {});
+    // The target of a committed split must be opened while a link still proves that it is complete.
+    if (header.next !== undefined)
+      await recoverSplit({ client, pool, bucket }, header.next).catch(ignoreMissingShard);
+    for (const isCurrent of [true, false])
+      await mergeVersions(scan, index, { object, header }, isCurrent);
+    await callIndex(client, { pool, object }, indexClass.retire, { bucket });
+  }
+  // A gateway may have split an unlinked shard meanwhile.
+  if (unlinked.length > 0) await mergeUnlinkedShards(scan, bucket, index);
+}
+
+async function mergeVersions(
+  { client, pool, context }: Scan,
+  index: BucketIndex,
+  { object, header: { sequence } }: Shard,
+  isCurrent: boolean,
+): Promise<void> {
+  let from: Uint8Array | undefined;
+  do {
+    const page = await callIndex(client, { pool, object }, indexClass.readDetached, {
+      isCurrent,
+      from,
+    });
+    const results = await Promise.all(
+      page.versions.map(({ key, ...item }) =>
+        index.callByKey(indexClass.mergeVersion, key, { isCurrent, sequence, ...item }),
+      ),
+    );
+    const trigger = page.versions.findLast((_, at) => results[at]?.needsSplit);
+    if (trigger !== undefined) {
+      await index.split(trigger.key).catch((error: unknown) => {
+        // Garbage collection waits for the repair, which must therefore work on a full cluster.
+        if (!isServiceError(error, "CLUSTER_FULL")) throw error;
+      });
+    }
+    context.onProgress(page.versions.length);
+    from = page.cursor;
+  } while (from !== undefined);
 }
 
 /** Rejects unless the whole index pool can be listed, because any PG may hold a surviving shard. */
@@ -113,7 +169,8 @@ export async function fillGaps(scan: Scan, bucket: BucketRecord): Promise<void> 
     if ("header" in gap) continue;
     ignoreMissingShard(gap.error);
     // The garbage collector would delete these split targets, or a gateway would open them.
-    for (const { object } of survivors.filter((shard) => startsIn(gap, shard))) {
+    const attached = survivors.filter(({ header }) => header.state !== "detached");
+    for (const { object } of attached.filter((shard) => startsIn(gap, shard))) {
       await callIndex(client, { pool, object }, indexClass.retire, { bucket: id }).catch(
         ignoreMissingShard,
       );

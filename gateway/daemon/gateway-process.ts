@@ -162,11 +162,11 @@ function createJobs(
     (await health()).checks.some(({ code }) => code === "CLOCK_SKEW");
   const { clock, dayMs, newId } = gateway;
   const { client, pool, stripes } = index;
-  return [
+  const jobs: Job[] = [
     {
       name: "bucket catalog update",
       intervalMs: CATALOG_UPDATE_INTERVAL_MS,
-      failureCode: "GC_FAILED",
+      failureCode: "CATALOG_UPDATE_FAILED",
       run: (signal, alerts) => updateCatalog({ ...index, newId, alerts }, signal),
     },
     {
@@ -192,6 +192,13 @@ function createJobs(
       },
     },
   ];
+  // Each of these jobs deletes or overwrites data on the basis of the index pool (invariant C15).
+  return jobs.map((job) => ({
+    ...job,
+    async run(signal, alerts) {
+      if (!client.mayHaveReverted(pool)) await job.run(signal, alerts);
+    },
+  }));
 }
 
 async function requestHealth(controller: ControllerClient): Promise<HealthReport> {

@@ -18,7 +18,7 @@ export async function updateCatalog(
   const catalog = new BucketCatalog(options);
   for await (const object of listObjectNames(options)) {
     if (signal.aborted) return;
-    await options.alerts.isolate("GC_FAILED", object, () =>
+    await options.alerts.isolate("CATALOG_UPDATE_FAILED", object, () =>
       catalog.adopt(object, options.newId).catch((error: unknown) => {
         // A lost catalog has raised its own health check.
         if (!isServiceError(error, "DATA_DAMAGED")) throw error;

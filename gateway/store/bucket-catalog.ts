@@ -27,12 +27,23 @@ import {
   readBucket,
   type StoredBucket,
 } from "./bucket-record.ts";
-import { type IndexPool, isNotFound, operateOrThrow } from "./operation.ts";
-import { CATALOG_OBJECT, type RootedPool, RootObject, reportLoss, rootSubject } from "./roots.ts";
+import { type IndexPool, operateOrThrow } from "./operation.ts";
+import {
+  CATALOG_OBJECT,
+  operateIfComplete,
+  type RootedPool,
+  RootObject,
+  reportLoss,
+  rootSubject,
+} from "./roots.ts";
 
 /** Larger settings are not copied, unless they control access. Those have limits of their own. */
 const MAX_COPIED_SETTING_SIZE = 4 << 10;
 const ACCESS_SETTINGS: readonly BucketSetting[] = ["acl", "policy"];
+const NO_LIST = {
+  type: "failed",
+  failure: { code: "NOT_FOUND", step: 0, detail: "the user has no buckets" },
+} as const;
 
 const catalogEntry = versioned(
   1,
@@ -136,17 +147,16 @@ export class BucketCatalog {
   async #operateOnOwnerList(address: ObjectAddress, steps: readonly ObjectStep[]) {
     const { client } = this.#index;
     const creates = steps[0]?.type === "create";
-    const guarded = creates ? steps.with(0, { type: "assertExists" }) : steps;
-    const first = await client.operate(address, guarded);
-    if (!isNotFound(first)) return first;
+    const first = await operateIfComplete(this.#index, address.object, steps);
+    if (first !== undefined) return first;
     const [entry] = await this.#root.getRows(utf8(address.object));
     if (entry === undefined) {
-      if (!creates) return first;
+      if (!creates) return NO_LIST;
       await operateOrThrow(client, address, [{ type: "create", isExclusive: false }]);
       await this.#recordOwnerList(address.object);
     }
-    const second = await client.operate(address, guarded);
-    if (!isNotFound(second)) return second;
+    const second = await operateIfComplete(this.#index, address.object, steps);
+    if (second !== undefined) return second;
     const problem = `the bucket list of user ${parseOwnerObjectName(address.object)} is missing`;
     throw reportLoss(this.#index, rootSubject(CATALOG_OBJECT), problem);
   }

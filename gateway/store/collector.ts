@@ -26,6 +26,7 @@ import {
   isIndexError,
   listObjectNames,
   objectExists,
+  type PoolListing,
   removeObject,
 } from "./operation.ts";
 import { minSafeAgeMs } from "./read-tracker.ts";
@@ -42,7 +43,7 @@ const PAGE_SIZE = 100;
 const IMMEDIATE_CONCURRENCY = 16;
 
 export interface CollectorOptions {
-  readonly client: Pick<ClusterClient, "operate" | "list">;
+  readonly client: Pick<ClusterClient, "operate" | "list" | "mayHaveReverted">;
   /** The index pool. */
   readonly pool: PoolId;
   readonly stripes: StripePool;
@@ -60,13 +61,13 @@ export type FindPinned = () => Promise<ReadonlySet<string> | undefined>;
 
 type DeferredDeletes = TypeOf<typeof indexClass.oldDeletes.output>["deletes"];
 
-/** Runs one pass over all shards. Returns early if `signal` is aborted. */
+/** Runs one pass over all shards. Returns early if `signal` is aborted or an index PG is lost. */
 export async function collectGarbage(
   options: CollectorOptions,
   signal: AbortSignal,
 ): Promise<void> {
   for await (const { isShard, ...shard } of listIndexObjects(options)) {
-    if (signal.aborted) return;
+    if (signal.aborted || options.client.mayHaveReverted(options.pool)) return;
     await isolateErrors(options, shard, () =>
       (isShard ? collectShard : removeTombstone)(options, shard),
     );
@@ -120,10 +121,7 @@ export async function measureUsage(options: CollectorOptions): Promise<IndexUsag
 }
 
 /** Lists the shards, and the tombstones of deleted buckets. */
-export async function* listIndexObjects({
-  client,
-  pool,
-}: Pick<CollectorOptions, "client" | "pool">) {
+export async function* listIndexObjects({ client, pool }: PoolListing) {
   for await (const object of listObjectNames({ client, pool })) {
     const [, kind, bucket] = /^(index|gone)\.([^.]+\.[^.]+)/.exec(object) ?? [];
     if (bucket !== undefined) yield { object, bucket, isShard: kind === "index" };
@@ -276,6 +274,8 @@ async function executeDeletes(
   deletes: DeferredDeletes,
   concurrency: number,
 ): Promise<void> {
+  // A reverted shard can list stripes that a surviving shard references (invariant C15).
+  if (client.mayHaveReverted(pool)) return;
   const queue = deletes.values();
   const work = async (): Promise<void> => {
     for (const { stripes, bytes } of queue) {

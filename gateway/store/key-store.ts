@@ -25,6 +25,7 @@ import {
   record,
   str,
   type TypeOf,
+  tryDecode,
   u53,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -153,20 +154,23 @@ export class KeyStore {
 
   /** Whether the store has every version of a key from a backup. */
   async includes({ key, value }: OmapEntry): Promise<boolean> {
-    const stored = await this.#readRow(decodeUtf8(key));
-    if (stored === undefined) return false;
-    return (
-      findLostVersions(decode(masterKeyRecord, value), decode(masterKeyRecord, stored)).length === 0
-    );
+    return hasAllVersions((await this.#root.getRows(key))[0]?.value, value);
   }
 
-  /** Adds the lost versions of a key from a backup. Keeps the key's state and newest version. */
+  /** Restores a key's lost or altered versions from a backup. Keeps its state and other versions. */
   async merge({ key, value }: OmapEntry): Promise<void> {
     const backup = decode(masterKeyRecord, value);
-    await this.#update(decodeUtf8(key), (old = backup) => ({
-      ...old,
-      versions: [...findLostVersions(backup, old), ...old.versions],
-    }));
+    const ids = new Set(backup.versions.map(({ id }) => id));
+    for (let isWritten = false; !isWritten; ) {
+      const [stored] = await this.#root.getRows(key);
+      const old = (stored && tryDecode(masterKeyRecord, stored.value)) ?? backup;
+      const versions = [...backup.versions, ...old.versions.filter(({ id }) => !ids.has(id))];
+      const row = { key, value: encode(masterKeyRecord, { ...old, versions }) };
+      isWritten = await this.#root.write(
+        { type: "compareRow", key, value: stored?.value },
+        call(indexClass.setRowEvenIfFull, row),
+      );
+    }
   }
 
   async create(name: string): Promise<KeySummary> {
@@ -268,9 +272,17 @@ export class KeyStore {
   }
 }
 
-function findLostVersions(backup: KeyRecord, current: KeyRecord) {
-  const ids = new Set(current.versions.map(({ id }) => id));
-  return backup.versions.filter(({ id }) => !ids.has(id));
+/** Whether the encoded key `current` has the same key material for each version of `backup`. */
+export function hasAllVersions(current: Uint8Array | undefined, backup: Uint8Array): boolean {
+  // If an ID is repeated, a gateway uses its first entry.
+  const index = ({ versions }: KeyRecord) =>
+    new Map(versions.toReversed().map(({ id, wrapped }) => [id, toHex(wrapped)]));
+  const key = current && tryDecode(masterKeyRecord, current);
+  if (key === undefined) return false;
+  const present = index(key);
+  return [...index(decode(masterKeyRecord, backup))].every(
+    ([id, wrapped]) => present.get(id) === wrapped,
+  );
 }
 
 function summarize(name: string, { isEnabled, versions }: KeyRecord): KeySummary {

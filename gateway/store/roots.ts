@@ -10,12 +10,12 @@
  * `kelp check --repair` creates it again.
  */
 import type { ReportDamage, Subject } from "../../cluster/client/damage.ts";
+import { isMissing, REQUIRE_OBJECT } from "../../cluster/client/required-object.ts";
 import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
 import { ServiceError } from "../service-error.ts";
 import {
   failureToError,
   type IndexPool,
-  isNotFound,
   listRows,
   type OsdClient,
   objectExists,
@@ -46,6 +46,8 @@ export interface RootedPool extends IndexPool {
   readonly marker: RootMarker;
   /** Raises the health check. Commands omit it, because they show the error to the operator. */
   readonly reportDamage?: ReportDamage;
+  /** Set by a repair, which uses objects before their restore is complete. */
+  readonly isRestoring?: boolean;
 }
 
 export function rootSubject(name: RootName): Subject {
@@ -79,6 +81,22 @@ export async function initializeRoots(index: RootedPool): Promise<void> {
   await marker.set();
 }
 
+/** Returns undefined if the object is missing or only partly restored. */
+export async function operateIfComplete(
+  { client, pool, isRestoring }: RootedPool,
+  object: string,
+  steps: readonly ObjectStep[],
+) {
+  const guards = REQUIRE_OBJECT.map(
+    (guard): ObjectStep => (isRestoring ? { type: "assertExists" } : guard),
+  );
+  const result = await client.operate({ pool, object }, [...guards, ...steps]);
+  if (isMissing(result)) return undefined;
+  return result.type === "done"
+    ? { ...result, results: result.results.slice(guards.length) }
+    : result;
+}
+
 /** Access to the omap of a root. Every method throws DATA_DAMAGED if the object is missing. */
 export class RootObject {
   readonly #index: RootedPool;
@@ -101,19 +119,18 @@ export class RootObject {
 
   /** Returns false if a comparison among the steps fails. */
   async write(...steps: ObjectStep[]): Promise<boolean> {
-    const result = await this.#operate([{ type: "assertExists" }, ...steps]);
+    const result = await this.#operate(steps);
     if (result.type === "done") return true;
     if (result.failure.code === "MISMATCH") return false;
     throw failureToError(result.failure, this.#address);
   }
 
   async #operate(steps: readonly ObjectStep[]) {
-    const { client } = this.#index;
-    const first = await client.operate(this.#address, steps);
-    if (!isNotFound(first)) return first;
+    const first = await operateIfComplete(this.#index, this.#address.object, steps);
+    if (first !== undefined) return first;
     await initializeRoots(this.#index);
-    const second = await client.operate(this.#address, steps);
-    if (!isNotFound(second)) return second;
+    const second = await operateIfComplete(this.#index, this.#address.object, steps);
+    if (second !== undefined) return second;
     const { object } = this.#address;
     throw reportLoss(this.#index, rootSubject(object), `${ROOT_TITLES[object]} is missing`);
   }

@@ -11,7 +11,7 @@ import {
 } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { readRecordedPools } from "../../../gateway/store/pools.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import type { OsdAccess } from "../../connect/osd-access.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
@@ -28,6 +28,7 @@ export async function openCollector(access: OsdAccess): Promise<CollectorOptions
   if (pools === undefined || !map.pools.has(pools.index)) return undefined;
   const client: CollectorOptions["client"] = {
     operate: (at, steps) => access.client.operate(at, steps, { timeoutMs }),
+    mayHaveReverted: (pool) => access.client.mayHaveReverted(pool),
     list: (pool, options) => access.client.list(pool, { timeoutMs, ...options }),
   };
   return { client, clock: realClock, pool: pools.index, stripes: { client, pool: pools.data } };
@@ -61,10 +62,16 @@ export async function runGc(access: OsdAccess, flags: GcFlags): Promise<void> {
 }
 
 async function collectWithProgress(
-  { zookeeper }: OsdAccess,
+  { zookeeper, client }: OsdAccess,
   collector: CollectorOptions,
   flags: GcFlags,
 ) {
+  await client.ready();
+  if (client.mayHaveReverted(collector.pool)) {
+    const problem =
+      "garbage collection is paused, because a PG of the index pool was declared lost";
+    throw errorWithHint(EXIT_CODE.rejected, problem, "Run kelp check.");
+  }
   const alerts = new JobAlerts();
   const measure = async () => (await measureUsage({ ...collector, alerts })).garbageBytes;
   const progress = new Progress("collecting", process.stderr);

@@ -34,7 +34,7 @@ export const HEALTH_CODES = {
   PG_LOST: {
     severity: WARN,
     explanation:
-      "Data in these PGs was given up. A check lists the affected keys, volumes and files, and clears this warning once nothing is left to repair.",
+      "Data in these PGs was given up, and garbage collection and file systems that depend on them may be paused. A check lists the affected keys, volumes and files, and clears this warning once nothing is left to repair.",
     command: "kelp check",
   },
   MON_DOWN: {
@@ -257,6 +257,12 @@ export const HEALTH_CODES = {
     explanation:
       "Daemons have been running different builds for a long time. Finish the upgrade, or roll it back.",
     command: "kelp versions",
+  },
+  CATALOG_UPDATE_FAILED: {
+    severity: WARN,
+    explanation:
+      "Some buckets could not be recorded in the bucket catalog. They still work, but a repair might not be able to restore them after a loss.",
+    command: "kelp health --detail",
   },
   GC_FAILED: {
     severity: WARN,

@@ -121,6 +121,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   NOTIFICATIONS_DELAYED: "bucket notifications are delayed",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
   CATALOG_BACKUP_STALE: "a catalog or the key store cannot be backed up",
+  CATALOG_UPDATE_FAILED: "the last update of the bucket catalog had errors",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
   TOO_FEW_HOSTS: "too few hosts for three replicas and three monitors",
 };

@@ -13,6 +13,7 @@ import { eventMethods } from "./events.ts";
 import { expirationMethods } from "./expiration.ts";
 import { gcMethods } from "./gc.ts";
 import { listingMethods } from "./listings.ts";
+import { mergingMethods } from "./merging.ts";
 import { intentRow, objectMethods } from "./objects.ts";
 import { failWith, openForKey, openShard, readHeader, Shard } from "./shard.ts";
 import { splittingMethods } from "./splitting.ts";
@@ -78,4 +79,5 @@ export const bucketIndexMethods = implement(indexClass, {
   ...eventMethods,
   ...gcMethods,
   ...splittingMethods,
+  ...mergingMethods,
 });

@@ -123,16 +123,32 @@ export class KeyVersions {
       detailsSize: stored === undefined ? 0 : this.#setDetails(sequence, stored, 0),
       extras: mutation.extras,
     };
-    this.#updateExpiry(sequence, undefined, version);
+    this.#link(version);
+    return version;
+  }
+
+  /** Adds an existing version. The key must have neither its sequence nor a second null version. */
+  insert(version: IndexedVersion, stored: StoredDetails | undefined): void {
+    if (stored !== undefined) this.#setDetails(version.sequence, stored, 0);
+    this.#link(version);
+  }
+
+  #link(version: IndexedVersion): void {
+    this.#updateExpiry(version.sequence, undefined, version);
     this.#count(version, 1);
     const before = this.#entry;
+    if (before !== undefined && before.version.sequence > version.sequence) {
+      this.#setNoncurrent(version);
+      const nullSequence = version.isNull ? version.sequence : before.nullSequence;
+      this.#setEntry({ ...before, noncurrentCount: before.noncurrentCount + 1, nullSequence });
+      return;
+    }
     if (before !== undefined) this.#setNoncurrent(before.version);
     this.#setEntry({
       version,
       noncurrentCount: before === undefined ? 0 : before.noncurrentCount + 1,
       nullSequence: this.#nullSequence(),
     });
-    return version;
   }
 
   /**
@@ -141,8 +157,15 @@ export class KeyVersions {
    */
   async remove(version: IndexedVersion, mutation: KeyMutation & LockOverride): Promise<void> {
     checkDeletable(this.#rows.shard.context, version, mutation);
+    const stored = version.isStriped ? await this.details(version) : undefined;
+    if (stored?.data.type === "striped") deferSegments(this.#rows, stored.data.segments);
+    await this.unlink(version);
+  }
+
+  /** Removes a version's rows, but keeps its stripes. */
+  async unlink(version: IndexedVersion): Promise<void> {
     this.#updateExpiry(version.sequence, version, undefined);
-    await this.#removeDetails(version);
+    this.#removeDetails(version);
     this.#count(version, -1);
     const entry = assertDefined(this.#entry, "the key's entry row");
     const noncurrentCount = entry.noncurrentCount - 1;
@@ -230,15 +253,8 @@ export class KeyVersions {
     return value.byteLength;
   }
 
-  async #removeDetails(version: IndexedVersion): Promise<void> {
-    const { sequence, isDeleteMarker, isStriped, detailsSize } = version;
+  #removeDetails({ sequence, isDeleteMarker, detailsSize }: IndexedVersion): void {
     if (isDeleteMarker) return;
-    if (isStriped) {
-      const stored = await this.details(version);
-      if (stored?.data.type === "striped") {
-        deferSegments(this.#rows, stored.data.segments);
-      }
-    }
     this.#rows.shard.removeRow(this.#rows.rowKey("d", sequenceSuffix(sequence)), detailsSize);
   }
 

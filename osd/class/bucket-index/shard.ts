@@ -183,6 +183,7 @@ export function readHeader(context: MethodContext): ShardHeader {
 export function openShard(context: MethodContext, bucket: string): Shard {
   const header = readHeader(context);
   if (header.bucket !== bucket) failWith(context, "GONE", `it belongs to bucket ${header.bucket}`);
+  if (header.state === "detached") failWith(context, "GONE", "a repair has detached it");
   return new Shard(context, header);
 }
 
@@ -243,6 +244,17 @@ export class KeyRows {
 
   get(kind: RowKind, ...rest: readonly Uint8Array[]): ReturnType<MethodContext["getRow"]> {
     return this.shard.context.getRow(this.rowKey(kind, ...rest));
+  }
+
+  /** Yields the key's rows of one kind, up to the row key `until`. */
+  async *list(kind: RowKind, until = prefixEnd(this.rowKey(kind))) {
+    for (let from = this.rowKey(kind); ; ) {
+      const page = await this.shard.context.getRange({ from, until, limit: MAX_PAGE_ITEMS });
+      yield* page.rows;
+      const last = page.rows.at(-1);
+      if (page.isComplete || last === undefined) return;
+      from = afterRow(last.key);
+    }
   }
 
   async read<T>(codec: Codec<T>, kind: RowKind, ...rest: readonly Uint8Array[]) {

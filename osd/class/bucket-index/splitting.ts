@@ -29,7 +29,7 @@ import type { ShardCounts } from "../../../cluster/client/class/bucket-index/ind
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { entryRow, noncurrentRow } from "./key-versions.ts";
-import { failWith, openShard, type Shard } from "./shard.ts";
+import { failWith, openShard, readHeader, Shard } from "./shard.ts";
 import { countPart, partRow } from "./uploads.ts";
 
 /** A split that has not frozen the shard within this time can be replaced by a new one. */
@@ -158,9 +158,10 @@ export const splittingMethods = {
   },
 
   retire(context, { bucket }) {
-    const shard = openShard(context, bucket);
-    if (shard.header.state !== "filling") failWith(context, "BUSY");
-    shard.retire();
+    const header = readHeader(context);
+    if (header.bucket !== bucket) failWith(context, "GONE");
+    if (header.state !== "filling" && header.state !== "detached") failWith(context, "BUSY");
+    new Shard(context, header).retire();
     return {};
   },
 

@@ -152,6 +152,15 @@ export function countPart(shard: Shard, { part, isCounted }: StoredPart, by: 1 |
   if (isCounted) shard.count({ bytes: by * part.size });
 }
 
+/** Removes the upload that has any of these stripes as a part, without queueing its stripes. */
+export async function forgetUpload(rows: KeyRows, stripes: ReadonlySet<string>): Promise<void> {
+  for await (const { key, value } of rows.list("p")) {
+    if (!stripes.has(decode(partRow, value).part.stripes)) continue;
+    await removeUpload(rows, decodeUtf8(suffixOfRow(key).subarray(0, -PART_NUMBER_SIZE)));
+    return;
+  }
+}
+
 function deferParts(rows: KeyRows, parts: readonly PartRow[]): void {
   const segments = parts.map(({ uploaded }) => uploaded.part);
   deferSegments(rows, segments);

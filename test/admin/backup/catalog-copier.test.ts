@@ -14,8 +14,9 @@ import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-clu
 const ADDRESS = { pool: DATA_POOL, object: "source" };
 const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ id: DATA_POOL, pgNum: 1 }] });
 
+/** The first character of each string is the version's ID, and the whole string is its material. */
 function putKey(name: string, ...ids: string[]): ObjectStep {
-  const versions = ids.map((id) => ({ id, createdMs: 0, wrapped: utf8(id) }));
+  const versions = ids.map((id) => ({ id: id.charAt(0), createdMs: 0, wrapped: utf8(id) }));
   const value = encode(masterKeyRecord, { isEnabled: true, versions });
   return { type: "setRows", rows: [{ key: utf8(name), value }] };
 }
@@ -65,6 +66,16 @@ test("a key store that has lost a key version is not copied until it is merged",
   await change(putKey("a", "1", "2"));
   expect(await change(putKey("a", "1", "3"), putKey("b", "4"))).toEqual(["a"]);
   expect(await change(putKey("a", "2", "1", "3"))).toEqual(["a", "b"]);
+});
+
+test.each([
+  ["replaced", [putKey("a", "1 junk")]],
+  ["shadowed", [putKey("a", "1 junk", "1")]],
+  ["moved to another key", [putKey("a"), putKey("c", "1")]],
+])("a key store is not copied after key material was %s", async (_, steps) => {
+  const { change } = await setUp("key-store");
+  await change(putKey("a", "1"));
+  expect(await change(...steps, putKey("b", "2"))).toEqual(["a"]);
 });
 
 test("a catalog is not copied while its PG is declared lost", async () => {

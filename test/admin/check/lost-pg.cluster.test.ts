@@ -272,6 +272,7 @@ test("after losing a PG of each pool, check names what clients cannot read", {
   for (const pg of doomed) await kelp(`pg recreate ${pg} ${YES}`);
   await waitForPlacement([]);
   expect(await readHealth()).toContain("PG_LOST");
+  expect(await run("gateway gc")).toMatchObject({ exitCode: 3 });
   lostObjectCount = objectCount - (await countDataObjects());
 
   await restartServers();

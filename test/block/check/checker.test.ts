@@ -1,5 +1,6 @@
 import { describe, expect, test, vi } from "vitest";
 import { withExport } from "../../../block/transfer/export.ts";
+import { encodeKey, INTENT_TAG } from "../../../block/volume/object-map.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { ALLOW_WHEN_FULL } from "../../../cluster/client/class/space.ts";
 import type { CheckContext } from "../../../cluster/client/damage.ts";
@@ -94,7 +95,7 @@ describe("a lost page", () => {
     await site.lose(`map.${a}.0`, `map.${a}.1`, `map.${b}.0`);
     await site.repair();
     expect(await site.readAll()).toEqual(INTACT);
-    expect(await site.check()).toEqual([]);
+    expect(await site.check({ isLost: () => false })).toEqual([]);
     expect(list).toHaveBeenCalledTimes(1);
   });
 
@@ -129,6 +130,48 @@ describe("a lost page", () => {
     await site.repair();
     expect(await site.readAll()).toEqual(INTACT);
   });
+});
+
+test("the objects that a reverted page lacks are kept until a repair records them", async () => {
+  const { site, volumes, a } = await setUp();
+  const intent = { key: encodeKey(INTENT_TAG, { index: 3, layer: 2 }), value: Uint8Array.of() };
+  await site.operate(`map.${a}.0`, { type: "setRows", rows: [intent] });
+  const revert = site.save(`map.${a}.0`);
+  await site.write("a", " .CD");
+  revert();
+  const collect = () =>
+    site.finish(volumes.catalog.update({ name: "a" }, (old) => ({ ...old, collectFrom: 0 })));
+  await expect(collect()).rejects.toMatchObject(IO);
+  await expect(site.finish(volumes.flatten("b"))).rejects.toMatchObject(IO);
+  await expect(site.write("a", "   x")).rejects.toMatchObject(IO);
+  expect(summarize(await site.check())).toEqual([1, 2, 3].map((at) => `damaged a ${at}+1`));
+  await site.repair();
+  expect(await site.check()).toEqual([]);
+  site.cluster.objects.lost.clear();
+  await collect();
+  expect(await site.readAll()).toEqual({ ...INTACT, a: "A.CDe." });
+});
+
+test("a volume is not written under a record that has reverted to before a snapshot", async () => {
+  const { site, volumes } = await setUp();
+  const revert = site.save("catalog");
+  await volumes.snapshot("a", "t");
+  await site.write("a", " B");
+  revert();
+  await expect(site.write("a", "xx")).rejects.toThrow();
+  expect(await site.read("b")).toBe(INTACT.b);
+  await site.repair();
+  expect(await site.readAll()).toEqual({ ...INTACT, a: "AB..e.", "a@t": INTACT.a });
+});
+
+test("a check covers the volumes of a lost catalog", async () => {
+  const { site, a } = await setUp();
+  await site.lose("catalog", `data.${a}.1.1`);
+  expect(summarize(await site.check())).toEqual([
+    "damaged a 1+1",
+    "damaged a@s 1+1",
+    "damaged volumes",
+  ]);
 });
 
 test("lost data fails until its whole object is overwritten", async () => {

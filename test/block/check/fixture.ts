@@ -1,5 +1,5 @@
 /** Volumes that lose objects, and the views of a client and of the checker on them. */
-import { VolumeChecker } from "../../../block/check/checker.ts";
+import { createVolumeChecker } from "../../../block/check/checker.ts";
 import type { Attachment } from "../../../block/volume/attachment.ts";
 import { rowsOf } from "../../../block/volume/environment.ts";
 import { isVolumeError } from "../../../block/volume/errors.ts";
@@ -43,7 +43,7 @@ export class DamageFixture {
   readonly cluster = new MemoryCluster(new FastClock());
   readonly client = new FakeClient(this.cluster.objects);
   readonly volumes = this.cluster.connect();
-  readonly #checker = new VolumeChecker(
+  readonly #checker = createVolumeChecker(
     this.cluster.createEnvironment("check", this.client),
     () => [DATA_POOL],
   );
@@ -105,6 +105,16 @@ export class DamageFixture {
     }
   }
 
+  /** Returns a function that reverts the object to its current state, and declares its name lost. */
+  save(object: string): () => void {
+    const revert = this.cluster.objects.saveObject(DATA_POOL, object);
+    return () => {
+      revert();
+      this.#lost.add(object);
+      this.cluster.objects.lost.add(object);
+    };
+  }
+
   async backUp(): Promise<ObjectBackup> {
     const { rows } = rowsOf(
       await this.operate("catalog", { type: "getRange", from: EMPTY_BYTES, limit: 100 }),
@@ -121,8 +131,9 @@ export class DamageFixture {
   }
 
   async repair(overrides?: Partial<CheckContext>): Promise<void> {
-    for (const { subject, repair } of await this.check())
-      if (repair !== undefined) await this.#checker.repair(subject, this.#createContext(overrides));
+    const findings = (await this.check()).filter(({ repair }) => repair !== undefined);
+    for (const subject of new Map(findings.map(({ subject }) => [subject.name, subject])).values())
+      await this.#checker.repair(subject, this.#createContext(overrides));
   }
 
   async finish(command: Promise<VolumeRecord>): Promise<void> {

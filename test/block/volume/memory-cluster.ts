@@ -81,6 +81,7 @@ export class MemoryCluster {
         ...shared,
         operate,
         close,
+        mayHaveReverted: new FakeClient(this.objects).mayHaveReverted,
         findOutage: () => undefined,
         listDisconnectedOsds: () => [],
       },

@@ -1,7 +1,9 @@
 /** Checks and repairs file systems that a server is serving (invariants F7 and F8). */
 import { describe, expect, test, vi } from "vitest";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { sleep } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import type { ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import type { CheckContext, Subject } from "../../../cluster/client/damage.ts";
 import { type FileSystemRecord, REPAIR_TIMEOUT_MS } from "../../../fs/catalog/record.ts";
@@ -97,6 +99,22 @@ class Fixture extends ServerFixture {
     };
     await this.call((fs) => visit(fs, ROOT_INO, ""), name);
     return tree;
+  }
+
+  /** Returns a function that reverts the object to its current state, and declares its name lost. */
+  save({ pool, object }: ObjectAddress) {
+    const revert = this.cluster.objects.saveObject(pool, object);
+    return async () => {
+      revert();
+      this.cluster.objects.lost.add(object);
+    };
+  }
+
+  async repairReverted(): Promise<void> {
+    const { lost } = this.cluster.objects;
+    await this.repair(HOME, { isLost: (_, object) => lost.has(object) });
+    lost.clear();
+    await this.until(sleep(this.clock, 2_000));
   }
 
   lose(address: ObjectAddress) {
@@ -369,6 +387,31 @@ describe("a lost catalog", () => {
     await f.repair({ ...HOME, name });
     expect(await f.readTree(name)).toEqual(FILES);
   });
+});
+
+test("a reverted shard does not make a server delete objects that were reserved", async () => {
+  const f = await Fixture.create();
+  await f.make("e");
+  await f.until(sleep(f.clock, 6_000));
+  const revert = f.save(shardAddress(f.record, 0));
+  const ino = await f.make("g");
+  await f.restartServer(revert);
+  await f.until(sleep(f.clock, 3_000));
+  await f.repairReverted();
+  expect(await f.readTree()).toEqual({ ...FILES, "/e": "e", [`/lost+found/inode-${ino}`]: "g" });
+});
+
+test("a reverted journal is not used before a repair, which finds the newer shards", async () => {
+  const f = await Fixture.create();
+  const revert = f.save(journalAddress(f.record));
+  await f.restartServer(() => skipToNextShard(f.objects, f.record));
+  await f.make("e");
+  await f.restartServer(revert);
+  await f.until(sleep(f.clock, 1_000));
+  await expect(f.make("g")).rejects.toBeInstanceOf(PgUnavailableError);
+  await f.repairReverted();
+  await f.make("g");
+  expect(await f.readTree()).toEqual({ ...FILES, "/e": "e", "/g": "g" });
 });
 
 test("a damaged file system can be removed without a repair", async () => {

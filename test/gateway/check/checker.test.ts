@@ -1,10 +1,12 @@
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import type { CheckContext, Finding, ObjectBackup } from "../../../cluster/client/damage.ts";
+import { RESTORING } from "../../../cluster/client/required-object.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
 import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
 import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
+import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listRows, removeObject } from "../../../gateway/store/operation.ts";
 import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
@@ -125,6 +127,19 @@ describe("key store", () => {
     await expect(fixture.startGateway().keys.create("a")).rejects.toMatchObject(DAMAGED);
   });
 
+  test("altered key material is replaced from the backup", async () => {
+    const { fixture, client, alice, backUp, repair } = await start();
+    await alice.put("/bucket/a", "a", SSE);
+    const saved = (await backUp()).get("keystore")?.rows ?? [];
+    const rows = saved.map(({ key, value }) => ({
+      key,
+      value: Buffer.from(value).fill(0, value.length - 8),
+    }));
+    await client.operate({ pool: INDEX_POOL, object: "keystore" }, [{ type: "setRows", rows }]);
+    expect(await repair()).toEqual(["damaged keystore"]);
+    expect((await fixture.newGatewayCaller().get("/bucket/a")).text).toBe("a");
+  });
+
   test("a backup is merged with the keys that were created since", async () => {
     const { fixture, alice, lose, backUp, check, repair } = await start();
     await alice.put("/bucket/old", "old", SSE);
@@ -239,7 +254,7 @@ describe("index shards", () => {
   });
 
   test.each(["beginSplit", "closeSplit"])(
-    "reports and keeps a shard whose source reverted to before %s",
+    "keeps and merges a shard whose source reverted to before %s",
     async (method) => {
       const { fixture, client, alice, shard, check, repair } = await start();
       const lost = { wasLost: () => true };
@@ -258,10 +273,11 @@ describe("index shards", () => {
         { client, pool: INDEX_POOL, bucket: (await gateway.buckets.get(NAME)).id },
         shard(0),
       );
-      await repair(client, lost);
       await fixture.collectAfter(DAY_MS, 2);
       expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(objects);
-      expect(await check(client, lost)).toEqual(["damaged bucket c"]);
+      expect(await repair(client, lost)).toEqual(["damaged bucket c"]);
+      expect(await check(client, lost)).toEqual([]);
+      expect((await alice.get("/bucket")).all("Key")).toEqual(KEYS);
     },
   );
 
@@ -282,6 +298,162 @@ describe("index shards", () => {
     await expect(repair(client)).rejects.toMatchObject({ code: "UNAVAILABLE" });
     expect(await check()).toEqual(["damaged bucket ..b"]);
   });
+});
+
+describe("a shard that has reverted to before a split", () => {
+  const LOST = { wasLost: () => true };
+
+  /** After `revert`, `alice` still uses the split's target, and `cold` uses the reverted source. */
+  async function startFork() {
+    const site = await start();
+    const { fixture, alice, client } = site;
+    for (const key of ["a", "b"]) await alice.put(`/bucket/${key}`, key);
+    let restore = () => {};
+    return {
+      ...site,
+      cold: fixture.newGatewayCaller(),
+      async split() {
+        restore = fixture.cluster.saveObject(INDEX_POOL, site.shard(0));
+        await (await fixture.startGateway().buckets.get(NAME)).index.split("a");
+      },
+      revert() {
+        restore();
+        fixture.cluster.lost.add(site.shard(0));
+      },
+      async finish() {
+        await site.repair(client, LOST);
+        fixture.cluster.lost.clear();
+        await fixture.collectAfter(DAY_MS, 3);
+        expect(await site.check(client, LOST)).toEqual([]);
+      },
+    };
+  }
+
+  test("does not lose a committed object to an intent that reappears", async () => {
+    const { fixture, alice, cold, split, revert, finish } = await startFork();
+    fixture.gateway.client.before("put", split);
+    await alice.put("/bucket/x", LARGE);
+    revert();
+    expect((await cold.get("/bucket/x")).status).toBe(404);
+    await fixture.collectAfter(DAY_MS, 3);
+    await finish();
+    for (const caller of [alice, cold])
+      expect((await caller.get("/bucket/x")).text).toBe(`${LARGE}`);
+  });
+
+  test("keeps the legal holds of both shards", async () => {
+    const { alice, cold, split, revert, finish } = await startFork();
+    const putXml = (caller: typeof alice, path: string, xml: string) =>
+      caller.put(path, xml, { "content-md5": createHash("md5").update(xml).digest("base64") });
+    const hold = (status: string) => `<LegalHold><Status>${status}</Status></LegalHold>`;
+    await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+    await putXml(
+      alice,
+      "/bucket?object-lock",
+      "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>",
+    );
+    const paths = [];
+    for (const key of ["x", "y"]) {
+      paths.push(`/bucket/${key}?versionId=${(await alice.put(`/bucket/${key}`, key)).versionId}`);
+      await putXml(alice, `/bucket/${key}?legal-hold`, hold("OFF"));
+    }
+    await split();
+    await putXml(alice, "/bucket/x?legal-hold", hold("ON"));
+    revert();
+    await putXml(cold, "/bucket/y?legal-hold", hold("ON"));
+    await finish();
+    for (const path of paths) expect((await cold.delete(path)).status).toBe(403);
+  });
+
+  test.each(["before", "after"])(
+    "keeps a completed upload that is aborted %s the repair",
+    async (when) => {
+      const { fixture, client, alice, cold, split, revert, repair, finish } = await startFork();
+      const path = `/bucket/x?uploadId=${(await alice.post("/bucket/x?uploads")).all("UploadId")}`;
+      await alice.put(`${path}&partNumber=1`, LARGE);
+      await split();
+      const part = `<Part><PartNumber>1</PartNumber><ETag>${(await alice.get(path)).all("ETag")}</ETag></Part>`;
+      await alice.post(path, `<CompleteMultipartUpload>${part}</CompleteMultipartUpload>`);
+      revert();
+      if (when === "after") await repair(client, LOST);
+      await cold.delete(path);
+      fixture.clock.advance(DAY_MS);
+      await collectUnpinned({ ...fixture.gateway, pool: INDEX_POOL }, async () => new Set());
+      await finish();
+      expect((await cold.get("/bucket/x")).text).toBe(`${LARGE}`);
+    },
+  );
+
+  test.each([false, true])(
+    "merges writes to both shards, also if interrupted (versioning: %s)",
+    async (isVersioned) => {
+      for (let count = 0, isDone = false; !isDone; count++) {
+        const { fixture, alice, cold, split, revert, repair, finish } = await startFork();
+        if (isVersioned) await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+        const put = async (caller: typeof alice, ...texts: string[]) => {
+          for (const text of texts) {
+            fixture.clock.advance(1);
+            await caller.put(`/bucket/${text[0]}`, text);
+          }
+        };
+        await split();
+        await put(alice, "x1", "x2", "b1");
+        revert();
+        await put(cold, "x3", "y1", "y2", "y3", "y4");
+        await put(alice, "y5");
+        const client = new FakeClient(fixture.cluster);
+        isDone =
+          (await Promise.race([client.pauseFrom("detach", count), repair(client, LOST)])) !==
+          undefined;
+        await finish();
+        const listed = await alice.get("/bucket?versions");
+        const texts = [];
+        for (const [at, id] of listed.all("VersionId").entries())
+          texts.push((await cold.get(`/bucket/${listed.all("Key")[at]}?versionId=${id}`)).text);
+        const current = texts.filter((_, at) => listed.all("IsLatest")[at] === "true");
+        expect(current.join(" ")).toBe("a b1 x3 y5");
+        expect(texts.sort().join(" ")).toBe(
+          isVersioned ? "a b b1 x1 x2 x3 y1 y2 y3 y4 y5" : "a b1 x3 y5",
+        );
+        expect(await fixture.gateway.quotas.totalUsage("alice")).toMatchObject({
+          objects: texts.length,
+        });
+      }
+    },
+  );
+});
+
+test("reverted roots and lists regain their newer entries", async () => {
+  const { fixture, client, alice, lose, backUp, check, repair } = await start();
+  const { cluster, gateway } = fixture;
+  const reverts = [...ROOT_OBJECTS, "buckets.alice"].map((name) =>
+    cluster.saveObject(INDEX_POOL, name),
+  );
+  await gateway.webhooks.add(WEBHOOK);
+  for (const name of ["kept", "lost"]) await alice.put(`/${name}`);
+  await alice.put("/lost/a", "a", SSE);
+  await backUp();
+  for (const revert of reverts) revert();
+  await lose("bucket.lost");
+  await repair(client, { isLost: () => true });
+  expect(await check(client, { isLost: () => true })).toEqual([]);
+  expect((await alice.get("/")).all("Name")).toEqual(["bucket", "kept", "lost"]);
+  expect((await alice.get("/lost/a")).text).toBe("a");
+  expect(await gateway.webhooks.get(WEBHOOK.name)).toBeDefined();
+});
+
+test.each([
+  ["keystore", "/bucket/a"],
+  ["buckets", "/new"],
+  ["buckets.alice", "/new"],
+])("a gateway does not use %s while it is partly restored", async (object, path) => {
+  const { client, alice, repair } = await start();
+  const attributes = new Map([[RESTORING.name, RESTORING.value]]);
+  await client.operate({ pool: INDEX_POOL, object }, [{ type: "setAttributes", attributes }]);
+  const put = () => alice.put(path, "", object === "keystore" ? SSE : {});
+  expect((await put()).outcome).toBe(FAILED);
+  await repair();
+  expect((await put()).outcome).toBe("200");
 });
 
 describe("bucket records", () => {

@@ -73,6 +73,8 @@ export class FakeCluster {
   readTime = exactTime;
   /** Rejects the omap writes that a full OSD would. */
   isFull = false;
+  /** The names that belong to lost PGs which have not been checked. */
+  readonly lost = new Set<string>();
   readonly #clock: Pick<Clock, "wallMs">;
   readonly #objects = new Map<string, FakeObject>();
   readonly #running = new Map<string, Promise<unknown>>();
@@ -145,6 +147,9 @@ export class FakeClient implements Client {
   constructor(cluster: FakeCluster) {
     this.#cluster = cluster;
   }
+
+  readonly mayHaveReverted = (_: PoolId, object?: string): boolean =>
+    object === undefined ? this.#cluster.lost.size > 0 : this.#cluster.lost.has(object);
 
   /**
    * Executes `count` more operations and blocks all later ones. Resolves when the first operation

@@ -228,6 +228,7 @@ class AccessWorkload implements Workload {
   #connect(env: SimEnv<never>): ObjectPools["client"] {
     const client = new FakeClient(this.#cluster);
     return {
+      mayHaveReverted: () => false,
       list: (...query) => client.list(...query),
       operate: async (at, steps, options) => {
         const origin = steps.some(isCommit) ? this.#origin.getStore() : undefined;

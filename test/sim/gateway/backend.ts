@@ -34,7 +34,7 @@ const LONG_DELAY_MS_MEAN = 1_500;
 const LONG_DELAY_CHANCE = 0.02;
 
 export interface ObjectPools {
-  readonly client: Pick<ClusterClient, "operate" | "list">;
+  readonly client: Pick<ClusterClient, "operate" | "list" | "mayHaveReverted">;
   readonly pools: { readonly index: PoolId; readonly data: PoolId };
 }
 
@@ -114,6 +114,7 @@ export class MemoryCluster implements Backend {
     };
     return {
       client: {
+        mayHaveReverted: () => false,
         operate: (...args) => withLatency(() => client.operate(...args)),
         list: (...args) => withLatency(() => client.list(...args)),
       },

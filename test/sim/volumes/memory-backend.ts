@@ -168,6 +168,7 @@ export class MemoryBackend implements Backend {
     let isClosed = false;
     let clientEpoch = epoch(0);
     return {
+      mayHaveReverted: () => false,
       findOutage: () => undefined,
       listDisconnectedOsds: () => [],
       operate: (address, steps, options) =>

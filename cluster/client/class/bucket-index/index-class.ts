@@ -60,6 +60,11 @@ const pendingDelete = record({
   stripes: list(stripes, { max: MAX_PARTS }),
   bytes: u53,
 });
+const detachedFields = {
+  key: str,
+  version: indexedVersion,
+  stored: optional(storedDetails),
+} as const;
 const rowKeys = list(bytes, { max: MAX_PAGE_ITEMS });
 /** Pages through rows at least `ageMs` old by the OSD's clock. `from` is the last `cursor`. */
 const agePageFields = { from: optional(bytes), limit: u32, ageMs: u53 } as const;
@@ -98,7 +103,7 @@ const maintenanceMethods = {
   openFilled: mutation({ ...splitFields, sequence: u53 }, {}),
   /** If this returns `isAborted`, the split can never commit and the new shard was never used. */
   abortSplit: mutation(splitFields, { isAborted: bool }),
-  /** Disables a split target whose source is lost, but keeps its rows. Fails if it has been opened. */
+  /** Disables a detached shard or an unopened split target, but keeps its rows. */
   retire: cleanup({ bucket: id }, {}),
   /** Deletes some of the rows that have moved to the new shard. */
   trim: cleanup({ bucket: id }, { isDone: bool }),
@@ -437,6 +442,20 @@ export const indexClass = declareClass("bucket-index", {
   removeExpired: cleanup({ ...mutationFields, sequence: u53, owner: str, ...eventFields }, {}),
   /** Like `abortUpload`, but fails if the clocks of the gateway and the OSD differ. */
   expireUpload: cleanup({ ...mutationFields, upload: id }, {}),
+
+  // Merging an unlinked shard: see osd/class/bucket-index/merging.ts.
+  /** Takes the shard out of service. Requests for its keys then fail with GONE. */
+  detach: cleanup({}, { header: shardHeader }),
+  /** Returns a page of the current or the noncurrent versions. `from` is the last `cursor`. */
+  readDetached: query(
+    { isCurrent: bool, from: optional(bytes) },
+    { versions: list(record(detachedFields), { max: MAX_PAGE_ITEMS }), cursor: optional(bytes) },
+  ),
+  /** Adds a version of a detached shard, whose last sequence number is `sequence`. Idempotent. */
+  mergeVersion: cleanup(
+    { bucket: id, isCurrent: bool, sequence: u53, ...detachedFields },
+    { needsSplit: bool },
+  ),
 
   ...eventMethods,
   ...maintenanceMethods,

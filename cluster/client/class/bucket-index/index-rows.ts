@@ -200,8 +200,11 @@ export const shardHeader = record({
   /** Generation of the bucket settings that `versioning` and `state` reflect (invariant G1). */
   generation: u32,
   versioning: oneOf(...VERSIONING),
-  /** `filling`: the target of an unfinished split. `closing`: the bucket is being deleted. */
-  state: oneOf("open", "filling", "closing"),
+  /**
+   * `filling`: the target of an unfinished split. `closing`: the bucket is being deleted.
+   * `detached`: a repair is merging this shard into the others.
+   */
+  state: oneOf("open", "filling", "closing", "detached"),
   /** Token of the split that is filling this shard. */
   token: str,
   from: bytes,

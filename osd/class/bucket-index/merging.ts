@@ -1,0 +1,141 @@
+/**
+ * Merges an unlinked shard into the bucket's chain (invariant G19).
+ *
+ * A shard that has reverted to before a split owns the same keys as the shards that were split from
+ * it, and gateways may have written to both since. A repair detaches the unlinked shard, adds each
+ * of its versions to the linked one, and retires it. No stripe is queued for deletion.
+ */
+import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
+import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import {
+  keyOfRow,
+  noncurrentSuffix,
+  positionOfKey,
+  suffixOfRow,
+} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+import type {
+  IndexedVersion,
+  ObjectLock,
+  Segment,
+  StoredDetails,
+} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
+import type { MethodsOf } from "../object-class.ts";
+import { deferredRow, entryRow, KeyVersions, noncurrentRow } from "./key-versions.ts";
+import { KeyRows, openForKey, readHeader, readPage, Shard } from "./shard.ts";
+import { forgetUpload } from "./uploads.ts";
+
+const PAGE_VERSIONS = 16;
+const PAGE_BYTES = 1 << 20;
+
+export const mergingMethods = {
+  detach(context) {
+    const shard = new Shard(context, { ...readHeader(context), state: "detached" });
+    shard.endSplit();
+    shard.save();
+    return { header: shard.header };
+  },
+
+  async readDetached(context, { isCurrent, from }) {
+    const shard = new Shard(context, readHeader(context));
+    const page = await readPage(shard, isCurrent ? "e" : "v", { from, limit: PAGE_VERSIONS });
+    const versions = [];
+    let size = 0;
+    for (const { key: row, value } of page.rows) {
+      if (size > PAGE_BYTES) return { versions, cursor: row };
+      const key = keyOfRow(row);
+      const version = isCurrent ? decode(entryRow, value).version : decode(noncurrentRow, value);
+      const all = await KeyVersions.read(new KeyRows(shard, positionOfKey(key)));
+      versions.push({ key, version, stored: await all.details(version) });
+      size += version.detailsSize;
+    }
+    return { versions, cursor: page.cursor };
+  },
+
+  async mergeVersion(context, { version, stored, isCurrent, sequence, ...target }) {
+    const rows = openForKey(context, target);
+    const { shard } = rows;
+    // The target of a split has copied the old sequence number.
+    shard.endSplit();
+    shard.header.sequence = Math.max(shard.header.sequence, sequence);
+    const versions = await KeyVersions.read(rows);
+    const copy = await findCopy(rows, versions, version);
+    if (copy === undefined) await addVersion(shard, versions, { version, stored, isCurrent });
+    else if (stored !== undefined) {
+      const lock = mergeLocks(version.extras?.lock, copy.extras?.lock);
+      versions.amend(copy, { stored, extras: version.extras && { ...version.extras, lock } });
+    }
+    if (stored?.data.type === "striped") await protectStripes(rows, stored.data.segments);
+    shard.save();
+    return { needsSplit: shard.splitNeed !== "none" };
+  },
+} satisfies Partial<MethodsOf<typeof indexClass>>;
+
+/** Finds the same write, to which an earlier merge may have given a higher sequence number. */
+async function findCopy(rows: KeyRows, versions: KeyVersions, version: IndexedVersion) {
+  const { sequence, modifiedAtMs, summary } = version;
+  const isCopy = (other: IndexedVersion | undefined) =>
+    other?.modifiedAtMs === modifiedAtMs && other.summary.etag === summary.etag;
+  const likely = [await versions.find({ type: "sequence", sequence }), versions.current];
+  if (likely.some(isCopy)) return likely.find(isCopy);
+  for await (const { value } of rows.list("v", rows.rowKey("v", noncurrentSuffix(sequence)))) {
+    const other = decode(noncurrentRow, value);
+    if (isCopy(other)) return other;
+  }
+  return undefined;
+}
+
+/**
+ * The shards have assigned sequence numbers independently, so timestamps decide which version is
+ * current, and which null version remains. A version is renumbered only if necessary.
+ */
+async function addVersion(
+  shard: Shard,
+  versions: KeyVersions,
+  {
+    version,
+    stored,
+    isCurrent,
+  }: { version: IndexedVersion; stored: StoredDetails | undefined; isCurrent: boolean },
+): Promise<void> {
+  const rival = version.isNull ? await versions.find({ type: "null" }) : undefined;
+  if (rival !== undefined) {
+    if (rival.modifiedAtMs > version.modifiedAtMs) return;
+    await versions.unlink(rival);
+  }
+  const { current } = versions;
+  const isTaken = await versions.find({ type: "sequence", sequence: version.sequence });
+  const added = isTaken ? { ...version, sequence: shard.nextSequence() } : version;
+  versions.insert(added, stored);
+  if (current === undefined) return;
+  const newest = isCurrent && added.modifiedAtMs >= current.modifiedAtMs ? added : current;
+  if (newest.sequence === versions.current?.sequence) return;
+  const details = await versions.details(newest);
+  await versions.unlink(newest);
+  versions.insert({ ...newest, sequence: shard.nextSequence() }, details);
+}
+
+/** Either shard may have the later change, so the stricter setting applies (invariant G12). */
+function mergeLocks(left: ObjectLock | undefined, right: ObjectLock | undefined) {
+  if (left === undefined || right === undefined) return left ?? right;
+  const longer = (right.retention?.untilMs ?? 0) > (left.retention?.untilMs ?? 0) ? right : left;
+  const isCompliance = [left, right].some(({ retention }) => retention?.mode === "COMPLIANCE");
+  const mode = isCompliance ? "COMPLIANCE" : "GOVERNANCE";
+  return {
+    retention: longer.retention && ({ ...longer.retention, mode } as const),
+    hasLegalHold: right.hasLegalHold || left.hasLegalHold,
+  };
+}
+
+/** Removes the intents, uploads and deferred deletes through which the stripes could be deleted. */
+async function protectStripes(rows: KeyRows, segments: readonly Segment[]): Promise<void> {
+  const ids = new Set(segments.map(({ stripes }) => stripes));
+  for await (const { key, value } of rows.list("i")) {
+    if (ids.has(decodeUtf8(suffixOfRow(key)))) rows.shard.removeRow(key, value.byteLength);
+  }
+  for await (const { key, value } of rows.list("x")) {
+    const { stripes } = decode(deferredRow, value);
+    if (stripes.some(({ id }) => ids.has(id))) rows.shard.removeRow(key, value.byteLength);
+  }
+  await forgetUpload(rows, ids);
+}
