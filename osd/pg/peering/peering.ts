@@ -35,6 +35,7 @@ import {
   isComplete,
   type PgInfos,
 } from "./authoritative-log.ts";
+import { withoutUnrelatedLogs } from "./unrelated-logs.ts";
 
 /** How often blocked peering is retried when no new map arrives. */
 const RETRY_MS = 1_000;
@@ -91,15 +92,15 @@ export async function runPeering(
       collected = await collectInfos({ ...context, extraOsds: new Set(upOsds(host)) }, onBlocked);
       // A former member that went down in the meantime was skipped, and may have the best copy.
       if (findLostOsds(priorSetInput(context)).down.size > 0) continue;
-      authoritativeOsd = findBestSurvivor(collected.infos, host.self);
-      if (![...collected.infos.values()].some(isComplete)) {
-        await forceComplete(context, authoritativeOsd);
-        continue;
-      }
+      authoritativeOsd = await chooseSurvivor(context, collected.infos);
+      if (authoritativeOsd === undefined) continue;
     }
     onBlocked(undefined);
-    const candidates = withoutUnrelatedLogs(context, collected.infos, authoritativeOsd);
-    const choice = chooseActing(candidates, authoritativeOsd, interval.mapping);
+    const infos = mayHaveUnrelatedLogs(context)
+      ? await keepMergeableLogs(context, collected.infos, authoritativeOsd)
+      : collected.infos;
+    if (infos === undefined) continue;
+    const choice = chooseActing(infos, authoritativeOsd, interval.mapping);
     if (!isCurrentActing(choice, interval)) {
       host.requestPgTemp(local.pg, choice.acting);
       await interval.sleep(RETRY_MS);
@@ -116,27 +117,42 @@ export async function runPeering(
       if (log === undefined) continue;
       await mergeFetchedLog(context, log);
     }
-    return { choice, ...collected };
+    return { choice, ...collected, infos };
   }
 }
 
+/** Selects the authoritative OSD after a loss. Returns undefined if peering must start over. */
+async function chooseSurvivor(context: PeeringContext, infos: PgInfos): Promise<OsdId | undefined> {
+  const { self } = context.host;
+  const complete = new Map([...infos].filter(([, info]) => isComplete(info)));
+  if (complete.size === 0) {
+    await forceComplete(context, findBestSurvivor(infos, self));
+    return undefined;
+  }
+  // The log of an incomplete OSD is useful only if a complete one can merge it.
+  const related = await withoutUnrelatedLogs(context, infos, findBestSurvivor(complete, self));
+  return related && findBestSurvivor(related, self);
+}
+
+/** Comparing logs costs a request per peer, and is needed only after a loss. */
+function mayHaveUnrelatedLogs({ host, lostLogs }: PeeringState): boolean {
+  return lostLogs.size > 0 || [...host.map.osds.values()].some(({ lostAt }) => lostAt > 0);
+}
+
 /**
- * Omits the copies whose lost log was replaced by an empty one, if the authoritative log began before
- * that. The two logs share no entry, so those copies need backfill (invariant O12).
+ * The primary merges the authoritative log and the replicas merge the primary's, so a copy that is
+ * unrelated to either needs backfill (invariant O12). Returns undefined if a peer goes down.
  */
-function withoutUnrelatedLogs(
-  { lostLogs }: PeeringState,
+async function keepMergeableLogs(
+  context: PgContext,
   infos: PgInfos,
   authoritativeOsd: OsdId,
-): PgInfos {
-  const authoritative = assertDefined(infos.get(authoritativeOsd), "the authoritative PG info");
-  // An incomplete OSD cannot be the source of a backfill.
-  if (!isComplete(authoritative)) return infos;
-  const isUnrelated = (osd: OsdId, { logTail, lastUpdate }: PgInfo) =>
-    lostLogs.get(osd)?.isAccepted &&
-    isSameVersion(logTail, lastUpdate) &&
-    compareVersions(authoritative.logTail, logTail) < 0;
-  return new Map([...infos].filter(([osd, info]) => !isUnrelated(osd, info)));
+): Promise<PgInfos | undefined> {
+  const related = await withoutUnrelatedLogs(context, infos, authoritativeOsd);
+  if (related === undefined) return undefined;
+  const [primary] = chooseActing(related, authoritativeOsd, context.interval.mapping).acting;
+  if (primary === authoritativeOsd) return related;
+  return await withoutUnrelatedLogs(context, related, assertDefined(primary, "a primary"));
 }
 
 /** Continues with a partly backfilled OSD after an operator has marked all complete ones lost. */

@@ -265,6 +265,14 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/pg/damage.test.ts", title: "does not vouch" },
   },
   {
+    name: "replication/unrelated-logs-merged",
+    invariant: "O12: a copy whose log shares no entry with the authoritative one is backfilled.",
+    file: "osd/pg/peering/unrelated-logs.ts",
+    find: "result.set(osd, NEEDS_BACKFILL)",
+    replace: "result.set(osd, { ...NEEDS_BACKFILL, ...info })",
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "writes last and wins" },
+  },
+  {
     name: "replication/shallow-scrub-clears-errors",
     invariant: "O13: only a deep comparison clears a scrub error.",
     file: "osd/pg/scrub/scrub-scheduler.ts",

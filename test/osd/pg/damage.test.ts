@@ -161,24 +161,26 @@ describe("O11: absence", () => {
   );
 });
 
+/** Leaves the OSD killed. */
+async function damageLog(cluster: PgCluster, osd: OsdId, kind = "corrupt info") {
+  const keys = new PgKeys(cluster.pg);
+  const key = kind.endsWith("info") ? keys.info : Uint8Array.from(keys.entry(2));
+  if (kind.startsWith("missing")) {
+    await cluster.waitFor(
+      cluster.osd(osd).store.commit({ sequencer: "test", rows: [{ type: "delete", key }] }),
+    );
+  }
+  await cluster.flushJournal(osd);
+  cluster.kill(osd);
+  if (kind.startsWith("missing")) return;
+  const { meta } = assertDefined(cluster.disks.get(osd), "a disk");
+  await cluster.waitFor(meta.batch([{ type: "put", key: callerKey(key), value: EMPTY_BYTES }]));
+}
+
 describe.each(["corrupt info", "missing info", "corrupt log entry", "missing log entry"])(
   "O12: a copy with a %s",
   (kind) => {
-    /** Leaves the OSD killed. */
-    async function damage(cluster: PgCluster, osd: OsdId) {
-      const keys = new PgKeys(cluster.pg);
-      const key = kind.endsWith("info") ? keys.info : Uint8Array.from(keys.entry(2));
-      if (kind.startsWith("missing")) {
-        await cluster.waitFor(
-          cluster.osd(osd).store.commit({ sequencer: "test", rows: [{ type: "delete", key }] }),
-        );
-      }
-      await cluster.flushJournal(osd);
-      cluster.kill(osd);
-      if (kind.startsWith("missing")) return;
-      const { meta } = assertDefined(cluster.disks.get(osd), "a disk");
-      await cluster.waitFor(meta.batch([{ type: "put", key: callerKey(key), value: EMPTY_BYTES }]));
-    }
+    const damage = (cluster: PgCluster, osd: OsdId) => damageLog(cluster, osd, kind);
 
     test.each([0, 2])("is backfilled (member %i)", async (index) => {
       const { cluster, osds } = await start();
@@ -264,6 +266,46 @@ describe.each(["corrupt info", "missing info", "corrupt log entry", "missing log
     );
   },
 );
+
+describe.each(["lost", "trimmed"])("O12: with no shared entry because a log was %s", (cause) => {
+  test.each([
+    [0, "returned"],
+    [2, "returned"],
+    [0, "forced"],
+    [2, "forced"],
+  ])("member %i is forced active, and the %s side writes last and wins", async (index, winner) => {
+    const { cluster, osds } = await start({ minSize: 1 });
+    const forced = osds[index] as OsdId;
+    const others = osds.filter((osd) => osd !== forced);
+    const switchSides = async (lost: OsdId[], started: OsdId[]) => {
+      cluster.stopAtOnce(lost);
+      for (const osd of started) await cluster.restart(osd);
+      for (const osd of lost) cluster.markLost(osd);
+    };
+    cluster.stop(forced);
+    await cluster.put("a", "two");
+    await switchSides(others, [forced]);
+    if (cause === "lost") {
+      await damageLog(cluster, forced);
+      await restart(cluster, [forced]);
+      await cluster.until("a lost log", () => cluster.primary?.blockingLostLogs.length === 1);
+      await cluster.waitFor(assertDefined(cluster.primary, "the primary").acceptLostLogs());
+    } else await cluster.overflowLog();
+    await cluster.putAll(["a", "forced"], "forced");
+    await switchSides([forced], others);
+    await cluster.putAll(["a", "returned"], "returned");
+    if (winner === "forced") {
+      await switchSides(others, [forced]);
+      await cluster.put("a", "forced");
+    }
+    for (const osd of winner === "forced" ? others : [forced]) await cluster.restart(osd);
+    await untilHealthy(cluster);
+    for (const name of ["a", "forced", "returned"]) {
+      const expected = name === "a" || name === winner ? winner : undefined;
+      expect(await cluster.copiesOf(name)).toEqual(Array(3).fill(expected));
+    }
+  });
+});
 
 describe("O13: an object that is corrupt on every replica", () => {
   async function withLostObject(options: PgClusterOptions = {}) {
