@@ -80,7 +80,7 @@ export async function loadMap(
   let checkpointEpoch = 0;
   const epochs: number[] = [];
   try {
-    for await (const [key, value] of store.scanRowsLenient(ALL_KEYS)) {
+    for await (const [key, value] of store.scanRows(ALL_KEYS)) {
       if (key[1] === CHECKPOINT_KEY[1]) {
         if (value === undefined) throw corruptMapError("its checkpoint is unreadable");
         map = decodeCheckpoint(value);
@@ -106,7 +106,7 @@ export async function loadMap(
 /** Returns the stored incrementals that follow the last corrupt one, oldest first. */
 export async function loadIncrementals(store: ObjectStore): Promise<EpochRecord[]> {
   const records: EpochRecord[] = [];
-  for await (const [, value] of store.scanRowsLenient({ ...ALL_KEYS, gte: INCREMENTAL_PREFIX })) {
+  for await (const [, value] of store.scanRows({ ...ALL_KEYS, gte: INCREMENTAL_PREFIX })) {
     if (value === undefined) records.length = 0;
     else records.push(decode(epochRecord, Uint8Array.from(value)));
   }

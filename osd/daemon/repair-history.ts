@@ -33,7 +33,7 @@ export class RepairHistory {
 
   static async load(store: ObjectStore, clock: Clock): Promise<RepairHistory> {
     const repairs = new RepairHistory(store, clock);
-    for await (const [, value] of store.scanRowsLenient({ gte: KEY, lte: KEY })) {
+    for await (const [, value] of store.scanRows({ gte: KEY, lte: KEY })) {
       if (value === undefined) repairs.#isCorrupt = true;
       else repairs.#history = decode(historyCodec, value);
     }

@@ -442,7 +442,7 @@ async function removePg({ host, local, writer, interval }: PgContext): Promise<v
     from = successorOf(last.position);
   }
   const rows = [];
-  for await (const [key] of host.store.scanRowsLenient(new PgKeys(local.pg).range)) {
+  for await (const [key] of host.store.scanRows(new PgKeys(local.pg).range)) {
     rows.push({ type: "delete", key: Uint8Array.from(key) } as const);
   }
   interval.throwIfEnded();

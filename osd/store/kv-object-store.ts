@@ -15,7 +15,7 @@ import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import type { KeyRange, KeyValue, KvStore } from "../../cluster/kv/store.ts";
+import type { KeyRange, KvStore } from "../../cluster/kv/store.ts";
 import { openWitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
@@ -332,15 +332,7 @@ export class KvObjectStore implements ObjectStore {
     return listed;
   }
 
-  async *scanRows(range: KeyRange): AsyncIterableIterator<KeyValue> {
-    this.#requireUsable();
-    await this.#wal.flush();
-    for await (const [key, value] of this.#meta.iterate(callerRange(range))) {
-      yield [stripCallerPrefix(key), value];
-    }
-  }
-
-  async *scanRowsLenient(range: KeyRange): ReturnType<ObjectStore["scanRowsLenient"]> {
+  async *scanRows(range: KeyRange): ReturnType<ObjectStore["scanRows"]> {
     this.#requireUsable();
     await this.#wal.flush();
     for await (const [key, value] of this.#meta.iterateLenient(callerRange(range))) {

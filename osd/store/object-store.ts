@@ -13,7 +13,7 @@
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { LenientRow } from "../../cluster/kv/checksummed-store.ts";
-import type { KeyRange, KeyValue, Write } from "../../cluster/kv/store.ts";
+import type { KeyRange, Write } from "../../cluster/kv/store.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import type { ObjectChange } from "../types/object-change.ts";
@@ -185,10 +185,8 @@ export interface ObjectStore {
 
   /** Lists objects in position order. Uncommitted changes may be missing. */
   list(range: ObjectRange): Promise<readonly ListedObject[]>;
-  /** Scans the committed key-value pairs that were written through `Transaction.rows`. */
-  scanRows(range: KeyRange): AsyncIterableIterator<KeyValue>;
-  /** Like `scanRows`, but yields an undefined value for a corrupt record instead of throwing. */
-  scanRowsLenient(range: KeyRange): AsyncIterableIterator<LenientRow>;
+  /** Scans the committed `Transaction.rows`. The value of a corrupt record is undefined. */
+  scanRows(range: KeyRange): AsyncIterableIterator<LenientRow>;
 
   /**
    * Reports the space of the underlying disk, including what other programs use. Rejects if the

@@ -332,7 +332,7 @@ function listings(check: DefineTest): void {
     const scan = async (range: Parameters<ObjectStore["scanRows"]>[0]): Promise<string[]> => {
       const found: string[] = [];
       for await (const [key, value] of store.scanRows(range)) {
-        expect(decodeUtf8(value)).toBe(`of ${decodeUtf8(key)}`);
+        expect(value && decodeUtf8(value)).toBe(`of ${decodeUtf8(key)}`);
         found.push(decodeUtf8(key));
       }
       return found;

@@ -18,7 +18,7 @@ import {
   type PgDamage,
   type ScrubErrors,
 } from "../state/pg-damage.ts";
-import { Scrub, type ScrubOptions, type ScrubResult } from "./scrub.ts";
+import { Scrub, type ScrubOptions } from "./scrub.ts";
 
 /** Minimum delay between comparisons of an inconsistent object that clients keep writing to. */
 const RECHECK_MS = 5_000;
@@ -26,7 +26,6 @@ const RECHECK: ScrubOptions = { isDeep: true, breaksTies: false, isReportOnly: t
 
 export class ScrubScheduler {
   runningScrub: ScrubOptions | undefined;
-  lastResult: ScrubResult | undefined;
   readonly #context: ActiveContext;
   readonly #scrub: Scrub;
   #requested: ScrubOptions | undefined;
@@ -91,7 +90,6 @@ export class ScrubScheduler {
       await this.#saveStatus(errors, options.isDeep && !options.isReportOnly ? faults : undefined);
       // Objects may have been written or repaired since the scrub passed them.
       local.confirmedErrors.clear();
-      this.lastResult = result;
       // A request that arrived during this scrub is still pending.
       if (this.#requested === options) this.#requested = undefined;
       await this.#recordScrubTime(options);

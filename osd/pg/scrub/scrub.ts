@@ -41,9 +41,7 @@ export interface ScrubOptions {
   readonly isReportOnly?: boolean;
 }
 
-export interface ScrubResult {
-  readonly objects: number;
-  readonly repaired: number;
+interface ScrubResult {
   readonly inconsistent: readonly InconsistentObject[];
   readonly inconsistentCount: number;
 }
@@ -63,7 +61,7 @@ export class Scrub {
       "backfill must finish before a PG is scrubbed",
     );
     const all = positionsOfPg(local.pg, interval.mapping.pgNum);
-    const result = { objects: 0, repaired: 0, inconsistentCount: 0 };
+    let inconsistentCount = 0;
     const inconsistent: InconsistentObject[] = [];
     let from: Position = all.from;
     for (;;) {
@@ -73,13 +71,11 @@ export class Scrub {
       const chunk = { from, until: next ?? all.until };
       const found = await this.scrubChunk(chunk, options);
       if (found === undefined) return undefined;
-      result.objects += found.objects;
-      result.repaired += found.repaired;
-      result.inconsistentCount += found.inconsistent.length;
+      inconsistentCount += found.inconsistent.length;
       inconsistent.push(
         ...found.inconsistent.slice(0, MAX_LISTED_INCONSISTENT - inconsistent.length),
       );
-      if (next === undefined) return { ...result, inconsistent };
+      if (next === undefined) return { inconsistentCount, inconsistent };
       from = next;
     }
   }
@@ -100,7 +96,6 @@ export class Scrub {
       if (isDeep) host.charge("scrub", totalSize(maps.get(host.self)));
       const names = new Map([...maps.values()].flatMap((map) => [...map]));
       const inconsistent: InconsistentObject[] = [];
-      let repaired = 0;
       for (const [name, { hash }] of names) {
         const copies = new Map(Array.from(maps, ([osd, map]) => [osd, map.get(name)] as const));
         const verdict = compareCopies(copies, local.log.expectedVersionOf(name));
@@ -109,14 +104,13 @@ export class Scrub {
         const isMissing = recovery.isDegraded(name);
         if (isMissing && ![...copies.values()].every((copy) => copy?.isCorrupt)) continue;
         const object = { object: name, hash };
-        if (!isMissing && (await this.#repair(object, copies, verdict, options))) repaired += 1;
-        else
-          inconsistent.push({
-            ...object,
-            copies: Array.from(copies, ([osd, copy]) => ({ osd, copy })),
-          });
+        if (!isMissing && (await this.#repair(object, copies, verdict, options))) continue;
+        inconsistent.push({
+          ...object,
+          copies: Array.from(copies, ([osd, copy]) => ({ osd, copy })),
+        });
       }
-      return { objects: names.size, repaired, inconsistent };
+      return { inconsistent };
     });
   }
 

@@ -36,13 +36,13 @@ export interface LoadedPgs {
 
 /** `mapEpoch` is the epoch of the OSD's stored map. */
 export async function loadLocalPgs(
-  store: Pick<ObjectStore, "scanRowsLenient" | "commit">,
+  store: Pick<ObjectStore, "scanRows" | "commit">,
   mapEpoch: Epoch,
   nowMs: number,
 ): Promise<LoadedPgs> {
   const localPgs: LocalPg[] = [];
   const damagedPgs: LocalPg[] = [];
-  for await (const loader of groupByPg(store.scanRowsLenient(ALL_PG_KEYS))) {
+  for await (const loader of groupByPg(store.scanRows(ALL_PG_KEYS))) {
     let local = loader.finish(nowMs);
     if (local === undefined) {
       local = new LocalPg(loader.pg);

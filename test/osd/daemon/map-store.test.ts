@@ -100,9 +100,10 @@ test("loadMap tolerates a corrupt incremental only if the checkpoint covers it",
   const store = await createMemoryObjectStore();
   const map = startMap();
   await persist(store, [{ map, record: undefined }], 1);
+  const scanRows = store.scanRows.bind(store);
   const corruptEpoch = (epoch: number) =>
-    vi.spyOn(store, "scanRowsLenient").mockImplementation(async function* (range) {
-      yield* store.scanRows(range);
+    vi.spyOn(store, "scanRows").mockImplementation(async function* (range) {
+      yield* scanRows(range);
       yield [Uint8Array.of(0x6d, 1, 0, 0, 0, 0, 0, 0, 0, epoch), undefined];
     });
   corruptEpoch(map.epoch);

@@ -95,7 +95,8 @@ describe("R4: everything read from disk is verified", () => {
     const found: string[] = [];
     const read = async (): Promise<void> => {
       const store = await machine.startOpen();
-      for await (const [key] of store.scanRows({ gte: utf8("1") })) found.push(decodeUtf8(key));
+      for await (const [key, value] of store.scanRows({ gte: utf8("1") }))
+        found.push(value === undefined ? "corrupt" : decodeUtf8(key));
     };
     const outcome = await machine.waitFor(read().catch((error: unknown) => error));
     return isClusterError(outcome) ? outcome.code : found.join(" ");

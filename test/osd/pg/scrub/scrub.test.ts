@@ -8,7 +8,7 @@ import { buildScrubMap, compareCopies, scrubObject } from "../../../../osd/pg/sc
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { createMemoryObjectStore } from "../../store/memory-object-store.ts";
 import { hashOf, v } from "../entries.ts";
-import { PgCluster, pgStatus, type ThreeOsds } from "../pg-cluster.ts";
+import { PgCluster, pgStatus, primaryPg, type ThreeOsds } from "../pg-cluster.ts";
 import {
   changeOf,
   corruptStore,
@@ -31,11 +31,16 @@ async function tamper(cluster: PgCluster, osd: OsdId, name: string, data: string
 }
 
 async function scrub(cluster: PgCluster, command: PgCommand) {
-  const { primary } = cluster;
-  const before = primary?.scrubScheduler?.lastResult;
+  const countRepairs = () =>
+    cluster.acting.reduce((sum, osd) => sum + cluster.osd(osd).repairs.count, 0);
+  const before = countRepairs();
   await cluster.runCommand(command);
-  await cluster.until("a scrub", () => primary?.scrubScheduler?.lastResult !== before);
-  return primary?.scrubScheduler?.lastResult;
+  await cluster.until("a scrub", () => cluster.primary?.scrubScheduler?.isRequested === false);
+  return {
+    repaired: countRepairs() - before,
+    inconsistent: primaryPg(cluster).local.damage.scrubErrors.listed,
+    inconsistentCount: pgStatus(cluster).scrubErrors,
+  };
 }
 
 test("a scrub map fits in a message even with many long names", async () => {
@@ -49,14 +54,13 @@ test("a scrub map fits in a message even with many long names", async () => {
 });
 
 describe("a scrub", () => {
-  test("finds no errors in equal copies", async () => {
+  test("compares every object", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
     for (let index = 0; index < 40; index++) await cluster.put(`o${index}`, "one");
-    expect(await scrub(cluster, "deep-scrub")).toMatchObject({
-      objects: 40,
-      repaired: 0,
-      inconsistentCount: 0,
-    });
+    expect(await scrub(cluster, "deep-scrub")).toMatchObject({ repaired: 0, inconsistentCount: 0 });
+    const [first] = cluster.acting as ThreeOsds;
+    for (let index = 0; index < 40; index++) await tamper(cluster, first, `o${index}`, "bad");
+    expect(await scrub(cluster, "deep-scrub-no-repair")).toMatchObject({ inconsistentCount: 40 });
   });
 
   test("repairs a copy that differs from the majority, even on the primary", async () => {
@@ -108,7 +112,7 @@ describe("a scrub", () => {
     await cluster.put("a", "one");
     await tamper(cluster, second, "a", "bad");
     const found = await scrub(cluster, "deep-scrub");
-    expect(found?.inconsistent.map(({ object }) => object)).toEqual(["a"]);
+    expect(found.inconsistent.map(({ object }) => object)).toEqual(["a"]);
     expect(pgStatus(cluster).states).toContain("inconsistent");
     expect(await scrub(cluster, "repair")).toMatchObject({ repaired: 1, inconsistentCount: 0 });
     expect(await cluster.copiesOf("a", [first, second])).toEqual(["one", "one"]);

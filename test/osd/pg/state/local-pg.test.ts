@@ -257,7 +257,7 @@ test("keys sort with the info first and the log entries in order", () => {
 });
 
 async function loadIntactPgs(store: MemoryStore, nowMs: number): Promise<readonly LocalPg[]> {
-  const scanRowsLenient = () => store.iterate(ALL_PG_KEYS);
+  const scanRows = () => store.iterate(ALL_PG_KEYS);
   const commit = () => expect.unreachable("a PG was found damaged");
-  return (await loadLocalPgs({ scanRowsLenient, commit }, epoch(1), nowMs)).localPgs;
+  return (await loadLocalPgs({ scanRows, commit }, epoch(1), nowMs)).localPgs;
 }
