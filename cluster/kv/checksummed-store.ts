@@ -179,7 +179,7 @@ export async function verifyBatchMarkers(inner: KvStore): Promise<string | undef
   const rows: KeyValue[] = [];
   for await (const [key, stored] of inner.iterate({ lt: MARKERS_END })) {
     const value = verifyChecksum(key, stored);
-    if (value === undefined) return `checksum mismatch for key ${formatKey(key)}`;
+    if (value === undefined) return "recent writes are damaged or lost";
     rows.push([key, value]);
   }
   return checkBatchMarkers(rows).problem;
@@ -205,7 +205,7 @@ function verifyOrThrow(
 ): Uint8Array {
   const value = verifyChecksum(key, stored);
   if (value === undefined)
-    throw corruptionError(`checksum mismatch for key ${formatKey(key)}`, options);
+    throw corruptionError(`metadata record ${formatKey(key)} is damaged on disk`, options);
   return value;
 }
 

@@ -98,15 +98,10 @@ export class WitnessedStore implements KvStore {
 
   /** Replaces all witnesses, which accepts the records as they are. */
   static async build(records: KvStore, witnesses: KvStore): Promise<WitnessedStore> {
-    const rewrite = async (source: KvStore, toWrite: (entry: KeyValue) => Write) => {
-      for (let gt: Value = REDO_KEY; gt !== undefined; ) {
-        const page: KeyValue[] = await source.getRange({ gt, limit: RECORDS_PER_BUILD_BATCH });
-        if (page.length > 0) await witnesses.batch(page.map(toWrite), DURABLE);
-        gt = page.at(-1)?.[0];
-      }
-    };
-    await rewrite(witnesses, ([key]) => ({ type: "delete", key }));
-    await rewrite(records, ([key, value]) => toWitness({ type: "put", key, value }));
+    await rewriteWitnesses(witnesses, witnesses, ([key]) => [{ type: "delete", key }]);
+    await rewriteWitnesses(records, witnesses, ([key, value]) => [
+      toWitness({ type: "put", key, value }),
+    ]);
     await writeWitnesses(witnesses, { sequence: 0, writes: [] });
     const store = new WitnessedStore(records, witnesses, 0);
     // From the first redo record on, missing witnesses are an error.
@@ -184,6 +179,32 @@ export async function openWitnessedStore(
   if (inner === undefined)
     throw corruptionError("the witness database is missing or damaged", options);
   return openChecksummedStore(inner, options);
+}
+
+/**
+ * Accepts every record whose own checksum verifies, although it may be stale or resurfaced. An intact
+ * witness without a record is kept, so a lost record still reads as corrupt.
+ */
+export async function trustRecords(records: KvStore, witnesses: KvStore): Promise<void> {
+  await rewriteWitnesses(witnesses, witnesses, ([key, witness]) =>
+    verifyChecksum(key, witness) ? [] : [{ type: "delete", key }],
+  );
+  await rewriteWitnesses(records, witnesses, ([key, value]) =>
+    verifyChecksum(key, value) ? [toWitness({ type: "put", key, value })] : [],
+  );
+}
+
+async function rewriteWitnesses(
+  source: KvStore,
+  witnesses: KvStore,
+  toWrites: (entry: KeyValue) => Write[],
+): Promise<void> {
+  for (let gt: Value = REDO_KEY; gt !== undefined; ) {
+    const page: KeyValue[] = await source.getRange({ gt, limit: RECORDS_PER_BUILD_BATCH });
+    const writes = page.flatMap(toWrites);
+    if (writes.length > 0) await witnesses.batch(writes, DURABLE);
+    gt = page.at(-1)?.[0];
+  }
 }
 
 async function* mergeScans(

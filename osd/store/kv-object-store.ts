@@ -66,7 +66,7 @@ const DEFAULT_CACHE_BYTES = 32 << 20;
  * save event loop turns, during which a scrub or recovery blocks writes to the object.
  */
 const EXTENT_GROUP = { firstCount: 8, maxCount: 128, bytes: 2 << 20 } as const;
-const REMEDY = "recover this OSD from its peers";
+const REMEDY = "stop the OSD and run kelp osd fsck";
 /** Sequencer for the removal of abandoned temporary objects. */
 const DISCARD_SEQUENCER = "discarded temporary objects";
 

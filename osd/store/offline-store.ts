@@ -20,7 +20,7 @@ import { join, resolve } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
 import { readDatabaseFiles } from "../../cluster/kv/level-manifest.ts";
-import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
+import { trustRecords, WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import { type Finding, type FsckProgress, fsck } from "./fsck.ts";
 import {
   closeLevelStores,
@@ -64,6 +64,8 @@ export async function openStoreCopy({ directory, blobStore }: StoreLocation): Pr
 export interface DirectoryFsckOptions extends StoreLocation {
   /** Works on the store itself, to repair its tables and delete orphans. */
   readonly shouldRepair?: boolean;
+  /** Accepts metadata records that are intact but disagree with their witnesses. */
+  readonly trustMetadata?: boolean | undefined;
   readonly onProgress?: (progress: FsckProgress, totalBytes: number) => void;
 }
 
@@ -85,6 +87,10 @@ export async function* fsckDirectory(options: DirectoryFsckOptions): AsyncGenera
       await countRepair(directory);
       await WitnessedStore.build(stores.meta, stores.witness);
       onRepair("the witness database is missing or damaged");
+    } else if (options.trustMetadata) {
+      await countRepair(directory);
+      await trustRecords(stores.meta, stores.witness);
+      onRepair("the witness database is assumed to be damaged");
     }
     const deletesOrphans = shouldRepair && fileFindings.length === 0;
     yield* fileFindings.splice(0);

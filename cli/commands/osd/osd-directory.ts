@@ -40,6 +40,7 @@ interface MkfsFlags extends ControllerFlags {
 interface FsckFlags extends OutputFlags {
   readonly dir: string;
   readonly repair?: boolean;
+  readonly trustMetadata?: boolean;
 }
 
 interface ExtractFlags extends OutputFlags {
@@ -68,6 +69,10 @@ export function registerOsdDirectory(osd: Command): void {
     )
     .requiredOption("--dir <path>", "OSD data directory")
     .option("--repair", "repair damaged tables, and delete data that no record can reference")
+    .option(
+      "--trust-metadata",
+      "accept records that pass their checksum but may be outdated; only for data with no other copy",
+    )
     .option("--json", "print one JSON line per finding, then a summary line")
     .action(runFsck);
   osd
@@ -144,11 +149,16 @@ async function createOsd(
   }
 }
 
-async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promise<void> {
+async function runFsck({
+  dir,
+  json,
+  repair: repairs = false,
+  trustMetadata,
+}: FsckFlags): Promise<void> {
   const { osd, blobStore } = (await readIdentity(dir)) ?? {};
   if (osd === undefined)
     throw new CommandError(EXIT_CODE.failure, `${dir} is not an OSD data directory`);
-  const store = { directory: storeDirectory(dir), blobStore };
+  const store = { directory: storeDirectory(dir), blobStore, trustMetadata };
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {
     let totals: FsckProgress = { objects: 0, bytes: 0 };
@@ -180,4 +190,5 @@ async function runFsck({ dir, json, repair: repairs = false }: FsckFlags): Promi
 
 const CORRUPTION_ADVICE =
   "found the corruption listed above. A running OSD repairs objects from its " +
-  "replicas; if the store itself is corrupt, replace the OSD";
+  "replicas; if the store itself is corrupt, replace the OSD. If it holds the only copy " +
+  "of its data, see first whether --trust-metadata leaves less corruption";

@@ -174,7 +174,8 @@ export function registerPgPrimaryCommands(pg: Command): void {
       requireConfirmation(
         flags,
         `this permanently discards the latest writes to ${objects} ` +
-          `of PG ${name}; run "kelp check --pg ${name}" to list the affected data`,
+          `of PG ${name}; run "kelp check --pg ${name}" to list the affected data. ` +
+          "If the pool has one replica, first stop its OSD and run kelp osd fsck, which may save them",
       );
       if (isLogLost || count > 0) {
         await withController(flags, (session) =>

@@ -7,7 +7,7 @@ import {
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { appendChecksum } from "../../../cluster/kv/row-checksum.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
-import { openWitnessedStore } from "../../../cluster/kv/witnessed-store.ts";
+import { openWitnessedStore, trustRecords } from "../../../cluster/kv/witnessed-store.ts";
 import { kvStoreSuite } from "../../conformance/kv-store-suite.ts";
 
 const OPTIONS = { name: "a store", remedy: "replace it" };
@@ -74,6 +74,14 @@ test.each([
   expect(await store.getRange({ limit: 1 })).toHaveLength(1);
   await store.batch([put("c", "2"), remove("d"), put("e", "3")], DURABLE);
   expect(await scan()).toBe("a=1 c=2 e=3");
+});
+
+test("trusting the records heals damaged witnesses, but does not hide a lost record", async () => {
+  await witnesses.batch([remove("a"), put("b", "garbage"), stored("c", "outdated")]);
+  await records.batch([remove("e"), put("f", "garbage")]);
+  await trustRecords(records, witnesses);
+  expect(await scan(await open())).toBe("a=1 c=2 e=?");
+  expect(await store.getRange({ limit: 2 })).toHaveLength(2);
 });
 
 /** Starts a batch that reaches the records, but never the witnesses. */

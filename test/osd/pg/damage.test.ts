@@ -3,9 +3,10 @@ import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
+import { trustRecords } from "../../../cluster/kv/witnessed-store.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
 import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
-import { callerKey } from "../../../osd/store/meta-keys.ts";
+import { callerKey, kindRange } from "../../../osd/store/meta-keys.ts";
 import { positionsOfPg } from "../../../osd/store/position.ts";
 import { v } from "./entries.ts";
 import {
@@ -404,6 +405,22 @@ test.each([0, 2])(
     expect(cluster.osd(damaged).repairs.count).toBe(2);
   },
 );
+
+test.each([true, false])("the only copy survives lost witnesses (logged: %s)", async (isLogged) => {
+  const { cluster, osds } = await start({ size: 1, isLogged });
+  const { meta, witness } = assertDefined(cluster.disks.get(osds[0]), "a disk");
+  await cluster.flushJournal(osds[0]);
+  const heads = await witness.getRange(kindRange("o"));
+  await cluster.waitFor(witness.batch(heads.map(([key]) => ({ type: "delete", key }))));
+  await restart(cluster, osds);
+  expect(await cluster.get("a")).toBe("UNFOUND");
+  cluster.stop(osds[0]);
+  await cluster.waitFor(trustRecords(meta, witness));
+  await restart(cluster, osds);
+  await cluster.runCommand("revert-unfound");
+  expect(await cluster.get("a")).toBe("one");
+  await untilHealthy(cluster);
+});
 
 test("recovery repairs a replica that it found corrupt while pulling", async () => {
   const { cluster, osds } = await start();

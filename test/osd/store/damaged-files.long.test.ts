@@ -57,9 +57,9 @@ async function expectAfterStart(intact: number, repairs: number): Promise<void> 
   await store.close();
 }
 
-async function runFsck(shouldRepair = false): Promise<Finding["kind"][]> {
+async function runFsck(shouldRepair = false, trustMetadata = false): Promise<Finding["kind"][]> {
   const kinds: Finding["kind"][] = [];
-  for await (const { kind } of fsckDirectory({ directory, blobStore, shouldRepair }))
+  for await (const { kind } of fsckDirectory({ directory, blobStore, shouldRepair, trustMetadata }))
     kinds.push(kind);
   return kinds;
 }
@@ -104,6 +104,20 @@ describe("offline readers", () => {
     await rm(join(directory, "witness"), { recursive: true });
     await expectRejection(open(), "STORE_CORRUPT");
     expect(await runFsck(true)).toEqual(["store"]);
+    await expectAfterStart(4, 1);
+  });
+
+  test("fsck accepts records that have lost their witnesses only on request", async () => {
+    const witness = await openLevelStore({ directory: join(directory, "witness") });
+    const lost = await witness.getRange({ gt: Uint8Array.of(0) });
+    await witness.batch(
+      lost.map(([key]) => ({ type: "delete", key })),
+      { durable: true },
+    );
+    await witness.close();
+    expect(await runFsck(false, true)).toEqual(["store"]);
+    expect(await runFsck(true)).toContain("object");
+    expect([await runFsck(true, true), await runFsck()]).toEqual([["store"], []]);
     await expectAfterStart(4, 1);
   });
 

@@ -80,7 +80,7 @@ describe("a corrupt value", () => {
     ["from bit rot on disk", { bitRotChance: 1 }],
   ])("%s is rejected", async (_, faults) => {
     expect(await read(faults)).toBe(
-      'STORE_CORRUPT: the store: checksum mismatch for key "a"; rejoin',
+      'STORE_CORRUPT: the store: metadata record "a" is damaged on disk; rejoin',
     );
     expect(await read({})).toBe("value of a");
   });
