@@ -55,6 +55,8 @@ const pgStat = record({
   transfers: list(transfer, { max: 2 * MAX_OSDS_PER_PG }),
   /** The current and past members of a PG that is waiting for OSDs. Absent if there are too many. */
   holders: optional(osdList),
+  /** In an unverified PG, the members of the acting set whose copies need a deep scrub. */
+  unverified: optional(osdList),
 });
 export type PgStat = TypeOf<typeof pgStat>;
 

@@ -12,7 +12,7 @@ import type { ScrubbedObject } from "../message/peer-messages.ts";
 import type { PgPeer } from "../pg/backend/pg-peer.ts";
 import type { Primary } from "../pg/primary.ts";
 import type { LocalPg } from "../pg/state/local-pg.ts";
-import { countScrubErrors } from "../pg/state/pg-damage.ts";
+import { countScrubErrors, isUnverified } from "../pg/state/pg-damage.ts";
 import { positionsOfPg } from "../store/position.ts";
 
 export interface PrimaryPg {
@@ -40,7 +40,15 @@ export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
     scrubErrors: countScrubErrors(local.damage.scrubErrors),
     transfers: listTransfers(pg),
     holders: listHolders(pg),
+    unverified: listUnverified(pg),
   };
+}
+
+function listUnverified({ local, primary }: PrimaryPg): PgStat["unverified"] {
+  if (!primary.scrubScheduler?.hasUnverifiedCopy) return undefined;
+  return membersOf(primary.interval.mapping.acting).filter((osd) =>
+    isUnverified((primary.peers.find((peer) => peer.osd === osd) ?? local).damage),
+  );
 }
 
 function listHolders({ local, primary }: PrimaryPg): PgStat["holders"] {

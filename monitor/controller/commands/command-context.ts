@@ -19,6 +19,8 @@ export interface PgReport {
   readonly lastClean?: Epoch;
   /** The OSDs that may have data of a waiting PG, if known. */
   readonly holders?: readonly OsdId[] | undefined;
+  /** The OSDs whose copies of an unverified PG may be damaged. */
+  readonly unverified?: readonly OsdId[] | undefined;
 }
 
 export interface PgReports {

@@ -109,7 +109,11 @@ export function findStopRisk(
   if (unhealthy.length > 0) {
     return `${pgNames(unhealthy)} ${isOrAre(unhealthy.length)} already degraded or inactive`;
   }
-  const unverified = affected.filter(({ state }) => isInState(state, "unverified"));
+  // The damaged OSD itself may stop, so that its disk can be replaced.
+  const unverified = affected.filter(
+    (report) =>
+      isInState(report.state, "unverified") && !report.unverified?.every((osd) => targets.has(osd)),
+  );
   if (unverified.length > 0) {
     return `${pgNames(unverified)} may have a damaged replica; wait for the deep scrub to finish`;
   }

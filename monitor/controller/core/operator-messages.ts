@@ -150,7 +150,17 @@ function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generato
     const page = listPgPage(pgs, pipeline.published, request, nowMs);
     for (const { pg, state, up, acting, reportEpoch, lastClean } of page.rows) {
       const holders = pgs.pools.get(pg.pool)?.holders.get(pg.seed);
-      yield { pg, state, up, acting, epoch: reportEpoch, lastClean, holders } as PgReport;
+      const unverified = pgs.pools.get(pg.pool)?.unverified.get(pg.seed);
+      yield {
+        pg,
+        state,
+        up,
+        acting,
+        epoch: reportEpoch,
+        lastClean,
+        holders,
+        unverified,
+      } as PgReport;
     }
     after = page.next;
   } while (after !== undefined);

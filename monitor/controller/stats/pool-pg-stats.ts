@@ -59,6 +59,8 @@ export interface PoolPgStats {
   readonly transfers: Map<number, readonly Transfer[]>;
   /** `PgStat.holders` by seed. */
   readonly holders: Map<number, readonly OsdId[]>;
+  /** `PgStat.unverified` by seed. */
+  readonly unverified: Map<number, readonly OsdId[]>;
   /** PGs per state. Zero counts are removed. */
   readonly counts: Map<PgState, number>;
   readonly sums: PgSums;
@@ -95,6 +97,7 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
     stuckSinceMs: recordOf(STUCK_STATES, since),
     transfers: new Map(),
     holders: new Map(),
+    unverified: new Map(),
     counts: new Map(pgNum === 0 ? [] : [[UNKNOWN, pgNum]]),
     sums: recordOf(SUMMED_FIELDS, () => 0),
     reportedCount: 0,
@@ -104,13 +107,14 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
 /** Returns the statistics after a split. The children are unknown until they are reported. */
 export function growPoolPgStats(old: PoolPgStats, pgNum: number, nowMs: number): PoolPgStats {
   assert(pgNum > old.pgNum, "pg_num must not decrease");
-  const { pool, transfers, holders, sums, reportedCount } = old;
+  const { pool, transfers, holders, unverified, sums, reportedCount } = old;
   const counts = new Map(old.counts);
   counts.set(UNKNOWN, (counts.get(UNKNOWN) ?? 0) + pgNum - old.pgNum);
   const grown = {
     ...createPoolPgStats(pool, pgNum, nowMs),
     transfers,
     holders,
+    unverified,
     counts,
     sums,
     reportedCount,
@@ -170,6 +174,8 @@ export function updatePg(
   else stats.transfers.delete(seed);
   if (stat.holders !== undefined) stats.holders.set(seed, stat.holders);
   else stats.holders.delete(seed);
+  if (stat.unverified !== undefined) stats.unverified.set(seed, stat.unverified);
+  else stats.unverified.delete(seed);
   stats.reportedStates[seed] = stat.state;
   setState(stats, seed, stat.state, nowMs);
 }

@@ -398,6 +398,7 @@ test.each([0, 2])(
     for (let round = 0; round < 2; round++) await restart(cluster, osds);
     await scrub(cluster, "scrub");
     expect(pgStatus(cluster).states).toContain("unverified");
+    expect(pgStatus(cluster).unverified).toEqual([damaged]);
     cluster.publish((map) => ({ ...map, flags: new Set() }));
     await untilHealthy(cluster);
     expect(await cluster.dataOn(damaged, "a")).toBe(LARGE);

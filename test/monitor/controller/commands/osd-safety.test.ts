@@ -136,6 +136,14 @@ describe("osd ok-to-stop", () => {
     expect(runCheck("osdOkToStop", MAP, acting.slice(0, 1), reports)).toContain("PG 1.0");
   });
 
+  test("allows only the damaged OSD of an unverified PG to stop", () => {
+    const [first, ...rest] = cleanReports(MAP) as [PgReport, ...PgReport[]];
+    const unverified = first.acting.slice(0, 1);
+    const reports = [{ ...first, state: state("active", "unverified"), unverified }, ...rest];
+    expect(runCheck("osdOkToStop", MAP, unverified, reports)).not.toContain("PG 1.0");
+    expect(runCheck("osdOkToStop", MAP, first.acting.slice(1, 2), reports)).toContain("PG 1.0");
+  });
+
   test("ignores the state of PGs on other OSDs", () => {
     const [{ acting }] = cleanReports(MAP) as [PgReport];
     const free = [...MAP.osds.keys()].find((id) => !acting.includes(id)) as OsdId;
