@@ -160,7 +160,7 @@ test("verifyBatchMarkers reports the problems that would fail an open", async ()
   await inner.batch([{ type: "delete", key: missing }]);
   expect(await verifyBatchMarkers(inner)).toContain("a synced batch is missing");
   await inner.batch([{ type: "put", key: corrupted, value: utf8("corrupt") }]);
-  expect(await verifyBatchMarkers(inner)).toContain("checksum mismatch");
+  expect(await verifyBatchMarkers(inner)).toContain("damaged");
 });
 
 const anyBytes = fc.uint8Array({ maxLength: 40 });

@@ -139,7 +139,7 @@ describe("osd ok-to-stop", () => {
   test("allows only the damaged OSD of an unverified PG to stop", () => {
     const [first, ...rest] = cleanReports(MAP) as [PgReport, ...PgReport[]];
     const unverified = first.acting.slice(0, 1);
-    const reports = [{ ...first, state: state("active", "unverified"), unverified }, ...rest];
+    const reports = [{ ...first, ...state("active", "unverified"), unverified }, ...rest];
     expect(runCheck("osdOkToStop", MAP, unverified, reports)).not.toContain("PG 1.0");
     expect(runCheck("osdOkToStop", MAP, first.acting.slice(1, 2), reports)).toContain("PG 1.0");
   });
