@@ -47,7 +47,9 @@ export function changeOf(
 }
 
 export function patternOf(size: number, seed: number): Uint8Array {
-  return Uint8Array.from({ length: size }, (_, index) => (index * 31 + (index >> 8) + seed) & 0xff);
+  const bytes = new Uint8Array(size);
+  for (let index = 0; index < size; index++) bytes[index] = index * 31 + (index >> 8) + seed;
+  return bytes;
 }
 
 type TestBody = (store: ObjectStore, harness: ObjectStoreHarness) => Promise<void>;

@@ -10,7 +10,8 @@ describe.each([true, false])("a LevelDB table (compressed: %s)", (compression) =
   let files: LevelFiles;
   let table: Uint8Array;
   beforeAll(async () => {
-    files = await LevelFiles.create(500, { compression });
+    // Enough for three data blocks. The time of the bit flip tests is quadratic in this number.
+    files = await LevelFiles.create(170, { compression });
     table = await files.largestTable();
   });
   afterAll(() => files.remove());
