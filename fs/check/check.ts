@@ -25,7 +25,7 @@ function describeFault(object: string, fault: FaultyExtent["fault"]): Problem {
 
 function describeMetadataFault(object: string, fault: Fault): Problem {
   if (fault !== "unfound") return describeFault(object, fault);
-  const message = `${object} is unfound; run kelp pg give-up-unfound before a repair`;
+  const message = `${object} is unfound; before a repair, run kelp pg give-up-unfound on the PG that kelp health names`;
   return { state: "damaged", message, isRepairBlocked: true };
 }
 

@@ -49,7 +49,7 @@ export function startScan(
     if (address.pool !== pools.index) throw new ServiceError("DATA_DAMAGED", message);
     throw new CorruptIndexError(
       "DATA_DAMAGED",
-      `${message}; run kelp pg give-up-unfound before a repair`,
+      `${message}; before a repair, run kelp pg give-up-unfound on the PG that kelp health names`,
     );
   };
   return {
