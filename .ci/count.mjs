@@ -14,6 +14,7 @@ import { join, relative } from "node:path";
 const OUTCOMES = { passed: "passed", skipped: "skipped", todo: "skipped" };
 /** The exit status of timeout(1). */
 const TIMED_OUT = "124";
+const MAX_MESSAGE_LENGTH = 2_000;
 
 function readReport(path) {
   try {
@@ -26,11 +27,12 @@ function readReport(path) {
 /** A file that failed without a failed test did not load, or failed in a hook. */
 function listFileResults(file) {
   const path = relative(".", file.name);
-  const results = file.assertionResults.map(({ status, fullName }) => ({
+  const results = file.assertionResults.map(({ status, fullName, failureMessages }) => ({
     outcome: OUTCOMES[status] ?? "failed",
     name: `${path} > ${fullName}`,
+    message: failureMessages?.[0],
   }));
-  return file.status === "passed" ? results : withFailure(results, path);
+  return file.status === "passed" ? results : withFailure(results, path, file.message);
 }
 
 function listStageResults(reportPath, status) {
@@ -46,8 +48,9 @@ function listStageResults(reportPath, status) {
   return problem === undefined ? results : withFailure(results, problem);
 }
 
-function withFailure(results, name) {
-  return select(results, "failed").length > 0 ? results : [...results, { outcome: "failed", name }];
+function withFailure(results, name, message) {
+  if (select(results, "failed").length > 0) return results;
+  return [...results, { outcome: "failed", name, message }];
 }
 
 function select(results, outcome) {
@@ -63,6 +66,9 @@ for (const line of readFileSync(join(directory, "stages"), "utf8").trim().split(
   const failures = select(results, "failed");
   print(`${stage.padEnd(14)}${seconds.padStart(5)} s  ${failures.length > 0 ? "FAILED" : "ok"}`);
   for (const { name } of failures) print(`    ${name}`);
+  // The stage's own output is far above the summary.
+  const message = failures[0]?.message?.slice(0, MAX_MESSAGE_LENGTH);
+  if (message) print(message.replace(/^/gm, "    | "));
   all.push(...results);
 }
 print(

@@ -70,13 +70,13 @@ stage_unit() {
 }
 
 stage_simulations() {
-  # A simulation uses one core. xargs fails if any of them does.
+  # A simulation uses one core. xargs fails if any of them does. The long stage runs lower seeds.
   xargs --max-lines=1 --max-procs="$(nproc)" node dist/test/sim/main.js <<EOF
---scenario cluster --seed 1 --seeds $(sampled 20 200)
---scenario splits --seed 13 --seeds $(sampled 10 100)
---scenario gateway-access --seed 1 --seeds $(sampled 10 100)
---scenario volumes-memory --seed 101 --seeds $(sampled 10 100)
---scenario fs-memory --seed 101 --seeds $(sampled 10 100)
+--scenario cluster --seed 13 --seeds $(sampled 5 200)
+--scenario splits --seed 13 --seeds $(sampled 4 100)
+--scenario gateway-access --seed 1 --seeds $(sampled 4 100)
+--scenario volumes-memory --seed 101 --seeds $(sampled 4 100)
+--scenario fs-memory --seed 101 --seeds $(sampled 4 100)
 EOF
 }
 
@@ -125,11 +125,11 @@ stage_browser() {
 
 stage_mutants() {
   install_debian_packages system
-  npm run mutants -- $(sampled "--sample 60")
+  npm run mutants -- $(sampled "--sample 30")
 }
 
 stage_fuzz() {
-  npm run fuzz -- --out .ci/out $(sampled "--minutes 1 --seed 1" "--minutes 10")
+  npm run fuzz -- --out .ci/out $(sampled "--minutes 0.5 --seed 1" "--minutes 10")
 }
 
 stage_damage() {

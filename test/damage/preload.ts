@@ -2,6 +2,7 @@
  * Preloaded into the damaged OSD, whose store is too small to need maintenance. SIGWINCH runs the
  * deferred deletes and writes the memtables to tables. SIGUSR2 also compacts every database.
  */
+import { setFlagsFromString } from "node:v8";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { END_KEY, LevelStore } from "../../cluster/kv/level-store.ts";
 import { KvObjectStore } from "../../osd/store/kv-object-store.ts";
@@ -16,6 +17,9 @@ function collectInstances<T extends object>(prototype: T, method: keyof T): Read
   });
   return instances;
 }
+
+// The process lives for seconds, which is too short to repay the optimizing compiler.
+setFlagsFromString("--no-opt");
 
 const stores = collectInstances(KvObjectStore.prototype, "commit");
 const databases = collectInstances(LevelStore.prototype, "batch");

@@ -252,6 +252,8 @@ function describeChart(directory: string): void {
     await expect(kelp(osd0, "user ls")).rejects.toThrow(/osd credential "osds"/);
     expect(await containers.podman("exec", osd0, "ls", "/etc/kelp/key")).toBe("");
     await checkVolume(admin, pods.endpointOf("kelp-nbd"), "kelp-nbd.full", directory);
+    await kelp(admin, "check");
+    await kelp(admin, "check --repair");
 
     // An upgrade keeps the key.
     const { data: key } = pods.find("Secret", "kelp-key");

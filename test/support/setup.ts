@@ -8,3 +8,6 @@ import { configureGlobal } from "fast-check";
 const { KELP_PROPERTY_SEED: seed } = process.env;
 
 configureGlobal({ interruptAfterTimeLimit: 20_000, ...(seed && { seed: Number(seed) }) });
+
+// Every child process would parse this file at startup, which takes longer than starting Node itself.
+Reflect.deleteProperty(process.env, "NODE_EXTRA_CA_CERTS");

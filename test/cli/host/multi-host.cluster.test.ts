@@ -7,14 +7,13 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { useCleanup } from "../../support/cleanup.ts";
 import { checkNamespaceSupport, NetHosts } from "../../support/cluster/net-hosts.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
+import { DEFAULT_TIMEOUT_MS, waitFor } from "../../support/cluster/wait.ts";
 import { copyBuild, NEXT_RELEASE, patchToNextBuild } from "../../support/next-build.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 import { S3Load } from "./s3-load.ts";
 
 const TIMEOUT_MS = 900_000;
-const HEALTHY_WITHIN_MS = 60_000;
 const skipReason = checkNamespaceSupport();
 const root = useTemporaryDirectory(beforeEach);
 const onCleanup = useCleanup();
@@ -93,27 +92,26 @@ class Guide {
   }
 }
 
-async function timed(label: string, work: () => Promise<unknown>): Promise<number> {
+/** Only prints the time, which depends on the test files that run beside this one. */
+async function timed(label: string, work: () => Promise<unknown>): Promise<void> {
   const startMs = performance.now();
   await work();
   const tookMs = performance.now() - startMs;
   process.stdout.write(`multi-host: ${label}: ${(tookMs / 1_000).toFixed(1)} s\n`);
-  return tookMs;
 }
 
 async function formCluster(guide: Guide): Promise<S3Load> {
   let banner = "";
-  const tookMs = await timed("three hosts to HEALTH_OK", async () => {
+  await timed("three hosts to HEALTH_OK", async () => {
     banner = await guide.follow("Create the cluster");
     // The host agent publishes this warning in the background, possibly after bootstrap returns.
     const readHealth = async () => (await guide.host(1).try("kelp health --detail")).out;
     await expect
-      .poll(readHealth, { timeout: HEALTHY_WITHIN_MS })
+      .poll(readHealth, { timeout: DEFAULT_TIMEOUT_MS })
       .toContain("S3 data has 1 replica; join 2 more hosts with disks");
     await guide.follow("Join two more hosts");
     await guide.waitForHealth();
   });
-  expect(tookMs).toBeLessThan(HEALTHY_WITHIN_MS);
   expect(await guide.follow("Use the cluster")).toContain("3 of 3 in quorum");
   expect(await guide.host(1).run("kelp pool get gateway.data size")).toMatch(/\b3\b/);
   await guide.expectRefusal(1, "kelp host rm host3", /too few hosts/);
