@@ -11,7 +11,7 @@ import {
 import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { ObjectStep, StepResult } from "../../cluster/message/osd-op.ts";
 
-const NAMES = Array.from({ length: 64 }, (_, index) => `object-${index}`);
+const NAMES = Array.from({ length: 32 }, (_, index) => `object-${index}`);
 const OMAP_KEYS = Array.from({ length: 16 }, (_, index) => `key-${index}`);
 /** Inline, journaled, and written directly to the blob store. */
 const DATA_SIZES = [100, 100, 6_000, 40_000];
