@@ -38,6 +38,11 @@ const TRANSIENT_CODES: ReadonlySet<ClusterErrorCode> = new Set([
   "OVERLOADED",
   "TIMEOUT",
   "UNREACHABLE",
+  // These concern one OSD's disk and not the object. That OSD exits, and a replica takes over.
+  "STORE_CLOSED",
+  "STORE_CORRUPT",
+  "STORE_FAILED",
+  "STORE_FULL",
 ]);
 
 /** Read-only steps, which can fail fast even if an earlier attempt may have executed. */

@@ -190,16 +190,25 @@ describe("an operation", () => {
     expect(outcomes).toEqual([expect.stringContaining("was lost; read it again")]);
   });
 
+  test.each(["STORE_CORRUPT", "STORE_FAILED"] as const)("is resent after an OSD's %s", (code) => {
+    const operation = sendFirst();
+    objecter.onError(operation, 1, new ClusterError(code, "osd.1: bad block"));
+    objecter.tick(100);
+    objecter.flush();
+    expect(outcomes).toEqual([]);
+    expect(operation.attempt).toBe(2);
+  });
+
   test("fails on a permanent error or an unexpected response", () => {
     const operation = sendFirst();
-    objecter.onError(operation, 1, new ClusterError("STORE_CORRUPT", "osd.1: corrupt"));
+    objecter.onError(operation, 1, new ClusterError("FORBIDDEN", "osd.1: no access"));
     const second = operate();
     objecter.flush();
     respond(second, { type: "retarget", epoch: epoch(0) });
     objecter.tick(100);
     objecter.flush();
     respond(second, { type: "objectList", objects: [], cursor: undefined });
-    expect(outcomes).toEqual(["osd.1: corrupt", "unexpected objectList response from OSD"]);
+    expect(outcomes).toEqual(["osd.1: no access", "unexpected objectList response from OSD"]);
   });
 });
 
