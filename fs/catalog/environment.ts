@@ -32,6 +32,8 @@ export interface FileSystemEnvironment extends FencingEnvironment {
   listDisconnectedOsds(): string[];
   /** Whether a new connection to the named OSD completes its handshake in time. */
   canConnect(osd: string, timeoutMs: number): Promise<boolean>;
+  /** Whether the controller and an OSD of each host respond in time. */
+  canReachCluster(timeoutMs: number): Promise<boolean>;
   randomBytes(size: number): Uint8Array;
   /** Waits until `client` has the newest map, and returns its epoch. */
   syncMap(): Promise<Epoch>;

@@ -1,6 +1,6 @@
 /** Connects the file system library and the NFS server to a cluster. */
 import { randomBytes } from "node:crypto";
-import type { PoolId } from "../../cluster/base/ids.ts";
+import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import {
   type ConnectionOptions,
@@ -17,6 +17,7 @@ import { FileSystems } from "../catalog/file-systems.ts";
 
 const POOL_DF_TTL_MS = 10_000;
 const POOL_DF_TIMEOUT_MS = 1_000;
+const MAX_PROBED_HOSTS = 32;
 
 export interface FileSystemConnectionOptions
   extends ConnectionOptions,
@@ -41,6 +42,7 @@ export class FileSystemConnection extends ServiceConnection {
       client,
       listDisconnectedOsds: () => client.listDisconnectedOsds(),
       canConnect: (osd, timeoutMs) => this.canConnect(osd, timeoutMs),
+      canReachCluster: (timeoutMs) => this.#canReachCluster(timeoutMs),
       randomBytes: options.randomBytes ?? randomBytes,
       syncMap: async () => {
         const { epoch } = await withRetries(zookeeper, async () => {
@@ -88,6 +90,18 @@ export class FileSystemConnection extends ServiceConnection {
           resolve();
         });
     });
+  }
+
+  async #canReachCluster(timeoutMs: number): Promise<boolean> {
+    const osdByHost = new Map<string, OsdId>();
+    for (const [osd, { up, host }] of this.client.map?.osds ?? []) if (up) osdByHost.set(host, osd);
+    const isReachableOrDown = async (osd: OsdId) =>
+      (await this.canConnect(`osd.${osd}`, timeoutMs)) || !this.client.map?.osds.get(osd)?.up;
+    const results = await Promise.all([
+      this.request({ type: "queryPoolDf" }, { timeoutMs }).catch(() => false),
+      ...[...osdByHost.values()].slice(0, MAX_PROBED_HOSTS).map(isReachableOrDown),
+    ]);
+    return results.every(Boolean);
   }
 }
 

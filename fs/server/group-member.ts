@@ -81,7 +81,7 @@ export class GroupMember {
       ...options,
       listCandidates: () => this.#listCandidates(),
       listDisconnected: () => this.#listDisconnectedOsds(),
-      resign: (problem) => this.#resign(problem),
+      resign: (problem, skipped) => this.#resign(problem, skipped),
     });
     const onChange = (): void => {
       this.#poller.wake();
@@ -190,14 +190,14 @@ export class GroupMember {
   }
 
   /** Does nothing unless the group has a server with another address. */
-  #resign(problem: string): void {
+  #resign(problem: string, skipped: readonly string[] = []): void {
     const { environment, endpoint } = this.#options;
     const { ownPath } = this.#election;
     this.#unhealthyPollCount = 0;
     if (ownPath === undefined || this.#listCandidates().every((each) => each.endpoint === endpoint))
       return;
     environment.log.warn(`handing over to a standby: ${problem}`);
-    this.#deleteCandidate(ownPath);
+    for (const path of [...skipped, ownPath]) this.#deleteCandidate(path);
   }
 
   #reportFailed(): void {

@@ -6,6 +6,9 @@
  *
  *   the leader lists its disconnected OSDs -> a standby lists those that it can connect to
  *     -> the leader tries them once more -> it resigns if that fails
+ *
+ * A standby lists nothing unless it also reaches the other hosts, and the controller, which it needs
+ * to fence the leader. Otherwise it may be at the other end of the same broken link.
  */
 import { Poller } from "../../cluster/base/poller.ts";
 import { encode, list, optional, str, type TypeOf } from "../../cluster/wire/codec.ts";
@@ -15,6 +18,8 @@ import type { FileSystemEnvironment } from "../catalog/environment.ts";
 
 const POLL_MS = 500;
 const CONNECT_TIMEOUT_MS = 2_000;
+/** Short, because a failed check is repeated at the next poll. */
+const STANDBY_CHECK_TIMEOUT_MS = 1_000;
 const MAX_LISTED_OSDS = 16;
 /** Minimum interval between handovers, because each server may be cut off from a different OSD. */
 const RESIGN_INTERVAL_MS = 30_000;
@@ -36,7 +41,8 @@ export interface LinkCheckOptions {
   /** Returns the group's servers, the leader first. */
   readonly listCandidates: () => readonly Candidate[];
   readonly listDisconnected: () => readonly string[];
-  readonly resign: (problem: string) => void;
+  /** `skipped` has the znodes of the standbys that precede the intended successor. */
+  readonly resign: (problem: string, skipped: readonly string[]) => void;
   readonly fail: (error: unknown) => void;
 }
 
@@ -59,12 +65,12 @@ export class LinkCheck {
     const candidates = listCandidates();
     const own = candidates.find((each) => each.name === name);
     if (own === undefined || candidates.every((each) => each.endpoint === endpoint)) return;
-    if (own !== candidates[0])
-      return await this.#publish(
-        own,
-        "reachable",
-        await this.#findReachable(candidates[0]?.disconnected ?? []),
-      );
+    if (own !== candidates[0]) {
+      const osds = await this.#findReachable(candidates[0]?.disconnected ?? []);
+      const canTakeOver =
+        osds.length > 0 && (await environment.canReachCluster(STANDBY_CHECK_TIMEOUT_MS));
+      return await this.#publish(own, "reachable", canTakeOver ? osds : []);
+    }
     await this.#publish(own, "disconnected", listDisconnected().slice(0, MAX_LISTED_OSDS));
     if (environment.clock.nowMs() - this.#resignedAtMs < RESIGN_INTERVAL_MS) return;
     const suspects = this.#listSuspects();
@@ -74,7 +80,10 @@ export class LinkCheck {
     );
     if (osd === undefined || this.poller.isStopped) return;
     this.#resignedAtMs = environment.clock.nowMs();
-    resign(`cannot connect to ${osd}, which a standby can reach`);
+    const standbys = listCandidates().slice(1);
+    const successorIndex = standbys.findIndex((each) => each.reachable?.includes(osd));
+    const skipped = standbys.slice(0, successorIndex).map(({ path }) => path);
+    resign(`cannot connect to ${osd}, which a standby can reach`, skipped);
   }
 
   #listSuspects(): string[] {

@@ -111,6 +111,7 @@ export class ServerFixture extends ClientFixture {
       findPool: () => INDEX_POOL,
       randomBytes,
       listDisconnectedOsds: () => [],
+      canReachCluster: async () => !this.disconnectedOsds.get(label)?.length,
       canConnect: async (osd) => !this.disconnectedOsds.get(label)?.some((each) => each === osd),
       syncMap: async () => epoch(1),
       ensurePools: async (_, name) => (name === undefined ? INDEX_POOL : DATA_POOL),

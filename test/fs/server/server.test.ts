@@ -129,6 +129,17 @@ describe("failover", () => {
     expect(first.member.isActive).toBe(false);
   });
 
+  test("a leader passes over a standby that is cut off from another OSD", async () => {
+    const { fixture, cluster, first, ino } = await startServing();
+    await fixture.addServer("b");
+    fixture.disconnectedOsds.set("a", [peerName("osd.1")]).set("b", [peerName("osd.2")]);
+    await fixture.advanceClock(10_000);
+    expect(first.member.isActive).toBe(true);
+    const third = await fixture.addServer("c");
+    expect(await measureTakeoverMs(fixture, third, ino)).toBeLessThan(6_000);
+    expect(cluster.blocklist.size).toBe(1);
+  });
+
   test("a leader starts reads but no changes while the journal's PG is unavailable", async () => {
     const { fixture, first } = await startServing();
     const served = await fixture.find(first);

@@ -73,6 +73,7 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
       randomBytes: (size) => randomBytes(env.prng, size),
       listDisconnectedOsds: () => [],
       canConnect: async () => true,
+      canReachCluster: async () => true,
       syncMap: async () => epoch(0),
       ensurePools: async () => DATA_POOL,
       listPools: () => [DATA_POOL],
