@@ -149,12 +149,7 @@ async function createOsd(
   }
 }
 
-async function runFsck({
-  dir,
-  json,
-  repair: repairs = false,
-  trustMetadata,
-}: FsckFlags): Promise<void> {
+async function runFsck({ dir, json, repair = false, trustMetadata }: FsckFlags): Promise<void> {
   const { osd, blobStore } = (await readIdentity(dir)) ?? {};
   if (osd === undefined)
     throw new CommandError(EXIT_CODE.failure, `${dir} is not an OSD data directory`);
@@ -172,7 +167,7 @@ async function runFsck({
       progress.show({ done: Math.min(now.bytes, total), total, label });
     };
     let count = 0;
-    for await (const finding of fsckDirectory({ ...store, shouldRepair: repairs, onProgress })) {
+    for await (const finding of fsckDirectory({ ...store, shouldRepair: repair, onProgress })) {
       if (!finding.isRepaired) count += 1;
       progress.clear();
       if (json === true) await printJson(finding);
@@ -181,7 +176,8 @@ async function runFsck({
     progress.clear();
     if (json === true) await printJson({ osd, ...totals, findings: count });
     const summary = `osd.${osd}: ${formatQuantity(totals.objects, "object")}, ${formatBytes(totals.bytes)}`;
-    if (count > 0) throw new CommandError(EXIT_CODE.failure, `${summary}; ${CORRUPTION_ADVICE}`);
+    const advice = trustMetadata && !repair ? TRUST_PREVIEW_ADVICE : CORRUPTION_ADVICE;
+    if (count > 0) throw new CommandError(EXIT_CODE.failure, `${summary}; ${advice}`);
     if (json !== true) await writeOut(process.stdout, [`${summary}; no errors found\n`]);
   } finally {
     progress.clear();
@@ -191,4 +187,9 @@ async function runFsck({
 const CORRUPTION_ADVICE =
   "found the corruption listed above. A running OSD repairs objects from its " +
   "replicas; if the store itself is corrupt, replace the OSD. If it holds the only copy " +
-  "of its data, see first whether --trust-metadata leaves less corruption";
+  "of its data, try --trust-metadata first";
+
+/** A preview of --trust-metadata has a finding even if every object becomes readable. */
+const TRUST_PREVIEW_ADVICE =
+  "nothing was changed. Add --repair to accept the metadata; " +
+  "any objects listed above will remain corrupt";
