@@ -236,7 +236,7 @@ async function* mergeScans(
   }
 }
 
-/** What the two databases hold under one key. */
+/** The record and the witness stored under one key. */
 interface Pair {
   readonly key: Uint8Array;
   readonly value: Value;

@@ -87,6 +87,7 @@ export async function operateIfComplete(
   object: string,
   steps: readonly ObjectStep[],
 ) {
+  // A repair keeps the number of guards, because `isMissing` identifies them by position.
   const guards = REQUIRE_OBJECT.map(
     (guard): ObjectStep => (isRestoring ? { type: "assertExists" } : guard),
   );

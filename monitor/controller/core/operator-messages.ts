@@ -148,19 +148,10 @@ function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generato
   do {
     const request = { filter, after, limit: MAX_PG_PAGE_SIZE };
     const page = listPgPage(pgs, pipeline.published, request, nowMs);
-    for (const { pg, state, up, acting, reportEpoch, lastClean } of page.rows) {
+    for (const { pg, state, up, acting, reportEpoch: epoch, lastClean } of page.rows) {
       const holders = pgs.pools.get(pg.pool)?.holders.get(pg.seed);
       const unverified = pgs.pools.get(pg.pool)?.unverified.get(pg.seed);
-      yield {
-        pg,
-        state,
-        up,
-        acting,
-        epoch: reportEpoch,
-        lastClean,
-        holders,
-        unverified,
-      } as PgReport;
+      yield { pg, state, up, acting, epoch, lastClean, holders, unverified } as PgReport;
     }
     after = page.next;
   } while (after !== undefined);

@@ -112,7 +112,7 @@ export class ScrubScheduler {
       try {
         // A client may have replaced the object since the scrub.
         const found = await this.#scrub.scrubChunk(rangeOfObject({ object, hash }), RECHECK);
-        if (!found?.inconsistent.some(hasNoReadableCopy)) continue;
+        if (!found?.some(hasNoReadableCopy)) continue;
         await recovery.markCorrupt({ object, hash });
         await recovery.recover({ object, hash });
       } finally {
@@ -132,7 +132,7 @@ export class ScrubScheduler {
       if (recovery.isDegraded(error.object)) continue;
       local.confirmedErrors.add(error.object);
       const found = await this.#scrub.scrubChunk(rangeOfObject(error), RECHECK);
-      if (found?.inconsistent.length === 0) remaining.delete(error);
+      if (found?.length === 0) remaining.delete(error);
     }
     this.#nextRecheckAtMs = host.clock.nowMs() + RECHECK_MS;
     if (remaining.size < listed.length)

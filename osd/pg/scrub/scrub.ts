@@ -71,20 +71,18 @@ export class Scrub {
       const chunk = { from, until: next ?? all.until };
       const found = await this.scrubChunk(chunk, options);
       if (found === undefined) return undefined;
-      inconsistentCount += found.inconsistent.length;
-      inconsistent.push(
-        ...found.inconsistent.slice(0, MAX_LISTED_INCONSISTENT - inconsistent.length),
-      );
+      inconsistentCount += found.length;
+      inconsistent.push(...found.slice(0, MAX_LISTED_INCONSISTENT - inconsistent.length));
       if (next === undefined) return { inconsistentCount, inconsistent };
       from = next;
     }
   }
 
-  /** Returns undefined if a member is down. */
+  /** Returns the objects that remain inconsistent, or undefined if a member is down. */
   async scrubChunk(
     chunk: PositionRange,
     options: ScrubOptions,
-  ): Promise<Omit<ScrubResult, "inconsistentCount"> | undefined> {
+  ): Promise<InconsistentObject[] | undefined> {
     const { host, local, interval, recovery, writeBlocker } = this.#context;
     const { isDeep } = options;
     await host.admit("scrub", 0, interval.signal);
@@ -110,7 +108,7 @@ export class Scrub {
           copies: Array.from(copies, ([osd, copy]) => ({ osd, copy })),
         });
       }
-      return { inconsistent };
+      return inconsistent;
     });
   }
 
