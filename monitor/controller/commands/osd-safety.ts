@@ -15,6 +15,8 @@ import { formatList, isOrAre, isRejection, osdNames } from "./format.ts";
 import { findOsds } from "./lookup.ts";
 
 const WAITING_STATES = pgState("down", "incomplete", "recovery_unfound", "backfill_unfound");
+/** A running primary reports a PG within this time, unless it has no copy of it. */
+const MAX_REPORT_DELAY_MS = 10_000;
 
 export function osdSafeToDestroy(
   pending: OsdMap,
@@ -77,10 +79,12 @@ export function listPgsAtStake(
   stats: PgReports,
   { includeUnknown }: { readonly includeUnknown: boolean },
 ): PgId[] {
-  const isAtStake = ({ state, acting }: PgReport): boolean =>
-    (state === 0 && includeUnknown) ||
-    (state & WAITING_STATES) !== 0 ||
-    (isInState(state, "stale") && !acting.some((osd) => osds.get(osd)?.up));
+  const lacksRunningCopy = ({ acting, unreportedMs = 0 }: PgReport): boolean =>
+    unreportedMs > MAX_REPORT_DELAY_MS || !acting.some((osd) => osds.get(osd)?.up);
+  const isAtStake = (report: PgReport): boolean =>
+    (report.state === 0 && includeUnknown) ||
+    (report.state & WAITING_STATES) !== 0 ||
+    ((report.state === 0 || isInState(report.state, "stale")) && lacksRunningCopy(report));
   const downAt = osds.get(target)?.downAt ?? 0;
   const mayNeedTarget = ({ epoch, lastClean, holders }: PgReport): boolean =>
     (lastClean ?? 0) <= downAt &&

@@ -148,10 +148,14 @@ function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generato
   do {
     const request = { filter, after, limit: MAX_PG_PAGE_SIZE };
     const page = listPgPage(pgs, pipeline.published, request, nowMs);
-    for (const { pg, state, up, acting, reportEpoch: epoch, lastClean } of page.rows) {
-      const holders = pgs.pools.get(pg.pool)?.holders.get(pg.seed);
-      const unverified = pgs.pools.get(pg.pool)?.unverified.get(pg.seed);
-      yield { pg, state, up, acting, epoch, lastClean, holders, unverified } as PgReport;
+    for (const { pg, state, up, acting, reportEpoch: epoch, lastClean, troubleMs } of page.rows) {
+      const pool = pgs.pools.get(pg.pool);
+      const osds = {
+        holders: pool?.holders.get(pg.seed),
+        unverified: pool?.unverified.get(pg.seed),
+      };
+      const unreportedMs = state === 0 ? troubleMs.inactive : troubleMs.stale;
+      yield { pg, state, up, acting, epoch, lastClean, unreportedMs, ...osds } as PgReport;
     }
     after = page.next;
   } while (after !== undefined);

@@ -15,9 +15,9 @@ const DOWN = published(MAP, runCommand(MAP, { type: "osdDown", osds: [osd] }).ma
 const lostSeeds = ({ lostPgs }: OsdMap) => [...pgEntries(lostPgs)].map(([{ seed }]) => seed);
 
 test.each([
-  ["osdLost", [0, 1, 4]],
-  ["osdDestroy", [0, 1]],
-  ["osdPurge", [0, 1]],
+  ["osdLost", [0, 1, 4, 5, 6, 7]],
+  ["osdDestroy", [0, 1, 5, 6, 7]],
+  ["osdPurge", [0, 1, 5, 6, 7]],
 ] as const)("%s names and records only the PGs that wait for a down OSD", (type, seeds) => {
   const changes = [
     { state: pgState("peering", "down") },
@@ -25,6 +25,10 @@ test.each([
     { state: pgState("active", "stale"), acting: osds(3, 0) },
     { state: pgState("peered", "degraded") },
     { state: 0 },
+    { state: 0, acting: [] },
+    // These PGs have been remapped to a running OSD that has no copy.
+    { state: pgState("active", "stale"), acting: osds(0), unreportedMs: 60_000 },
+    { state: 0, acting: osds(0), unreportedMs: 60_000 },
   ];
   const reports = () =>
     cleanReports(DOWN, ({ pg: { pool, seed } }) => (pool === 1 && changes[seed]) || {});
