@@ -101,7 +101,10 @@ async function addVersion(
   const rival = version.isNull ? await versions.find({ type: "null" }) : undefined;
   if (rival !== undefined) {
     if (rival.modifiedAtMs > version.modifiedAtMs) return;
+    const locked = rival.extras?.lock && (await versions.details(rival));
     await versions.unlink(rival);
+    // A locked version must not be replaced (invariant G12), so it gets a version ID.
+    if (locked !== undefined) versions.insert({ ...rival, isNull: false }, locked);
   }
   const { current } = versions;
   const isTaken = await versions.find({ type: "sequence", sequence: version.sequence });

@@ -341,17 +341,38 @@ describe("a shard that has reverted to before a split", () => {
       expect((await caller.get("/bucket/x")).text).toBe(`${LARGE}`);
   });
 
-  test("keeps the legal holds of both shards", async () => {
-    const { alice, cold, split, revert, finish } = await startFork();
-    const putXml = (caller: typeof alice, path: string, xml: string) =>
-      caller.put(path, xml, { "content-md5": createHash("md5").update(xml).digest("base64") });
-    const hold = (status: string) => `<LegalHold><Status>${status}</Status></LegalHold>`;
-    await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+  type Caller = Awaited<ReturnType<typeof start>>["alice"];
+  const putXml = (caller: Caller, path: string, xml: string) =>
+    caller.put(path, xml, { "content-md5": createHash("md5").update(xml).digest("base64") });
+  const hold = (status: string) => `<LegalHold><Status>${status}</Status></LegalHold>`;
+
+  async function enableObjectLock(caller: Caller) {
+    await caller.put("/bucket?versioning", ENABLE_VERSIONING);
     await putXml(
-      alice,
+      caller,
       "/bucket?object-lock",
       "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>",
     );
+  }
+
+  test("keeps a locked null version that the other shard has overwritten", async () => {
+    const { fixture, alice, cold, split, revert, finish } = await startFork();
+    await split();
+    fixture.clock.advance(1);
+    await alice.put("/bucket/b", "newer");
+    revert();
+    await enableObjectLock(cold);
+    await putXml(cold, "/bucket/b?legal-hold", hold("ON"));
+    await finish();
+    expect((await cold.get("/bucket/b")).text).toBe("newer");
+    const [, id] = (await cold.get("/bucket?versions&prefix=b")).all("VersionId");
+    expect((await cold.get(`/bucket/b?versionId=${id}`)).text).toBe("b");
+    expect((await cold.delete(`/bucket/b?versionId=${id}`)).status).toBe(403);
+  });
+
+  test("keeps the legal holds of both shards", async () => {
+    const { alice, cold, split, revert, finish } = await startFork();
+    await enableObjectLock(alice);
     const paths = [];
     for (const key of ["x", "y"]) {
       paths.push(`/bucket/${key}?versionId=${(await alice.put(`/bucket/${key}`, key)).versionId}`);
