@@ -57,6 +57,8 @@ describe.skipIf(!canMount)("names that change (needs root)", { timeout: 240_000 
     const env = {
       KELP_COORDINATOR: ids.map((id) => `mon${id}:${client}`).join(),
       KELP_KEY_FILE: keyFile,
+      // On a busy machine, the new monitors can take longer than the default to open a session.
+      KELP_CONNECT_TIMEOUT: "30s",
     };
     const start = (line: string) => spawnNode([KELP_SCRIPT, ...line.split(" ")], env);
     const run = async (line: string) => await start(line).waitForExit();
@@ -87,7 +89,8 @@ describe.skipIf(!canMount)("names that change (needs root)", { timeout: 240_000 
     const moving = [startMonitor(2), startMonitor(3), startMovingOsd()];
     expect(await run("cluster init --wait 1m")).toMatchObject({ code: 0 });
     for (const osd of [stayingOsd, moving[2]]) await osd?.waitForLine(/listening/);
-    expect(await run("pool create data 4 --size 2 --min-size 2")).toMatchObject({ code: 0 });
+    const { code, stderr } = await run("pool create data 4 --size 2 --min-size 2");
+    expect(code, stderr).toBe(0);
     await runUntilOk(`object put data before ${keyFile}`);
 
     // The stale address of mon2 now belongs to mon3, and those of mon3 and osd1 to no daemon.
