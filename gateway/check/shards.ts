@@ -14,6 +14,9 @@ import {
   rowKey,
 } from "../../cluster/client/class/bucket-index/index-keys.ts";
 import type { Location, Problem } from "../../cluster/client/damage.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import { privateAcl } from "../s3/access/acl.ts";
+import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { isServiceError } from "../service-error.ts";
 import {
   type BucketIndex,
@@ -140,9 +143,11 @@ async function mergeVersions(
       from,
     });
     const results = await Promise.all(
-      page.versions.map(({ key, ...item }) =>
-        index.callByKey(indexClass.mergeVersion, key, { isCurrent, sequence, ...item }),
-      ),
+      page.versions.map(({ key, ...item }) => {
+        const fallbackAcl = encode(storedAcl, privateAcl(item.version.summary.owner));
+        const input = { isCurrent, sequence, fallbackAcl, ...item };
+        return index.callByKey(indexClass.mergeVersion, key, input);
+      }),
     );
     const trigger = page.versions.findLast((_, at) => results[at]?.needsSplit);
     if (trigger !== undefined) {

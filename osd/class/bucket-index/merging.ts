@@ -5,7 +5,7 @@
  * it, and gateways may have written to both since. A repair detaches the unlinked shard, adds each
  * of its versions to the linked one, and retires it. No stripe is queued for deletion.
  */
-import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
+import { decodeUtf8, equalBytes } from "../../../cluster/base/bytes.ts";
 import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   keyOfRow,
@@ -52,7 +52,7 @@ export const mergingMethods = {
     return { versions, cursor: page.cursor };
   },
 
-  async mergeVersion(context, { version, stored, isCurrent, sequence, ...target }) {
+  async mergeVersion(context, { version, stored, isCurrent, sequence, fallbackAcl, ...target }) {
     const rows = openForKey(context, target);
     const { shard } = rows;
     // The target of a split has copied the old sequence number.
@@ -63,7 +63,13 @@ export const mergingMethods = {
     if (copy === undefined) await addVersion(shard, versions, { version, stored, isCurrent });
     else if (stored !== undefined) {
       const lock = mergeLocks(version.extras?.lock, copy.extras?.lock);
-      versions.amend(copy, { stored, extras: version.extras && { ...version.extras, lock } });
+      // Either shard may have revoked a grant that the other still has.
+      const ownAcl = (await versions.details(copy))?.details.acl ?? fallbackAcl;
+      const acl = equalBytes(ownAcl, stored.details.acl) ? ownAcl : fallbackAcl;
+      versions.amend(copy, {
+        stored: { ...stored, details: { ...stored.details, acl } },
+        extras: version.extras && { ...version.extras, lock },
+      });
     }
     if (stored?.data.type === "striped") await protectStripes(rows, stored.data.segments);
     shard.save();

@@ -370,6 +370,23 @@ describe("a shard that has reverted to before a split", () => {
     expect((await cold.delete(`/bucket/b?versionId=${id}`)).status).toBe(403);
   });
 
+  test("does not restore access that either shard has revoked", async () => {
+    const { fixture, alice, cold, split, revert, finish } = await startFork();
+    const paths = ["/bucket/x", "/bucket/y", "/bucket/z"];
+    await split();
+    for (const path of paths) await alice.put(path, "data", PUBLIC);
+    await alice.put("/bucket/x?acl", "", { "x-amz-acl": "private" });
+    revert();
+    // The same content at the same time counts as the same version.
+    for (const path of paths) await cold.put(path, "data", PUBLIC);
+    await cold.put("/bucket/y?acl", "", { "x-amz-acl": "private" });
+    await finish();
+    const readStatuses = (caller: Caller) =>
+      Promise.all(paths.map(async (path) => (await caller.get(path)).status));
+    expect(await readStatuses(fixture.caller(""))).toEqual([403, 403, 200]);
+    expect(await readStatuses(cold)).toEqual([200, 200, 200]);
+  });
+
   test("keeps the legal holds of both shards", async () => {
     const { alice, cold, split, revert, finish } = await startFork();
     await enableObjectLock(alice);

@@ -451,9 +451,12 @@ export const indexClass = declareClass("bucket-index", {
     { isCurrent: bool, from: optional(bytes) },
     { versions: list(record(detachedFields), { max: MAX_PAGE_ITEMS }), cursor: optional(bytes) },
   ),
-  /** Adds a version of a detached shard, whose last sequence number is `sequence`. Idempotent. */
+  /**
+   * Adds a version of a detached shard, whose last sequence number is `sequence`. Idempotent. The
+   * version gets `fallbackAcl` if this shard has it with another ACL.
+   */
   mergeVersion: cleanup(
-    { bucket: id, isCurrent: bool, sequence: u53, ...detachedFields },
+    { bucket: id, isCurrent: bool, sequence: u53, fallbackAcl: bytes, ...detachedFields },
     { needsSplit: bool },
   ),
 
