@@ -21,9 +21,14 @@ import type { LeaderJobContext } from "../../monitor/controller/daemon/controlle
 import { findSnapshotPool, SnapshotPool, type StoredSnapshot } from "./snapshot-pool.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
-/** The pause after an attempt is at least this long, and at least ten times the attempt. */
 const MIN_PAUSE_MS = 5_000;
-const PAUSE_FACTOR = 10;
+/**
+ * Limits the average rate of snapshots. The pause depends on a snapshot's size and not on its
+ * duration, which includes any wait for an inactive PG.
+ */
+const BYTES_PER_MS = 1_000;
+/** The pause after a failed attempt is this many times the attempt, within limits. */
+const FAILURE_PAUSE_FACTOR = 10;
 const MAX_FAILURE_PAUSE_MS = 30_000;
 /** A snapshot that is overdue by this much, or by a whole interval, raises SNAPSHOT_STALE. */
 const MAX_OVERDUE_MS = 5 * 60_000;
@@ -64,39 +69,39 @@ export class SnapshotScheduler {
       await this.#stopWaiters.waitWithTimeout(clock, pauseMs);
       if (this.#isStopped) return;
       const startMs = clock.nowMs();
-      const backoffMs = () => Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * (clock.nowMs() - startMs));
       try {
-        pauseMs = (await this.#snapshotIfDue()) ? backoffMs() : CHECK_INTERVAL_MS;
+        const stored = await this.#snapshotIfDue();
+        pauseMs = stored ? Math.max(MIN_PAUSE_MS, stored.size / BYTES_PER_MS) : CHECK_INTERVAL_MS;
         this.#failingSinceMs = undefined;
         this.#alert.clear();
       } catch (error) {
         if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
         this.#changedZxid = undefined;
         if (!this.#isStopped) this.#reportFailure(error, startMs);
-        pauseMs = Math.min(backoffMs(), MAX_FAILURE_PAUSE_MS);
+        const backoffMs = FAILURE_PAUSE_FACTOR * (clock.nowMs() - startMs);
+        pauseMs = Math.min(Math.max(MIN_PAUSE_MS, backoffMs), MAX_FAILURE_PAUSE_MS);
       }
       if (this.#isStopped) return;
     }
   }
 
-  /** Returns whether it stored a snapshot. */
-  async #snapshotIfDue(): Promise<boolean> {
+  async #snapshotIfDue(): Promise<StoredSnapshot | undefined> {
     const { client, log } = this.#context;
     const { snapshotPool, snapshotsKept } = this.#context.settings();
     const map = this.#context.map();
-    if (snapshotPool === undefined || map === undefined) return false;
+    if (snapshotPool === undefined || map === undefined) return undefined;
     const pool = findSnapshotPool(map, snapshotPool);
     if (this.#known?.pool !== pool) {
       const [newest] = await (await this.#openPool(pool)).list();
       this.#known = { pool, newest };
     }
-    if (!(await this.#isDue(this.#known.newest, map))) return false;
+    if (!(await this.#isDue(this.#known.newest, map))) return undefined;
     const details = { createdMs: Math.floor(client.clock.wallMs()), mapEpoch: map.epoch };
     const snapshots = await this.#openPool(pool);
     const newest = await snapshots.add(new BackupDownload(this.#context), details, snapshotsKept);
     this.#known = { pool, newest };
     log.info(`stored a snapshot of the znode tree in pool ${snapshotPool}`, { ...newest });
-    return true;
+    return newest;
   }
 
   async #isDue(newest: StoredSnapshot | undefined, map: OsdMap): Promise<boolean> {
