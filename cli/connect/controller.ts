@@ -6,6 +6,7 @@
 
 import { randomBytes } from "node:crypto";
 import { hostname, userInfo } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
@@ -70,6 +71,14 @@ export type ResponseOf<Type extends ControllerMessage["type"]> = Extract<
   { readonly type: Type }
 >;
 
+/** How long a command is retried while the controller defers it, for example until PGs have peered. */
+const MAX_DEFERRAL_MS = 30_000;
+const RETRY_INTERVAL_MS = 250;
+
+function isDeferred(response: ControllerMessage): boolean {
+  return response.type === "rejected" && response.code === "LATER";
+}
+
 /** The controller connection of one CLI command. */
 export class ControllerSession {
   readonly session: ClusterSession;
@@ -106,7 +115,12 @@ export class ControllerSession {
   ): Promise<ResponseOf<"commandDone">> {
     const requestId = `cli-${toHex(randomBytes(12))}`;
     const message = { type: "command", requestId, author: author(), command, force } as const;
-    const response = await this.#send(message, this.#timeoutMs);
+    const deadlineMs = performance.now() + MAX_DEFERRAL_MS;
+    let response = await this.#send(message, this.#timeoutMs);
+    while (isDeferred(response) && performance.now() < deadlineMs) {
+      await delay(RETRY_INTERVAL_MS);
+      response = await this.#send(message, this.#timeoutMs);
+    }
     if (response.type === "commandDone") return response;
     if (response.type !== "rejected") return await this.request(message, "commandDone");
     throw await this.#explainRejection(response, command);

@@ -17,8 +17,8 @@ export interface PgReport {
   /** The primary's map epoch at the time of the report. */
   readonly epoch: Epoch;
   readonly lastClean?: Epoch;
-  /** How long the PG has been stale or unknown. */
-  readonly unreportedMs?: number | undefined;
+  /** How long the PG has been stale or inactive. */
+  readonly unsettledMs?: number | undefined;
   /** The OSDs that may have data of a waiting PG, if known. */
   readonly holders?: readonly OsdId[] | undefined;
   /** The OSDs whose copies of an unverified PG may be damaged. */

@@ -148,8 +148,7 @@ function giveUpData(
   action: "destroyed" | "purged" | "marked lost",
   { stats }: CommandContext,
 ): OsdMap | Rejection {
-  // Every PG is unknown just after an election, which must not turn a routine removal into a loss.
-  const pgs = listPgsAtStake(pending, osd, stats, { includeUnknown: action === "marked lost" });
+  const pgs = listPgsAtStake(pending, osd, stats);
   if (confirm) return withLostPgs(pending, pgs);
   const risk =
     pgs[0] === undefined

@@ -8,15 +8,16 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { isInState, pgState } from "../../../cluster/map/pg-state.ts";
-import type { CommandOf } from "../../../cluster/message/command.ts";
-import { edit, rejected } from "../edit/edit.ts";
+import type { Command, CommandOf } from "../../../cluster/message/command.ts";
+import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult, PgReport, PgReports } from "./command-context.ts";
 import { formatList, isOrAre, isRejection, osdNames } from "./format.ts";
 import { findOsds } from "./lookup.ts";
 
 const WAITING_STATES = pgState("down", "incomplete", "recovery_unfound", "backfill_unfound");
-/** A running primary reports a PG within this time, unless it has no copy of it. */
-const MAX_REPORT_DELAY_MS = 10_000;
+const PEERED_STATES = pgState("active", "peered");
+/** A running primary peers and reports a PG within this time, unless it has no copy of it. */
+const MAX_PEERING_MS = 10_000;
 
 export function osdSafeToDestroy(
   pending: OsdMap,
@@ -69,30 +70,41 @@ export function findDestroyRisk(
   return `${pgNames(unclean)} ${isOrAre(unclean.length)} not active+clean`;
 }
 
+/** Returns the PGs that may lose data if `target` is declared lost. */
+export function listPgsAtStake(map: OsdMap, target: OsdId, stats: PgReports): PgId[] {
+  return [...stats.reports()]
+    .filter((report) => assessLoss(map, target, report) === "at-stake")
+    .map(({ pg }) => pg);
+}
+
 /**
- * Returns the PGs that wait for down OSDs, unless their reports show that they do not need `target`.
- * When in doubt a PG is included, because an unrecorded loss can hide reverted data from a check.
+ * Defers a command that gives up an OSD's data until every PG has shown whether it needs that OSD.
+ * Otherwise, a PG could revert without a recorded loss (invariant C14). Previews do not wait.
  */
-export function listPgsAtStake(
+export function deferLoss(map: OsdMap, command: Command, stats: PgReports): Rejection | undefined {
+  if (command.type !== "osdLost" && command.type !== "osdDestroy" && command.type !== "osdPurge")
+    return undefined;
+  const { osd, confirm } = command;
+  if (!confirm || map.osds.get(osd)?.up !== false) return undefined;
+  const pgs = [...stats.reports()].filter((report) => assessLoss(map, osd, report) === "undecided");
+  if (pgs.length === 0) return undefined;
+  return rejected("LATER", `${pgNames(pgs)} may still need osd.${osd}; try again after peering`);
+}
+
+/** Only a report from after the OSD went down can show that a PG does not need it. */
+function assessLoss(
   { osds }: OsdMap,
   target: OsdId,
-  stats: PgReports,
-  { includeUnknown }: { readonly includeUnknown: boolean },
-): PgId[] {
-  const lacksRunningCopy = ({ acting, unreportedMs = 0 }: PgReport): boolean =>
-    unreportedMs > MAX_REPORT_DELAY_MS || !acting.some((osd) => osds.get(osd)?.up);
-  const isAtStake = (report: PgReport): boolean =>
-    (report.state === 0 && includeUnknown) ||
-    (report.state & WAITING_STATES) !== 0 ||
-    ((report.state === 0 || isInState(report.state, "stale")) && lacksRunningCopy(report));
+  { state, acting, epoch, lastClean, holders, unsettledMs = 0 }: PgReport,
+): "safe" | "at-stake" | "undecided" {
   const downAt = osds.get(target)?.downAt ?? 0;
-  const mayNeedTarget = ({ epoch, lastClean, holders }: PgReport): boolean =>
-    (lastClean ?? 0) <= downAt &&
-    (holders === undefined || epoch < downAt || holders.includes(target));
-  return [...stats.reports()]
-    .filter(isAtStake)
-    .filter(mayNeedTarget)
-    .map(({ pg }) => pg);
+  if (downAt === 0 || (lastClean ?? 0) > downAt) return "safe";
+  if (epoch >= downAt && holders?.includes(target) === false) return "safe";
+  if ((state & WAITING_STATES) !== 0) return "at-stake";
+  if ((state & PEERED_STATES) !== 0 && !isInState(state, "stale"))
+    return epoch >= downAt ? "safe" : "undecided";
+  const maySettle = unsettledMs <= MAX_PEERING_MS && acting.some((osd) => osds.get(osd)?.up);
+  return maySettle ? "undecided" : "at-stake";
 }
 
 /** Returns the reason why stopping the OSDs is unsafe, or undefined. */

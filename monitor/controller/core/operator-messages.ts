@@ -15,6 +15,7 @@ import {
 } from "../../../cluster/message/query.ts";
 import { applyCommand } from "../commands/apply-command.ts";
 import type { CommandContext, PgReport } from "../commands/command-context.ts";
+import { deferLoss } from "../commands/osd-safety.ts";
 import { rejected } from "../edit/edit.ts";
 import { HEALTH_CODES } from "../health/health-codes.ts";
 import type { HealthInput } from "../health/health-input.ts";
@@ -99,11 +100,12 @@ function handleCommand(
     sendResponse(state, callId, duplicateResponse(appliedEpoch));
     return;
   }
+  const context = { force, ...buildCommandContext(state, leader, undo, nowMs) };
   proposeEdit(
     state,
     leader,
     (pending) =>
-      applyCommand(pending, command, { force, ...buildCommandContext(state, leader, undo, nowMs) }),
+      deferLoss(pending, command, context.stats) ?? applyCommand(pending, command, context),
     { author: formatAuthor(author, from), requestId, callId },
     nowMs,
     (epoch, { description, reply }) => ({
@@ -154,8 +156,8 @@ function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generato
         holders: pool?.holders.get(pg.seed),
         unverified: pool?.unverified.get(pg.seed),
       };
-      const unreportedMs = state === 0 ? troubleMs.inactive : troubleMs.stale;
-      yield { pg, state, up, acting, epoch, lastClean, unreportedMs, ...osds } as PgReport;
+      const unsettledMs = troubleMs.stale ?? troubleMs.inactive;
+      yield { pg, state, up, acting, epoch, lastClean, unsettledMs, ...osds } as PgReport;
     }
     after = page.next;
   } while (after !== undefined);

@@ -357,7 +357,10 @@ export class TestCluster {
 
   /** Throws if the controller rejects the command. */
   async runCommand(command: Command): Promise<Extract<ControllerMessage, { type: "commandDone" }>> {
-    const response = await this.sendCommand(command);
+    const response = await waitFor(`${command.type} is no longer deferred`, async () => {
+      const each = await this.sendCommand(command);
+      return !(each.type === "rejected" && each.code === "LATER") && each;
+    });
     if (response.type === "commandDone") return response;
     const reason = response.type === "rejected" ? response.message : response.type;
     throw new Error(`${command.type} failed: ${reason}`);

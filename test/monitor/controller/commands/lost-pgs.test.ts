@@ -6,6 +6,7 @@ import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { pgState } from "../../../../cluster/map/pg-state.ts";
 import { pgEntries } from "../../../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../../../cluster/map/pool.ts";
+import { deferLoss } from "../../../../monitor/controller/commands/osd-safety.ts";
 import { published } from "../../../cluster/map/osd-map-fixture.ts";
 import { cleanReports, MAP, osds, pg, runCommand, runRejected } from "./fixture.ts";
 
@@ -14,21 +15,36 @@ const PG = pg(1, 3);
 const DOWN = published(MAP, runCommand(MAP, { type: "osdDown", osds: [osd] }).map);
 const lostSeeds = ({ lostPgs }: OsdMap) => [...pgEntries(lostPgs)].map(([{ seed }]) => seed);
 
+const TYPES = ["osdLost", "osdDestroy", "osdPurge"] as const;
+
 test.each([
-  ["osdLost", [0, 1, 4, 5, 6, 7]],
-  ["osdDestroy", [0, 1, 5, 6, 7]],
-  ["osdPurge", [0, 1, 5, 6, 7]],
-] as const)("%s names and records only the PGs that wait for a down OSD", (type, seeds) => {
+  ["is peering", { state: pgState("peering") }],
+  ["is unknown", { state: 0 }],
+  ["is stale", { state: pgState("active", "stale") }],
+  ["was last reported before the OSD went down", { epoch: MAP.epoch }],
+])("a loss is deferred while a PG %s", (_, change) => {
+  const defer = (type: (typeof TYPES)[number], first: object) => {
+    const reports = () => cleanReports(DOWN, ({ pg: { seed } }) => (seed === 0 ? first : {}));
+    return deferLoss(DOWN, { type, osd, confirm: true }, { remappedAt: DOWN.epoch, reports });
+  };
+  for (const type of TYPES) {
+    expect(defer(type, change)?.code).toBe("LATER");
+    expect(defer(type, {})).toBeUndefined();
+  }
+});
+
+test.each(TYPES)("%s names and records only the PGs that wait for a down OSD", (type) => {
+  const seeds = [0, 1, 4, 5, 6, 7];
   const changes = [
     { state: pgState("peering", "down") },
     { state: pgState("active", "stale"), acting: osds(3) },
     { state: pgState("active", "stale"), acting: osds(3, 0) },
     { state: pgState("peered", "degraded") },
-    { state: 0 },
+    { state: pgState("peering"), unsettledMs: 60_000 },
     { state: 0, acting: [] },
     // These PGs have been remapped to a running OSD that has no copy.
-    { state: pgState("active", "stale"), acting: osds(0), unreportedMs: 60_000 },
-    { state: 0, acting: osds(0), unreportedMs: 60_000 },
+    { state: pgState("active", "stale"), acting: osds(0), unsettledMs: 60_000 },
+    { state: 0, acting: osds(0), unsettledMs: 60_000 },
   ];
   const reports = () =>
     cleanReports(DOWN, ({ pg: { pool, seed } }) => (pool === 1 && changes[seed]) || {});

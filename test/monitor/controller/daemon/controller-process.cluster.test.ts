@@ -81,4 +81,4 @@ test("a monitor runs an embedded controller if it is configured to", async () =>
   onTestFinished(() => cluster.close());
   const [first] = await cluster.history();
   expect(first?.controller).toBe("controller.mon.1");
-}, 60_000);
+});
