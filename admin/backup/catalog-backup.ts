@@ -96,7 +96,7 @@ export async function storeBackup(
   return { path, header: data, version, partitions };
 }
 
-function encodePartitions(all: readonly OmapEntry[]): Map<string, Uint8Array> {
+export function encodePartitions(all: readonly OmapEntry[]): Map<string, Uint8Array> {
   const groups = new Map<string, OmapEntry[]>();
   for (const row of all) {
     const name = String(xxh64(row.key) % PARTITION_COUNT);

@@ -108,9 +108,11 @@ export class CatalogCopier {
     if (isComplete(stored) && isInLostPg(this.#context.map() ?? map, pool, object)) {
       throw new ClusterError("UNAVAILABLE", "its PG was declared lost; run kelp check");
     }
-    if (subject.kind === "key-store" && lacksKeys(rows, decodeBackup(stored)?.rows ?? [])) {
-      this.#reportDamage(subject, "master keys are missing");
-      return;
+    if (subject.kind === "key-store") {
+      if (lacksKeys(rows, decodeBackup(stored)?.rows ?? []))
+        return this.#reportDamage(subject, "master keys are missing");
+      // A corrupt key in the backup would fail every later comparison.
+      for (const { value } of rows) decode(masterKeyRecord, value);
     }
     // After a failure, the state of the znodes is unknown.
     this.#known = undefined;
@@ -148,10 +150,8 @@ export class CatalogCopier {
   }
 }
 
-/** A key version is never removed or changed, so either is damage. Throws if a key does not decode. */
+/** A key version is never removed or changed, so either is damage. */
 function lacksKeys(current: readonly OmapEntry[], backup: readonly OmapEntry[]): boolean {
   const byName = new Map(current.map(({ key, value }) => [toHex(key), value]));
-  if (backup.some(({ key, value }) => !hasAllVersions(byName.get(toHex(key)), value))) return true;
-  for (const { value } of current) decode(masterKeyRecord, value);
-  return false;
+  return backup.some(({ key, value }) => !hasAllVersions(byName.get(toHex(key)), value));
 }

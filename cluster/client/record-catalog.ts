@@ -70,7 +70,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     return { pool: this.requirePool(), object: CATALOG_OBJECT };
   }
 
-  /** Returns the records of the automatic backup. */
+  /** Omits corrupt records of the backup, which a restore then rebuilds from the surviving objects. */
   async readBackup({ readBackup }: CheckContext): Promise<Entry[]> {
     const backup = await readBackup(this.address);
     return backup?.rows.flatMap(({ value }) => tryDecode(this.#codec, value) ?? []) ?? [];

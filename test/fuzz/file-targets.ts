@@ -8,6 +8,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
+import { decodeBackup, encodePartitions } from "../../admin/backup/catalog-backup.ts";
 import { tryApply } from "../../admin/backup/map-history.ts";
 import { encodeExtract, openExtract } from "../../admin/backup/osd-extract.ts";
 import { selectSnapshot } from "../../admin/backup/select-snapshot.ts";
@@ -26,6 +27,7 @@ import { encode, record, u32, u64 } from "../../cluster/wire/codec.ts";
 import { OPEN_ACL, READ_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
 import { PacketDecoder, PacketEncoder } from "../../cluster/zookeeper/protocol/packets.ts";
 import { CREATE_FLAGS } from "../../cluster/zookeeper/protocol/records.ts";
+import { hasAllVersions, masterKeyRecord } from "../../gateway/store/key-store.ts";
 import { restoreTree } from "../../monitor/backup/restore.ts";
 import { decodeSnapshot, encodeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { TreeLoader, takeDirtyRecords } from "../../monitor/tree/snapshot.ts";
@@ -62,6 +64,7 @@ export async function startFileTargets(): Promise<System> {
     await exportFormat(),
     await extractFormat(directory),
     diffFormat(),
+    catalogBackupFormat(),
   ];
   return { targets: formats.map(fileTarget), stop: () => rm(directory, { recursive: true }) };
 }
@@ -156,6 +159,26 @@ async function exportFormat(): Promise<FileFormat> {
     },
     read: (file) => verifyExport({ name: "the file", read: () => [file] }),
     isRejection: (error) => error instanceof CommandError,
+  };
+}
+
+/** One partition of a catalog backup, which is the data of a znode. */
+function catalogBackupFormat(): FileFormat {
+  const key = encode(masterKeyRecord, {
+    isEnabled: true,
+    versions: [{ id: "1", createdMs: 5, wrapped: Buffer.from("material") }],
+  });
+  return {
+    name: "CatalogBackup",
+    build: (_, mutate) =>
+      Buffer.concat([
+        ...encodePartitions([{ key: Buffer.from("k"), value: mutate(key) }]).values(),
+      ]),
+    async read(data) {
+      const stored = { path: "/", header: key, version: 0, partitions: new Map([["0", data]]) };
+      for (const { value } of decodeBackup(stored)?.rows ?? []) hasAllVersions(key, value);
+    },
+    isRejection: (error) => isClusterError(error),
   };
 }
 
