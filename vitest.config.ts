@@ -7,6 +7,13 @@ const CLUSTER = "test/**/*.{cluster,long,prop,crash}.test.ts";
 const INTEROP = "test/**/*.interop.test.ts";
 const BROWSER = "test/**/*.browser.test.ts";
 
+/** These limits end a test that hangs. A busy machine slows process-based tests down threefold. */
+const SLOW = {
+  testTimeout: 300_000,
+  hookTimeout: 300_000,
+  expect: { poll: { timeout: 60_000 } },
+};
+
 export default defineConfig({
   test: {
     projects: [
@@ -18,12 +25,12 @@ export default defineConfig({
           exclude: [CLUSTER, INTEROP, BROWSER],
         },
       },
-      { extends: true, test: { name: "cluster", include: [CLUSTER], testTimeout: 120_000 } },
-      { extends: true, test: { name: "interop", include: [INTEROP], testTimeout: 120_000 } },
+      { extends: true, test: { name: "cluster", include: [CLUSTER], ...SLOW } },
+      { extends: true, test: { name: "interop", include: [INTEROP], ...SLOW } },
       {
         extends: true,
         // One cluster and one Chromium already keep two cores busy.
-        test: { name: "browser", include: [BROWSER], testTimeout: 300_000, fileParallelism: false },
+        test: { name: "browser", include: [BROWSER], ...SLOW, fileParallelism: false },
       },
     ],
     setupFiles: ["test/support/setup.ts"],

@@ -14,7 +14,8 @@ import { join, relative } from "node:path";
 const OUTCOMES = { passed: "passed", skipped: "skipped", todo: "skipped" };
 /** The exit status of timeout(1). */
 const TIMED_OUT = "124";
-const MAX_MESSAGE_LENGTH = 2_000;
+const MAX_MESSAGES = 5;
+const MAX_MESSAGE_LENGTH = 1_000;
 
 function readReport(path) {
   try {
@@ -65,10 +66,12 @@ for (const line of readFileSync(join(directory, "stages"), "utf8").trim().split(
   const results = listStageResults(join(directory, `${stage}.vitest.json`), status);
   const failures = select(results, "failed");
   print(`${stage.padEnd(14)}${seconds.padStart(5)} s  ${failures.length > 0 ? "FAILED" : "ok"}`);
-  for (const { name } of failures) print(`    ${name}`);
-  // The stage's own output is far above the summary.
-  const message = failures[0]?.message?.slice(0, MAX_MESSAGE_LENGTH);
-  if (message) print(message.replace(/^/gm, "    | "));
+  for (const [index, { name, message }] of failures.entries()) {
+    print(`    ${name}`);
+    // The stage's own output is far above the summary.
+    if (message && index < MAX_MESSAGES)
+      print(message.slice(0, MAX_MESSAGE_LENGTH).replace(/^/gm, "    | "));
+  }
   all.push(...results);
 }
 print(

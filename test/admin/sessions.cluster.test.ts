@@ -28,7 +28,7 @@ beforeAll(async () => {
   await createUser(cluster, "root", "--admin");
   await createUser(cluster, "bob");
   [admin, bob] = [await signIn("root"), await signIn("bob")];
-}, 60_000);
+});
 
 test("the link of kelp up signs in once, with an HttpOnly and SameSite cookie", async () => {
   const token = cluster.info.dashboard.split("/").at(-1);
@@ -178,7 +178,7 @@ test("a policy ends an admin key's access, and applies when an admin acts as its
   await expect
     .poll(async () => (await second.get("/v1/buckets/a")).text, POLL)
     .toContain("has a policy");
-}, 60_000);
+});
 
 test("a session is valid on every monitor, and survives a restart", async () => {
   const { origin } = admin;
@@ -193,7 +193,7 @@ test("a session is valid on every monitor, and survives a restart", async () => 
   process.kill(pid, "SIGKILL");
   await expect.poll(() => cluster.pidOf("mon.1"), POLL).not.toBe(pid);
   await expect.poll(listUsers, POLL).toContain("root");
-}, 120_000);
+});
 
 test("sign-in attempts are rate-limited", async () => {
   const client = new CookieClient(cluster.info.dashboard);

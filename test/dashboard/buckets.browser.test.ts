@@ -41,7 +41,7 @@ function isUnloadPrevented(page: Page): Promise<boolean> {
 
 async function expectImageWidth(page: Page, width: number): Promise<void> {
   const read = () => page.evaluate('document.querySelector("main img")?.naturalWidth');
-  await expect.poll(read, { timeout: 60_000 }).toBe(width);
+  await expect.poll(read).toBe(width);
 }
 
 describeInBrowser("the Buckets page", () => {
@@ -128,7 +128,7 @@ describeInBrowser("the Buckets page", () => {
       if (++attemptCount === 1) await route.fulfill({ status: 503, headers });
     });
     await page.getByLabel("Upload files").setInputFiles(join(directory, "large.bin"));
-    await expect.poll(() => attemptCount, { timeout: 60_000 }).toBe(2);
+    await expect.poll(() => attemptCount).toBe(2);
     await expectPresentable(page, "buckets-uploading");
     expect(await isUnloadPrevented(page)).toBe(true);
     await page.getByRole("link", { name: "Pools" }).click();

@@ -97,4 +97,4 @@ test("no OSD stores plaintext, and the keys survive the loss of the monitors", a
   const put = () => recovered.putObject({ Bucket, Key: "new", Body: "x", ...MODES["SSE-S3"] });
   const wait = { timeout: 60_000 };
   await expect.poll(() => put().catch((error) => error.name), wait).toBe("InternalError");
-}, 300_000);
+});

@@ -51,7 +51,7 @@ test("a feature waits for the last old daemon, and then shuts old builds out", a
     return features.find(({ name }) => `${name}` === NEXT_FEATURE);
   };
   const expectBlockers = (...blockers: unknown[]) =>
-    expect.poll(readFeature, { timeout: 30_000 }).toMatchObject({ isEnabled: false, blockers });
+    expect.poll(readFeature).toMatchObject({ isEnabled: false, blockers });
 
   const monitor = `monitor --config ${ensemble.member(1).configFile}`;
   const standby = "controller --name standby";
@@ -109,4 +109,4 @@ test("a feature waits for the last old daemon, and then shuts old builds out", a
   );
   const [content = "", ...others] = await Promise.all(objects);
   expect([content.length > 0, others]).toEqual([true, [content, content]]);
-}, 180_000);
+});

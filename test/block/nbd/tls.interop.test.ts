@@ -48,7 +48,7 @@ beforeAll(async () => {
   server = child;
   const [line] = await once(child.stdout, "data");
   port = String(/nbds:\/\/127\.0\.0\.1:(\d+)/.exec(String(line))?.[1]);
-}, 60_000);
+});
 
 afterAll(async () => {
   const exited = once(server, "exit");
@@ -56,7 +56,7 @@ afterAll(async () => {
   const [code] = await exited;
   await cluster.close();
   expect(code).toBe(0);
-}, 60_000);
+});
 
 test("kelp nbd credential writes three files, and replaces nothing", async () => {
   const files = await readdir(cluster.pathOf("alice"));

@@ -121,8 +121,8 @@ test("the previews of osd out and osd add are within 5% of the bytes that then m
   const add: Impact = await json("osd", "add", "--dry-run");
   expect(add.text).toBe("osd.4 booted on h0 and marked in");
   expect((await json("osd", "add")).text).toBe("osd.4 added on h0");
-  await expect.poll(() => json("osd", "ls", "up"), { timeout: 30_000 }).toContain(4);
+  await expect.poll(() => json("osd", "ls", "up")).toContain(4);
   await waitForClean();
   expect((await json("undo", "--dry-run")).text).toContain("osd.3 marked out");
   expectMoved(add, afterOut, await stopAndMeasure());
-}, 300_000);
+});

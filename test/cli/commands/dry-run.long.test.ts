@@ -102,7 +102,7 @@ beforeAll(async () => {
   agent.register(kelp.client);
   kelp.onStop(() => agent.close());
   await vi.waitFor(() => kelp.out("osd", "start", "0"), { timeout: 20_000 });
-}, 60_000);
+});
 
 function listLeaves(command: Command, path: string): (readonly [string, Command])[] {
   if (command.commands.length === 0) return [[path, command]];

@@ -136,7 +136,7 @@ describe("withCluster", () => {
     await expect(connect()).rejects.toThrow(
       /cannot connect to a monitor or ZooKeeper at .*\n.*--coordinator host:port/,
     );
-  }, 20_000);
+  });
 });
 
 describe("kelp status on a local cluster that does not accept sessions", () => {
@@ -153,12 +153,12 @@ describe("kelp status on a local cluster that does not accept sessions", () => {
     return err;
   }
 
-  test("reports a lost quorum and the dead monitors", { timeout: 30_000 }, async () => {
+  test("reports a lost quorum and the dead monitors", async () => {
     const err = await statusError("This ZooKeeper instance is not currently serving requests\n");
     expect(err).toMatch(/quorum lost: 1 of 3 .*; start 127\.0\.0\.1:1, 127\.0\.0\.1:2\n/);
   });
 
-  test("does not suggest kelp up if a monitor is suspended", { timeout: 30_000 }, async () => {
+  test("does not suggest kelp up if a monitor is suspended", async () => {
     const err = await statusError(undefined);
     expect(err).toContain("may be suspended");
     expect(err).not.toContain("kelp up");

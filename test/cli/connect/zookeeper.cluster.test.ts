@@ -40,7 +40,7 @@ test("finds a local cluster with --dir, but --server takes precedence", async ()
     err: "",
   });
   expect((await listRoot(...dir)).err).toContain("Run kelp up to start the cluster in");
-}, 20_000);
+});
 
 test("reports the cause and a remedy if no server is reachable", async () => {
   const { address } = coordinator;

@@ -119,7 +119,7 @@ test("host rm does not destroy an OSD that was added while it waited", async () 
   await kelp.out("osd", "out", "3");
   const removing = kelp.run("host", "rm", "h3", "--timeout", "20s");
   const isLeaving = async () => (await readJoinedHosts(kelp.client)).get("h3")?.isLeaving;
-  await expect.poll(isLeaving, { timeout: 20_000 }).toBe(true);
+  await expect.poll(isLeaving).toBe(true);
   await executeCommand(kelp, "test", { type: "osdNew", uuid: uuidOf(4) });
   await kelp.reportStats();
   const { err } = await removing;

@@ -112,7 +112,7 @@ beforeAll(async () => {
     fail,
   });
   await server.listen(FIRST, JOIN_PORT);
-}, 60_000);
+});
 
 afterAll(async () => {
   server.close();

@@ -32,7 +32,7 @@ beforeEach(async () => {
   agent.register(kelp.client);
   kelp.onStop(() => agent.close());
   await vi.waitFor(() => kelp.out("osd", "start", "0"), { timeout: 20_000 });
-}, 60_000);
+});
 
 test("restarts each OSD once, and none with --dry-run", async () => {
   expect((await restart("--dry-run")).out).toContain("would restart osd.2\nDry run");

@@ -35,7 +35,7 @@ test("a fatal OSD error is reported by waitForClean and stop", async () => {
   await daemons.start(REGION);
   isBroken = true;
   const state = () => daemons.waitForClean(0).catch(({ message }: Error) => message);
-  await expect.poll(state, { timeout: 10_000 }).toBe("it broke");
+  await expect.poll(state).toBe("it broke");
   await expect(daemons.stop()).rejects.toThrow("it broke");
 });
 

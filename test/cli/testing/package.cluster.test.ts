@@ -85,7 +85,7 @@ test("npm install builds, but npx kelp in a clone does not rebuild a running clu
   expect(await readFile(join(clone, "builds"), "utf8")).toBe("built\n");
 });
 
-test("can be loaded with require()", { timeout: 120_000 }, async () => {
+test("can be loaded with require()", async () => {
   const script = `require("kelp/testing").startCluster().then(async (cluster) => {
     console.log(cluster.endpoint);
     await cluster.stop();

@@ -143,7 +143,7 @@ describe.each([
     await waitFor("every kind of port is in use", () =>
       PORTS.every((port) => linksOf(port).some(({ delivered }) => delivered.length > 2)),
     );
-  }, 60_000);
+  });
   afterAll(() => cluster.close(), 60_000);
 
   const relayAt = (address: string) => assertDefined(network.relays.get(address), address);

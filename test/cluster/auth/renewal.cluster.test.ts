@@ -23,7 +23,7 @@ beforeAll(async () => {
     await cluster.startOsd(name);
   }
   pool = await cluster.createPool("data", 2);
-}, 60_000);
+});
 afterEach(() => expect(cluster.failures).toEqual([]));
 afterAll(() => cluster.close(), 60_000);
 

@@ -46,7 +46,7 @@ beforeAll(async () => {
     await cluster.issue(role, role, { pools: role === "client" ? [pools.own] : [] });
     sessions[role] = await cluster.connect(role);
   }
-}, 60_000);
+});
 afterEach(() => expect(cluster.failures.splice(0)).toEqual([]));
 afterAll(() => cluster.close(), 60_000);
 

@@ -17,7 +17,7 @@ import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 const MOUNT = 'for f in hosts nsswitch.conf; do mount --bind "$0/$f" /etc/$f || exit; done';
 const canMount = spawnSync("unshare", ["--mount", "true"]).status === 0;
 
-describe.skipIf(!canMount)("names that change (needs root)", { timeout: 240_000 }, () => {
+describe.skipIf(!canMount)("names that change (needs root)", () => {
   const directory = useTemporaryDirectory(beforeEach);
   const cleanUp = useCleanup();
   beforeEach(() => writeFileSync(join(directory, "nsswitch.conf"), "hosts: files\n"));

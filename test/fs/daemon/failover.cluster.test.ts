@@ -26,12 +26,12 @@ beforeAll(async () => {
   const io = processIo({ ...common, keyring });
   connection = new FileSystemConnection({ ...common, zookeeper, io, label: "test" });
   await connection.client.waitForEpoch(cluster.map.epoch);
-}, 60_000);
+});
 
 afterAll(async () => {
   await connection.close();
   await cluster.close();
-}, 60_000);
+});
 
 async function startServer(address: string) {
   const access = ["--coordinator", cluster.coordinator, "--key-file", cluster.pathOf("nfs")];
@@ -97,7 +97,7 @@ test("a mount survives kill -9, and a paused server does not answer when it resu
   expect((await connection.client.list(record.dataPool)).objects).toMatchObject([
     { name: "catalog" },
   ]);
-}, 120_000);
+});
 
 test("concurrent creates do not exceed the limit", async () => {
   const { fileSystems } = connection;

@@ -10,7 +10,7 @@ let cluster: TestCluster;
 beforeAll(async () => {
   cluster = await TestCluster.start({ osds: 1 });
   await cluster.createGatewayPools({ size: 1 });
-}, 60_000);
+});
 afterAll(() => cluster.close());
 
 function start(...args: string[]): Daemon {

@@ -102,7 +102,7 @@ interopTool(PROMTOOL)("Prometheus", () => {
     ]);
     daemons.push(prometheus);
     await prometheus.until("it is ready", () => prometheus.stderr.includes("Server is ready"));
-  }, 120_000);
+  });
   afterAll(() => Promise.all(daemons.map((daemon) => daemon.kill())));
 
   test("discovers and scrapes every daemon", async () => {

@@ -94,7 +94,7 @@ async function stopPostmaster(pidFile: string): Promise<void> {
 
 interopTool(PATRONI)("Patroni", () => {
   interopTool(POSTGRESQL)("with PostgreSQL", () => {
-    test("promotes the replica when the primary crashes", { timeout: 240_000 }, async () => {
+    test("promotes the replica when the primary crashes", async () => {
       const ensemble = await Ensemble.start({ size: 3 });
       onTestFinished(() => ensemble.close());
       const client = ensemble.client();

@@ -92,7 +92,7 @@ interopTool(APACHE_TOOL)("secureClientPort", () => {
       ensembles[index] = await Ensemble.start({ kind, size: 1, settings });
     });
     await Promise.all(starting);
-  }, 60_000);
+  });
   afterAll(() => Promise.all(ensembles.map((ensemble) => ensemble.close())));
 
   /** Runs a scenario on both servers, and returns its result after checking that they agree. */
@@ -221,7 +221,7 @@ interopTool(APACHE_TOOL)("secureClientPort", () => {
     const contents = "0123456789".repeat(20_000);
     writeFileSync(path("in"), contents);
     const makeBucket = () => runInProcess(["s3", "mb", ...endpoint, "s3://bucket"]);
-    await expect.poll(makeBucket, { timeout: 60_000 }).toMatchObject({ exitCode: 0 });
+    await expect.poll(makeBucket).toMatchObject({ exitCode: 0 });
     await kelp("s3", "cp", ...endpoint, path("in"), "s3://bucket/key");
     await kelp("s3", "cp", ...endpoint, "s3://bucket/key", path("out"));
     expect(readFileSync(path("out"), "utf8")).toBe(contents);

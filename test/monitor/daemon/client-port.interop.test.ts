@@ -419,7 +419,7 @@ interopTool(APACHE_TOOL)("compared with Apache ZooKeeper 3.8", () => {
       startSingleMonitor(),
     ]);
     apache = ensemble.member(1);
-  }, 60_000);
+  });
 
   afterAll(async () => {
     await Promise.all([ensemble?.close(), kelp?.close()]);

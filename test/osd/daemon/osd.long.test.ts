@@ -20,7 +20,7 @@ beforeAll(async () => {
   pool = await fixture.createPool("data", PG_NUM);
   client = await fixture.client();
   await waitUntilClean();
-}, 60_000);
+});
 
 afterAll(() => fixture.stop());
 

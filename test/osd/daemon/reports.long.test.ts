@@ -19,4 +19,4 @@ test("a change of a PG's state is reported without waiting for the periodic repo
   await expect
     .poll(async () => (await kelp.json("status")).pgStates, patience)
     .toEqual([{ state: pgState("active", "clean"), count: 4 }]);
-}, 60_000);
+});

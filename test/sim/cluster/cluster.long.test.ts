@@ -16,7 +16,7 @@ const MIN_COUNTS = {
   replaced: 3,
 };
 
-describe("the cluster scenario", { timeout: 300_000 }, () => {
+describe("the cluster scenario", () => {
   test(`passes seeds 1 to ${SEEDS} and exercises recovery`, async () => {
     const summaries = await runSeeds(cluster, seedsUpTo(SEEDS));
     for (const [what, total] of Object.entries(MIN_COUNTS)) {
@@ -31,7 +31,7 @@ describe("the cluster scenario", { timeout: 300_000 }, () => {
   });
 });
 
-describe("the splits scenario", { timeout: 300_000 }, () => {
+describe("the splits scenario", () => {
   test(`passes seeds 1 to ${SEEDS} and serves objects across splits`, async () => {
     const summaries = await runSeeds(() => cluster({ hasSplits: true }), seedsUpTo(SEEDS));
     expect(sumCounter(summaries, "splits served")).toBeGreaterThanOrEqual(SEEDS);

@@ -16,7 +16,7 @@ const MIN_COUNTS = {
   undos: 50,
 };
 
-describe("the controllers scenario", { timeout: 300_000 }, () => {
+describe("the controllers scenario", () => {
   test(`passes seeds 1 to ${SEEDS} and exercises every checker`, async () => {
     const summaries = await runSeeds(controllers, seedsUpTo(SEEDS));
     for (const [what, total] of Object.entries(MIN_COUNTS)) {

@@ -15,7 +15,7 @@ const OUTCOMES = [
   "large",
 ];
 
-describe("file system simulations", { timeout: 300_000 }, () => {
+describe("file system simulations", () => {
   test("the fs scenario passes its first seeds", async () => {
     const summaries = await runSeeds(fileSystems, seedsUpTo(SCALE));
     expect(sumCounter(summaries, "create")).toBeGreaterThan(SCALE);

@@ -5,7 +5,7 @@ import { gateway, gatewayInMemory } from "./gateway.ts";
 
 const SCALE = IS_LONG_RUN ? 10 : 1;
 
-describe("gateway simulations", { timeout: 300_000 }, () => {
+describe("gateway simulations", () => {
   test("the gateway scenario passes its first seeds", async () => {
     const summaries = await runSeeds(gateway, seedsUpTo(3 * SCALE));
     expect(sumCounter(summaries, "write")).toBeGreaterThan(100 * SCALE);

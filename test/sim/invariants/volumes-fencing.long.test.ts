@@ -138,7 +138,7 @@ describe("B1: a write is acknowledged only when its map entry is durable", {
     }));
 });
 
-describe("B2: one writer, fenced", { timeout: 120_000 }, () => {
+describe("B2: one writer, fenced", () => {
   const BLOCKED = { type: "failed", code: "BLOCKED" };
   const DETACHED = { code: "DETACHED" };
 

@@ -11,7 +11,7 @@ import { monitors } from "./monitors.ts";
 
 const SEEDS = IS_LONG_RUN ? 50 : 20;
 
-describe("the monitors scenario", { timeout: 300_000 }, () => {
+describe("the monitors scenario", () => {
   test(`passes seeds 1 to ${SEEDS} and exercises every checker`, async () => {
     const { counts, sink } = countLines("disk replaced", "installed snapshot", "elected leader");
     const summaries = await runSeeds(monitors, seedsUpTo(SEEDS), sink);
@@ -31,7 +31,7 @@ describe("the monitors scenario", { timeout: 300_000 }, () => {
   });
 });
 
-describe("the monitors-reconfig scenario", { timeout: 300_000 }, () => {
+describe("the monitors-reconfig scenario", () => {
   const scenario = () => monitors({ reconfigures: true });
 
   test(`passes seeds 1 to ${SEEDS} and changes the membership amid faults`, async () => {

@@ -106,7 +106,7 @@ async function interrupt(name: string, fault: "crash" | "pause", step: number): 
 }
 
 describe.each(["crash", "pause"] as const)("a %s at every step of", (fault) => {
-  test.each(Object.keys(OPERATIONS))("%s", { timeout: 120_000 }, async (name) => {
+  test.each(Object.keys(OPERATIONS))("%s", async (name) => {
     let step = 0;
     while (await interrupt(name, fault, step)) step += 1;
     expect(step).toBeGreaterThan(0);

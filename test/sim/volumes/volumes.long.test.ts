@@ -5,7 +5,7 @@ import { volumes, volumesInMemory } from "./volumes.ts";
 const SCALE = IS_LONG_RUN ? 20 : 1;
 const COMMANDS = ["snapshot removal", "rollback", "clone", "flatten", "resize", "volume removal"];
 
-describe("volume simulations", { timeout: 300_000 }, () => {
+describe("volume simulations", () => {
   test("the volumes scenario passes its first seeds", async () => {
     // Faults can keep a cluster unavailable for most of a run, so further seeds may be needed.
     let writeCount = 0;

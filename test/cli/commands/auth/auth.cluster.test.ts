@@ -36,7 +36,7 @@ beforeAll(async () => {
   const ownerOnly = client.aclFor(PATHS.event);
   for (const path of [...DIRECTORIES, PATHS.cluster]) await client.setAcl(path, ownerOnly);
   await cluster.issue("admin", "admin");
-}, 60_000);
+});
 afterAll(() => cluster.close(), 60_000);
 
 /** Runs a command line in which `@name` stands for a file in the cluster's directory. */

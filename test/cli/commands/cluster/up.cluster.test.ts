@@ -116,11 +116,11 @@ test("starts a cluster, restarts crashed daemons and leaves no processes behind"
     process.kill(nbdPid, "SIGKILL");
     const killedPid = await pidIn("osd.1.log");
     process.kill(killedPid, "SIGKILL");
-    await expect.poll(() => pidIn("osd.1.log"), { timeout: 10_000 }).not.toBe(killedPid);
+    await expect.poll(() => pidIn("osd.1.log")).not.toBe(killedPid);
     expect(await textOf(client, OBJECT)).toBe("a picture");
     client.destroy();
-    await expect.poll(() => pidIn("nbd.1.log"), { timeout: 10_000 }).not.toBe(nbdPid);
-    await expect.poll(() => readGreeting(nbd), { timeout: 10_000 }).toBe("NBDMAGIC");
+    await expect.poll(() => pidIn("nbd.1.log")).not.toBe(nbdPid);
+    await expect.poll(() => readGreeting(nbd)).toBe("NBDMAGIC");
     expect(await processes()).toHaveLength(11);
     const killCommand = spawnKelp(["osd", "kill", "2", "--dir", directory]);
     await killCommand.waitForLine(/osd\.2 killed/);
@@ -130,7 +130,7 @@ test("starts a cluster, restarts crashed daemons and leaves no processes behind"
   }
   expect(up.exitCode).toBe(0);
   expect(await processes()).toEqual([]);
-}, 60_000);
+});
 
 test("data survives kelp down and kelp up", async () => {
   const kelp = async (...args: string[]): Promise<string> => {
@@ -154,7 +154,7 @@ test("data survives kelp down and kelp up", async () => {
   } finally {
     await kelp("down");
   }
-}, 60_000);
+});
 
 test("shuts down gracefully on repeated SIGHUP", async () => {
   const small = ["--port", "0", "--monitors", "1", "--osds", "1", "--no-nbd", "--no-nfs"];
@@ -168,7 +168,7 @@ test("shuts down gracefully on repeated SIGHUP", async () => {
   }
   expect(up.exitCode).toBe(0);
   expect(await processes()).toEqual([]);
-}, 60_000);
+});
 
 test("kelp down succeeds if no cluster is running", async () => {
   const { out, exitCode } = await runInProcess(["down", "--dir", "/nowhere"]);

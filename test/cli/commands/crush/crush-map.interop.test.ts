@@ -17,7 +17,7 @@ interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("an exported 
     await cluster.out("osd", "out", "3");
     await cluster.out("flag", "set", "noout");
     await cluster.out("crush", "export", "--osdmap", join(folder, "osdmap"));
-  }, 30_000);
+  });
 
   const osdmaptool = (...args: string[]): string =>
     execFileSync("osdmaptool", [join(folder, "osdmap"), ...args], {

@@ -94,17 +94,15 @@ test("a file system that has lost its journal is listed as failed", async () => 
   await client.create(client.root, "file");
   await kelp("fs set lost --group other");
   const readLog = () => readFile(join(cluster.info.dir, "log", "nfs.1.log"), "utf8");
-  await expect.poll(readLog, { timeout: 30_000 }).toContain("stopped serving file system lost");
+  await expect.poll(readLog).toContain("stopped serving file system lost");
   await kelp(`object rm filesystems ${id}.journal`);
   await kelp("fs set lost --group default");
-  await expect
-    .poll(() => json("fs info lost"), { timeout: 30_000 })
-    .toMatchObject({ state: "failed" });
+  await expect.poll(() => json("fs info lost")).toMatchObject({ state: "failed" });
   expect((await kelp("fs check lost --json")).out).toContain("the journal is missing");
   const readHealth = async () => (await kelp("health --json")).out;
-  await expect.poll(readHealth, { timeout: 30_000 }).toContain("FS_FAILED");
+  await expect.poll(readHealth).toContain("FS_FAILED");
   expect(await json("fs rm lost --yes-i-really-mean-it")).toMatchObject({ removed: true });
-  await expect.poll(readHealth, { timeout: 30_000 }).not.toContain("FS_FAILED");
+  await expect.poll(readHealth).not.toContain("FS_FAILED");
 });
 
 test("the admin API manages a file system that has no server", async () => {
@@ -125,7 +123,5 @@ test("the admin API manages a file system that has no server", async () => {
   expect(await request("GET", "/spare")).toEqual({ status: 200, ...(await json("fs info spare")) });
   expect((await kelp("fs mount-command spare")).err).toContain("no NFS server of group other");
   expect(await request("DELETE", "/spare")).toMatchObject({ status: 202, state: "removing" });
-  await expect
-    .poll(() => request("GET", "/spare"), { timeout: 30_000 })
-    .toMatchObject({ status: 404 });
+  await expect.poll(() => request("GET", "/spare")).toMatchObject({ status: 404 });
 });

@@ -26,7 +26,7 @@ test("workers share one port and exit with the primary process", async () => {
   } finally {
     await cluster.close();
   }
-}, 60_000);
+});
 
 const MIB = 1 << 20;
 const SLOW = { timeout: 300_000 };

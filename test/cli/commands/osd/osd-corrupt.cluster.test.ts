@@ -78,4 +78,4 @@ test("scrub detects and repairs a corrupted replica, also across a restart", asy
     await runProcess("down");
   }
   expect(await fsck(2)).toMatchObject({ exitCode: 0 });
-}, 180_000);
+});

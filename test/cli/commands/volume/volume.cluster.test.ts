@@ -78,7 +78,7 @@ test("the commands in docs/how-to/volumes.md work", async () => {
     expect(readFileSync(path).equals(image), name).toBe(true);
   }
   expect(await json("volume du vm2")).toMatchObject([{ totalBytes: 3 << 20 }]);
-}, 240_000);
+});
 
 test("destructive commands give the reason for a refusal, or ask for confirmation", async () => {
   await kelp("volume clone backup@v1 child");
@@ -153,7 +153,7 @@ test("a volume whose pool was deleted is unreadable, but can be measured and rem
   });
   await kelp("config set global pool-delete-allowed true");
   await expect
-    .poll(() => kelp(`pool delete scratch scratch ${CONFIRM} --force`), { timeout: 30_000 })
+    .poll(() => kelp(`pool delete scratch scratch ${CONFIRM} --force`))
     .toMatchObject({ exitCode: 0 });
   expect((await kelp(`volume export temp ${directory}/temp.raw`)).err).toContain("was deleted");
   expect(await json("volume info temp")).not.toHaveProperty("lockHolder");
@@ -166,7 +166,7 @@ test("a missing page or catalog fails commands and raises a health check", async
   await kelp(`object rm volumes map.${id}.0`);
   expect(await kelp(`volume export vm2 ${directory}/lost.raw`)).toMatchObject({ exitCode: 1 });
   const readHealth = async () => (await kelp("health --json")).out;
-  await expect.poll(readHealth, { timeout: 30_000 }).toContain("DATA_DAMAGED");
+  await expect.poll(readHealth).toContain("DATA_DAMAGED");
   await kelp("object rm volumes catalog");
   for (const line of ["volume create new --size 1M", "volume ls"])
     expect(await kelp(line)).toMatchObject({ exitCode: 1 });

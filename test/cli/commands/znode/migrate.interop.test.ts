@@ -47,7 +47,7 @@ interopTool(APACHE_TOOL)("kelp znode export and import", () => {
     for (const kind of [LARGE_APACHE, KELP]) {
       servers.set(kind.name, await Ensemble.start({ kind, size: 1, settings: SETTINGS }));
     }
-  }, 90_000);
+  });
   afterAll(() => Promise.all([...servers.values()].map((server) => server.close())));
 
   describe.each([

@@ -15,7 +15,7 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
   let server: Ensemble;
   beforeAll(async () => {
     server = await Ensemble.start({ kind: APACHE, size: 1, settings: SHORT_SESSION_SETTINGS });
-  }, 90_000);
+  });
   afterAll(() => server?.close(), 30_000);
 
   function znode([name = "", ...rest]: readonly string[], input?: Uint8Array): RunResult {
