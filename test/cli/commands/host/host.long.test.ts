@@ -86,6 +86,7 @@ describe("maintenance", () => {
   test("is refused for the host of the only monitor", async () => {
     for (const osd of [1, 2, 3]) {
       await kelp.out("osd", "down", `${osd}`);
+      await kelp.reportStats();
       await kelp.out("osd", "purge", `${osd}`, "--yes-i-really-mean-it");
     }
     expect((await run("maintenance enter h0")).err).toMatch(/0 of 1\s+monitor\s+would\s+remain/);
