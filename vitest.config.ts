@@ -44,7 +44,7 @@ export default defineConfig({
     // Not an option of the reporter, which would take precedence over --outputFile.
     outputFile: { json: ".ci/out/vitest.json" },
     coverage: {
-      include: ["{admin,block,cli,cluster,crush,fs,gateway,monitor,osd}/**/*.ts"],
+      include: ["{admin,agent,block,cli,client,cluster,crush,fs,gateway,monitor,osd}/**/*.ts"],
       exclude: ["crush/simd/assembly", "cluster/wire/crc"],
       reporter: ["text-summary", "html"],
     },

@@ -4,7 +4,8 @@
  * instead of calling exit(), so that buffered output is flushed.
  */
 import { fstatSync, readFileSync, writeFileSync } from "node:fs";
-import { CommandError, describeFailure, EXIT_CODE } from "./args/errors.ts";
+import { OperationError } from "../cluster/base/operation-error.ts";
+import { describeFailure } from "./args/errors.ts";
 import { createProgram } from "./program.ts";
 
 /** Resolved relative to dist/cli/main.js, both in a checkout and in an installed package. */
@@ -22,7 +23,7 @@ function fail(error: unknown): void {
 // A reader that closes the pipe early, like `head`, is not an error.
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (error.code === "EPIPE") return;
-  throw new CommandError(EXIT_CODE.failure, `cannot write standard output: ${error.message}`);
+  throw new OperationError("FAILED", `cannot write standard output: ${error.message}`);
 });
 
 // Node ignores a short write to a redirected file, so a full disk could truncate it without an error.

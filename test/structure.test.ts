@@ -16,7 +16,7 @@ const cluster = (names: string): string[] => names.split(" ").map((name) => `clu
 /** The libraries that every daemon may use. */
 const COMMON = cluster("base wire config net auth runtime map message zookeeper coordination");
 
-const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer client placement-bench")];
+const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer"), "client"];
 const DAEMONS = ["monitor", "osd", "gateway", "block", "fs"];
 
 const LAYERS: Layers = {
@@ -30,23 +30,25 @@ const LAYERS: Layers = {
   "cluster/runtime": cluster("base wire config kv net auth"),
   "cluster/map": ["crush", ...cluster("base wire")],
   "cluster/balancer": ["crush", ...cluster("base map")],
-  "cluster/placement-bench": ["crush", ...cluster("base map balancer")],
+  "bench/placement": ["crush", ...cluster("base map balancer")],
   "cluster/message": cluster("base wire map"),
   "cluster/zookeeper": cluster("base wire net runtime"),
   "cluster/coordination": COMMON,
-  "cluster/client": COMMON,
+  client: COMMON,
   monitor: ["crush", ...COMMON, ...cluster("kv balancer")],
-  osd: [...COMMON, ...cluster("kv client")],
-  gateway: [...COMMON, ...cluster("client")],
-  block: [...COMMON, ...cluster("client")],
-  fs: [...COMMON, ...cluster("client")],
+  osd: [...COMMON, "cluster/kv", "client"],
+  gateway: [...COMMON, "client"],
+  block: [...COMMON, "client"],
+  fs: [...COMMON, "client"],
   admin: [...DAEMONS, ...LIBRARIES],
   dashboard: [
     "admin",
     "crush",
-    ...cluster("base map balancer message coordination placement-bench"),
+    ...cluster("base map balancer message coordination"),
+    "bench/placement",
   ],
-  cli: ["admin", ...DAEMONS, ...LIBRARIES],
+  "bench/s3-load": ["gateway", ...LIBRARIES],
+  cli: ["admin", "bench/placement", "bench/s3-load", ...DAEMONS, ...LIBRARIES],
 };
 
 const PRODUCT_ENTRY_POINTS = [
@@ -108,7 +110,7 @@ describe("the repository", () => {
   const tree = readTree();
   const graph = buildImportGraph(new Map([...tree].filter(([path]) => !ASSEMBLYSCRIPT.test(path))));
   const select = (pattern: RegExp) => new Map([...graph].filter(([path]) => pattern.test(path)));
-  const product = select(/^(?!test\/|bench\/).*\//);
+  const product = select(/^(?!test\/|bench\/(?!placement\/|s3-load\/)).*\//);
 
   test("respects the layers", () => {
     expect(findLayerViolations(product, LAYERS)).toEqual([]);
@@ -138,7 +140,9 @@ describe("the repository", () => {
   });
 
   test("includes every product folder in the container image's build context", () => {
-    const patterns = new Set([...product.keys()].map((path) => `!${path.split("/")[0]}`));
+    const patterns = new Set(
+      [...product.keys()].map((path) => `!${/^(?:bench\/)?[^/]+/.exec(path)}`),
+    );
     expect(tree.get(".dockerignore")?.split("\n")).toEqual(expect.arrayContaining([...patterns]));
   });
 

@@ -1,13 +1,13 @@
 /** The admin API's connections to the coordinator, the controller and the OSDs. */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
+import { ClusterClient } from "../../client/cluster-client.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { openControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";

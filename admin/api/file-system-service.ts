@@ -1,9 +1,9 @@
 /** The admin API's connection to the file systems. */
 import { hostname } from "node:os";
+import { type ConnectionOptions, processIo } from "../../client/service-connection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
-import { type ConnectionOptions, processIo } from "../../cluster/client/service-connection.ts";
 import { RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";

@@ -10,10 +10,10 @@ import {
   type VolumeRecord,
 } from "../../block/volume/record.ts";
 import type { Volumes } from "../../block/volume/volumes.ts";
+import { processIo } from "../../client/service-connection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
-import { processIo } from "../../cluster/client/service-connection.ts";
 import { RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type {

@@ -1,8 +1,9 @@
 /** Runs the automatic backups for as long as its controller is the active one. */
+
+import type { ClusterClient } from "../../client/cluster-client.ts";
+import { formatSubject } from "../../client/damage.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { formatSubject } from "../../cluster/client/damage.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
@@ -86,7 +87,7 @@ export class BackupJobs {
   /** The client is loaded and created on first use, which keeps it out of a monitor's startup. */
   readonly #openOsds = async (): Promise<ClusterClient> => {
     const { client, keyring, log, fail } = this.#context;
-    const { ClusterClient } = await import("../../cluster/client/cluster-client.ts");
+    const { ClusterClient } = await import("../../client/cluster-client.ts");
     if (this.#isStopped) throw new ClusterError("INTERRUPTED", "the controller has stepped down");
     const osds: ClusterClient =
       this.#osds ??

@@ -6,10 +6,11 @@
  * Entries are hashed into partitions, one znode each, so that a change rewrites little. An update
  * is atomic unless it exceeds one transaction; each entry is then either the old or the new one.
  */
+
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import type { ObjectBackup } from "../../client/damage.ts";
 import { compareBytes, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { ObjectBackup } from "../../cluster/client/damage.ts";
 import { BACKUPS_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { MAX_OMAP_ENTRIES, type OmapEntry } from "../../cluster/message/osd-op.ts";

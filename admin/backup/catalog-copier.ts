@@ -1,16 +1,16 @@
 /** Keeps the backup of a catalog or of the key store up to date (invariant C13). */
 
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
+import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
+import type { ReportDamage, Subject } from "../../client/damage.ts";
+import { createDamageReporter } from "../../client/damage-reports.ts";
+import { CATALOG_OBJECT } from "../../client/record-catalog.ts";
+import { isMissing, REQUIRE_OBJECT } from "../../client/required-object.ts";
+import { findPool } from "../../client/service-pools.ts";
 import { EMPTY_BYTES, successorOf, toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { ReportDamage, Subject } from "../../cluster/client/damage.ts";
-import { createDamageReporter } from "../../cluster/client/damage-reports.ts";
-import { CATALOG_OBJECT } from "../../cluster/client/record-catalog.ts";
-import { isMissing, REQUIRE_OBJECT } from "../../cluster/client/required-object.ts";
-import { findPool } from "../../cluster/client/service-pools.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { isInLostPg } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";

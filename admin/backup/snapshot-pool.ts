@@ -7,11 +7,11 @@
  * and its label marks the snapshot as complete.
  */
 import { randomInt } from "node:crypto";
+import type { ObjectOperator } from "../../client/whole-object.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
-import type { ObjectOperator } from "../../cluster/client/whole-object.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { SNAPSHOT_OBJECT_PREFIX } from "../../cluster/map/pool-info.ts";

@@ -5,11 +5,11 @@
  * Failures are reported like those of a gateway's background jobs.
  */
 
+import type { ClusterClient } from "../../client/cluster-client.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { CREDENTIALS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";

@@ -2,11 +2,9 @@
  * `kelp check`: runs the checkers of all services, and records the outcome for `kelp health`.
  * Findings are passed on as they appear, so memory use does not depend on their number.
  */
-import { assertDefined } from "../../cluster/base/assert.ts";
-import { messageOf } from "../../cluster/base/error.ts";
-import type { PoolId } from "../../cluster/base/ids.ts";
-import { CheckClient, type CheckClientOptions } from "../../cluster/client/check-client.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
+
+import { CheckClient, type CheckClientOptions } from "../../client/check-client.ts";
+import type { ClusterClient } from "../../client/cluster-client.ts";
 import {
   type CheckContext,
   type Checker,
@@ -14,7 +12,10 @@ import {
   formatSubject,
   isUnavailable,
   type Subject,
-} from "../../cluster/client/damage.ts";
+} from "../../client/damage.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import {
   type DamageEntry,
   MAX_DAMAGE_ENTRIES,

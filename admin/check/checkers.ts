@@ -1,8 +1,8 @@
 /** Connects the checkers of all services to a cluster. */
 import { BlockConnection } from "../../block/connect/connect.ts";
+import type { Checker } from "../../client/damage.ts";
+import type { ConnectionOptions } from "../../client/service-connection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import type { Checker } from "../../cluster/client/damage.ts";
-import type { ConnectionOptions } from "../../cluster/client/service-connection.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { createFileSystemChecker } from "../../fs/check/checker.ts";
 import { FileSystemConnection } from "../../fs/connect/connect.ts";

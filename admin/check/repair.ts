@@ -2,16 +2,17 @@
  * `kelp check --repair` (invariant C14). The first pass checks each subject and repairs it if its
  * damage is certain. The second pass reports what remains.
  */
-import { utf8 } from "../../cluster/base/bytes.ts";
-import { sleep } from "../../cluster/base/clock.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+
 import {
   type CheckContext,
   type Checker,
   type Finding,
   formatSubject,
   type Subject,
-} from "../../cluster/client/damage.ts";
+} from "../../client/damage.ts";
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { sleep } from "../../cluster/base/clock.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { REPAIR_LOCK_PATH, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";

@@ -1,10 +1,11 @@
 /** Where an S3 object is stored, as `kelp s3 locate` and the admin API show it. */
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { stripeCount } from "../../client/class/bucket-index/index-rows.ts";
+import type { ClusterClient } from "../../client/cluster-client.ts";
+import { locate } from "../../client/routing.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { stripeCount } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { locate } from "../../cluster/client/routing.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
 import { isOsd } from "../../cluster/map/placement.ts";

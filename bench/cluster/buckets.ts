@@ -5,11 +5,11 @@
  * BENCH_PARTS=bucket,uploads,parts selects the cases. BENCH_KEYS sets the number of keys.
  */
 import { createHash } from "node:crypto";
-import { expectStatus, S3Connection } from "../../cli/s3-bench/connection.ts";
-import { Latencies } from "../../cli/s3-bench/latencies.ts";
 import { createPrng, randomBytes, randomInt } from "../../cluster/base/prng.ts";
 import { residentMiB, sampleDuring } from "../load/processes.ts";
 import { type S3Cluster, startS3Cluster } from "../load/s3-cluster.ts";
+import { expectStatus, S3Connection } from "../s3-load/connection.ts";
+import { Latencies } from "../s3-load/latencies.ts";
 import { type Bench, type Measurement, type Progress, selectCases } from "../support/bench.ts";
 
 const BUCKET = "/bench";

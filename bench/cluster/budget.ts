@@ -4,12 +4,12 @@ import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { pathToFileURL } from "node:url";
 import { formatTable, RIGHT } from "../../cli/output/table.ts";
-import { LoadGenerator, type Workload, workloadName } from "../../cli/s3-bench/load-generator.ts";
 import { compiledPath } from "../../test/support/kelp-script.ts";
 import { COUNTERS, type Counts, PASSES } from "../budget/counters.ts";
 import { type S3Server, startS3Cluster } from "../load/s3-cluster.ts";
 import { startFloor } from "../s3/servers.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
+import { LoadGenerator, type Workload, workloadName } from "../s3-load/load-generator.ts";
 import { type Bench, type Measurement, type Progress, withDirectory } from "../support/bench.ts";
 import { formatFigure } from "../support/report.ts";
 

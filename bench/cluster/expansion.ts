@@ -5,11 +5,11 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { PoolEntry } from "../../admin/view/pools.ts";
 import { storeUsage } from "../../cli/commands/osd/osd-df.ts";
-import { LoadGenerator } from "../../cli/s3-bench/load-generator.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { createBucket, SteadyClients } from "../load/steady-clients.ts";
+import { LoadGenerator } from "../s3-load/load-generator.ts";
 import type { Bench, Measurement, Progress } from "../support/bench.ts";
 import { measureImbalance } from "./growth.ts";
 

@@ -1,16 +1,12 @@
 /** How S3 throughput, memory use, balance and recovery hold up as a bucket grows. */
 import { storeUsage } from "../../cli/commands/osd/osd-df.ts";
-import {
-  LoadGenerator,
-  type LoadOptions,
-  workloadName,
-} from "../../cli/s3-bench/load-generator.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import { anonymousMiB, sampleDuring } from "../load/processes.ts";
 import { addGateway, type S3Cluster, startS3Cluster } from "../load/s3-cluster.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
+import { LoadGenerator, type LoadOptions, workloadName } from "../s3-load/load-generator.ts";
 import { type Bench, type Measurement, type Progress, selectCases } from "../support/bench.ts";
 import { compareRounds, toRatioMeasurement } from "../support/comparison.ts";
 

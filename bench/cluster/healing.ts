@@ -10,7 +10,6 @@ import { setTimeout as delay } from "node:timers/promises";
 import { followCluster, type WatchedCluster } from "../../cli/commands/status/cluster-feed.ts";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
 import { paintFor } from "../../cli/output/text.ts";
-import { expectStatus, S3Connection, type S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { startCluster } from "../../cli/testing/index.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
@@ -19,6 +18,7 @@ import { countRemappedBytes, type LocalKelp, withLocalKelp } from "../load/local
 import { cpuSeconds, processesWith, proportionalMiB } from "../load/processes.ts";
 import { createBucket, SteadyClients } from "../load/steady-clients.ts";
 import { type TerminalScreen, terminalSvg } from "../load/terminal-svg.ts";
+import { expectStatus, S3Connection, type S3Endpoint } from "../s3-load/connection.ts";
 import type { Bench, Measurement, Progress } from "../support/bench.ts";
 
 const BUCKET = "/bench";

@@ -6,9 +6,9 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
-import { createCluster } from "../../cluster/placement-bench/cluster.ts";
-import type { KelpTimings, TimingSummary } from "../../cluster/placement-bench/report.ts";
-import { buildMap, RULE_ID } from "../../cluster/placement-bench/topology.ts";
+import { createCluster } from "../placement/cluster.ts";
+import type { KelpTimings, TimingSummary } from "../placement/report.ts";
+import { buildMap, RULE_ID } from "../placement/topology.ts";
 import { CHART_FILE, drawS3Chart, formatS3Section } from "../s3/report.ts";
 import {
   type Bench,

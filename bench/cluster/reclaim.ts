@@ -6,8 +6,8 @@
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { expectStatus, S3Connection } from "../../cli/s3-bench/connection.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
+import { expectStatus, S3Connection } from "../s3-load/connection.ts";
 import { type Bench, type Measurement, type Progress, selectCases } from "../support/bench.ts";
 
 const MIB = 1 << 20;

@@ -1,9 +1,10 @@
 /** S3 throughput of Kelp. BENCH_SIDES adds other systems, and BENCH_WORKLOADS selects workloads. */
-import { workloadName } from "../../cli/s3-bench/load-generator.ts";
+
 import { measureSides, type Round, type S3Results } from "../s3/rounds.ts";
 import { isInstalled, SIDES, type Side } from "../s3/sides.ts";
 import { evaluateTarget } from "../s3/targets.ts";
 import { type TargetWorkload, WORKLOADS } from "../s3/workloads.ts";
+import { workloadName } from "../s3-load/load-generator.ts";
 import {
   type Bench,
   type Measurement,

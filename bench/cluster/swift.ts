@@ -1,11 +1,12 @@
 /** Throughput of Kelp's Swift API, relative to its S3 API and to OpenStack Swift. */
-import type { LoadEndpoint } from "../../cli/s3-bench/connection.ts";
-import { workloadName } from "../../cli/s3-bench/load-generator.ts";
+
 import { type S3Server, startS3Cluster } from "../load/s3-cluster.ts";
 import { SWIFT_PACKAGES, SwiftCluster } from "../load/swift-cluster.ts";
 import { measureSides, SIZES, type WorkloadRounds } from "../s3/rounds.ts";
 import type { Side } from "../s3/sides.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
+import type { LoadEndpoint } from "../s3-load/connection.ts";
+import { workloadName } from "../s3-load/load-generator.ts";
 import { type Bench, type Measurement, summarize } from "../support/bench.ts";
 import { debianVersion } from "../support/debian.ts";
 

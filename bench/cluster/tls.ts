@@ -1,9 +1,10 @@
 /** The cost of TLS: S3 throughput of `kelp up --tls` relative to the same cluster without it. */
-import { workloadName } from "../../cli/s3-bench/load-generator.ts";
+
 import { startLocalKelp } from "../load/local-kelp.ts";
 import { measureSides } from "../s3/rounds.ts";
 import type { Side } from "../s3/sides.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
+import { workloadName } from "../s3-load/load-generator.ts";
 import { type Bench, summarize } from "../support/bench.ts";
 
 const TOPOLOGY = ["--monitors", "1", "--osds", "3"];

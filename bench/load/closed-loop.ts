@@ -1,5 +1,5 @@
 /** A closed-loop load that records latencies. */
-import { Latencies, type LatencySummary } from "../../cli/s3-bench/latencies.ts";
+import { Latencies, type LatencySummary } from "../s3-load/latencies.ts";
 
 export interface Rate extends LatencySummary {
   readonly perSecond: number;

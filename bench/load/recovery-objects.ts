@@ -1,9 +1,9 @@
 /** Test objects and client load for the benchmarks that use the cluster client directly. */
 import { setTimeout as delay } from "node:timers/promises";
+import type { ClusterClient } from "../../client/cluster-client.ts";
+import { locate } from "../../client/routing.ts";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { locate } from "../../cluster/client/routing.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import type { TestCluster } from "../../test/support/cluster/test-cluster.ts";

@@ -1,8 +1,8 @@
 /** Starts a gateway process and a user on top of a test cluster. */
 
-import type { LoadEndpoint } from "../../cli/s3-bench/connection.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import type { LoadEndpoint } from "../s3-load/connection.ts";
 import { processesWith } from "./processes.ts";
 
 export interface S3Server {

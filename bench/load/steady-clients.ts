@@ -1,7 +1,7 @@
 /** Background S3 clients that read and write small objects and count errors. */
 
-import { expectStatus, S3Connection, type S3Endpoint } from "../../cli/s3-bench/connection.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
+import { expectStatus, S3Connection, type S3Endpoint } from "../s3-load/connection.ts";
 
 const CLIENTS = 4;
 const SIZE = 64 << 10;

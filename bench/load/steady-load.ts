@@ -3,9 +3,9 @@
  * flight. Requests sent during the warm-up are not measured.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { Latencies, type LatencySummary } from "../../cli/s3-bench/latencies.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { createPrng, type Prng, randomInt } from "../../cluster/base/prng.ts";
+import { Latencies, type LatencySummary } from "../s3-load/latencies.ts";
 import { createFrame, deleteFrame, type Frame, getFrame, setFrame, syncFrame } from "./frames.ts";
 import {
   type Address,

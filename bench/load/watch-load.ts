@@ -1,7 +1,7 @@
 /** Measures watch fan-out: many sessions watch one znode, which is then changed. */
 
-import { median } from "../../cluster/placement-bench/statistics.ts";
 import { EVENT_TYPES } from "../../cluster/zookeeper/protocol/records.ts";
+import { median } from "../placement/statistics.ts";
 import { createFrame, deleteFrame, getFrame, setFrame, syncFrame } from "./frames.ts";
 import { type Address, LoadSession, openSessions } from "./load-session.ts";
 

@@ -7,13 +7,13 @@ import { availableParallelism } from "node:os";
 import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
-import { createCluster } from "../../cluster/placement-bench/cluster.ts";
-import type { KelpTimings } from "../../cluster/placement-bench/report.ts";
 import { WorkerPool } from "../../cluster/runtime/worker-pool.ts";
 import { compileText } from "../../crush/format/text.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { compile } from "../../crush/mapper/compiled.ts";
 import { type BulkMapper, scalarMapper, simdMapper } from "../../crush/simd/simd.ts";
+import { createCluster } from "../placement/cluster.ts";
+import type { KelpTimings } from "../placement/report.ts";
 import { type Bench, type Measurement, type Scale, summarize } from "../support/bench.ts";
 import { type PoolMappingTask, work } from "./crush-worker.ts";
 

@@ -7,7 +7,6 @@ import { type OsdId, osdId, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import type { PgStateName } from "../../cluster/map/pg-state.ts";
-import { median } from "../../cluster/placement-bench/statistics.ts";
 import { healthChecks } from "../../monitor/controller/health/health.ts";
 import { refreshMappings } from "../../monitor/controller/stats/mapping-cache.ts";
 import { computeOsdDf, computeOsdLoads } from "../../monitor/controller/stats/osd-df.ts";
@@ -45,6 +44,7 @@ import {
   withDown,
   withOut,
 } from "../../test/monitor/controller/stats/stats-fixture.ts";
+import { median } from "../placement/statistics.ts";
 import {
   type Bench,
   type Measurement,

@@ -19,10 +19,10 @@ import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { pgTable, updatePgTable } from "../../cluster/map/pg-table.ts";
 import type { UpmapPair } from "../../cluster/map/placement.ts";
 import type { Row } from "../../cluster/map/section.ts";
-import { median } from "../../cluster/placement-bench/statistics.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { reweightItem } from "../../crush/map/builder.ts";
 import { buildOsdMap } from "../../test/cluster/map/osd-map-fixture.ts";
+import { median } from "../placement/statistics.ts";
 import { type Bench, type Measurement, type Progress, summarize, timed } from "../support/bench.ts";
 
 const SIZES = {

@@ -2,10 +2,10 @@
  * Mapping speed of the schemes in `kelp bench placement`, and straw2's balance and data movement.
  */
 
-import { createCluster } from "../../cluster/placement-bench/cluster.ts";
-import { measurePlacement } from "../../cluster/placement-bench/measure.ts";
-import type { PlacementResults } from "../../cluster/placement-bench/report.ts";
-import { buildMap, RULE_ID } from "../../cluster/placement-bench/topology.ts";
+import { createCluster } from "../placement/cluster.ts";
+import { measurePlacement } from "../placement/measure.ts";
+import type { PlacementResults } from "../placement/report.ts";
+import { buildMap, RULE_ID } from "../placement/topology.ts";
 import type { Bench, Measurement } from "../support/bench.ts";
 
 const SIZES = {

@@ -8,7 +8,6 @@ import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";
 import type { PlacementMap } from "../../cluster/map/placement.ts";
-import { median } from "../../cluster/placement-bench/statistics.ts";
 import {
   buildPlacementMap,
   countsOf,
@@ -18,6 +17,7 @@ import {
   type Tree,
 } from "../../test/cluster/map/placement-fixture.ts";
 import { Osdmaptool, parseUpmapCommands } from "../../test/support/osdmaptool.ts";
+import { median } from "../placement/statistics.ts";
 import { type Bench, type Measurement, type Scale, summarize, timed } from "../support/bench.ts";
 
 interface Topology {

@@ -1,8 +1,8 @@
 /** Renders the results of the S3 comparison as Markdown tables and an SVG chart. */
 
-import { workloadName } from "../../cli/s3-bench/load-generator.ts";
-import { figure } from "../../cluster/placement-bench/figure.ts";
-import { median, spread } from "../../cluster/placement-bench/statistics.ts";
+import { figure } from "../placement/figure.ts";
+import { median, spread } from "../placement/statistics.ts";
+import { workloadName } from "../s3-load/load-generator.ts";
 import { markdownTable } from "../support/markdown.ts";
 import { type Round, type S3Results, SIZES, type WorkloadRounds } from "./rounds.ts";
 import { SIDES, type Side } from "./sides.ts";

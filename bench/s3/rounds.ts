@@ -1,9 +1,10 @@
 /** Runs workloads against several S3 servers, which take turns in short rounds. */
-import { S3RequestError } from "../../cli/s3-bench/connection.ts";
-import { LoadGenerator, type Workload, workloadName } from "../../cli/s3-bench/load-generator.ts";
+
 import { waitFor } from "../../test/support/cluster/wait.ts";
 import { totalCpuSeconds, waitUntilIdle } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
+import { S3RequestError } from "../s3-load/connection.ts";
+import { LoadGenerator, type Workload, workloadName } from "../s3-load/load-generator.ts";
 import type { Progress, Scale } from "../support/bench.ts";
 import type { Side } from "./sides.ts";
 import { type TargetWorkload, WORKLOADS } from "./workloads.ts";

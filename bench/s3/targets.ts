@@ -1,5 +1,5 @@
 /** Evaluates Kelp's throughput targets. */
-import { median } from "../../cluster/placement-bench/statistics.ts";
+import { median } from "../placement/statistics.ts";
 import type { WorkloadRounds } from "./rounds.ts";
 import { SIDES, type Side } from "./sides.ts";
 

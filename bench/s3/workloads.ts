@@ -1,5 +1,5 @@
 /** The workloads of the S3 comparison, and Kelp's targets for them. */
-import type { Workload } from "../../cli/s3-bench/load-generator.ts";
+import type { Workload } from "../s3-load/load-generator.ts";
 
 /** Minimum throughput relative to other sides. All of the ratios must be reached. */
 export type Target = Readonly<Partial<Record<"bestPeer" | "rgw" | "minio" | "floor", number>>>;

@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { median, spread } from "../../cluster/placement-bench/statistics.ts";
+import { median, spread } from "../placement/statistics.ts";
 
 /** `full` produces the documented figures. `tiny` is a smoke test whose figures mean nothing. */
 export type Scale = "full" | "tiny";

@@ -1,8 +1,8 @@
 /** Compares Kelp with another program over alternating rounds. */
 
-import { figure } from "../../cluster/placement-bench/figure.ts";
-import type { TimingSummary } from "../../cluster/placement-bench/report.ts";
-import { median, spread } from "../../cluster/placement-bench/statistics.ts";
+import { figure } from "../placement/figure.ts";
+import type { TimingSummary } from "../placement/report.ts";
+import { median, spread } from "../placement/statistics.ts";
 import type { Measurement } from "./bench.ts";
 import { markdownTable } from "./markdown.ts";
 

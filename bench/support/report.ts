@@ -3,7 +3,7 @@
 import { availableParallelism, cpus, totalmem } from "node:os";
 import { type Column, formatTable } from "../../cli/output/table.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { median, spread } from "../../cluster/placement-bench/statistics.ts";
+import { median, spread } from "../placement/statistics.ts";
 import type { Bench, Measurement } from "./bench.ts";
 
 const WIDTH = 80;

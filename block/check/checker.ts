@@ -1,9 +1,10 @@
 /** Checks and repairs the volume catalog and the volumes, for `kelp check`. */
+
+import { CatalogChecker } from "../../client/catalog-checker.ts";
+import type { CheckContext, Checker } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { CatalogChecker } from "../../cluster/client/catalog-checker.ts";
-import type { CheckContext, Checker } from "../../cluster/client/damage.ts";
 import { Catalog } from "../volume/catalog.ts";
 import type { BlockEnvironment } from "../volume/environment.ts";
 import { isVolumeError } from "../volume/errors.ts";

@@ -2,16 +2,17 @@
  * Finds the byte ranges of a volume and its snapshots that a client cannot read. It resolves each
  * page as a reader does, and then asks for the status of every data object that the page refers to.
  */
-import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
-import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+
+import type { ObjectAddress } from "../../client/cluster-client.ts";
 import {
   type CheckContext,
   isUnavailable,
   type Problem,
   type Subject,
-} from "../../cluster/client/damage.ts";
+} from "../../client/damage.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Catalog } from "../volume/catalog.ts";
 import { checkResult } from "../volume/environment.ts";
 import { isVolumeError, MissingObjectError } from "../volume/errors.ts";

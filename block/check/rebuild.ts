@@ -1,6 +1,7 @@
 /** Rebuilds lost pages of the object map from the names of the data objects (invariant B9). */
+
+import { type CheckContext, listParsedObjects } from "../../client/damage.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { type CheckContext, listParsedObjects } from "../../cluster/client/damage.ts";
 import { BASE_LAYER, findGarbage, listViews } from "../volume/layers.ts";
 import {
   type ObjectId,

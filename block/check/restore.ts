@@ -2,12 +2,13 @@
  * Restores a lost catalog (invariant B9). Each volume gets the newest record among the backup and
  * the copies in its map pages, extended to cover all the objects that carry its ID.
  */
+
+import { recoveredName, renameDuplicates } from "../../client/catalog-checker.ts";
+import type { CheckContext } from "../../client/damage.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { recoveredName, renameDuplicates } from "../../cluster/client/catalog-checker.ts";
-import type { CheckContext } from "../../cluster/client/damage.ts";
 import { Catalog } from "../volume/catalog.ts";
 import type { BlockEnvironment } from "../volume/environment.ts";
 import { RESTORED_LAYER_GAP } from "../volume/layers.ts";

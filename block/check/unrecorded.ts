@@ -1,6 +1,7 @@
 /** Finds and records the data objects that a reverted page of the object map lacks (invariant B9). */
+
+import type { CheckContext } from "../../client/damage.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import type { CheckContext } from "../../cluster/client/damage.ts";
 import { type BlockEnvironment, checkResult } from "../volume/environment.ts";
 import type { Version } from "../volume/layers.ts";
 import { VolumeLock } from "../volume/lock.ts";

@@ -1,11 +1,8 @@
 /** Connects the volume library to a cluster. */
 
-import type { Checker } from "../../cluster/client/damage.ts";
-import { createDamageReporter, type DamageReporter } from "../../cluster/client/damage-reports.ts";
-import {
-  type ConnectionOptions,
-  ServiceConnection,
-} from "../../cluster/client/service-connection.ts";
+import type { Checker } from "../../client/damage.ts";
+import { createDamageReporter, type DamageReporter } from "../../client/damage-reports.ts";
+import { type ConnectionOptions, ServiceConnection } from "../../client/service-connection.ts";
 import { createVolumeChecker } from "../check/checker.ts";
 import { BLOCK_SERVICE } from "../volume/environment.ts";
 import { Volumes } from "../volume/volumes.ts";

@@ -1,9 +1,9 @@
 /** Assembles and starts an NBD server process. It keeps no local state. */
 import { randomBytes } from "node:crypto";
+import { processIo } from "../../client/service-connection.ts";
 import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
-import { processIo } from "../../cluster/client/service-connection.ts";
 import {
   announceService,
   formatServiceUrl,

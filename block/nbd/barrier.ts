@@ -7,9 +7,10 @@
  *
  * A write that waits for an unavailable PG is exempt. It delays only the requests that overlap it.
  */
+
+import type { ByteRange } from "../../client/striping.ts";
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import type { Waiters } from "../../cluster/base/waiters.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
 import { MAX_STALL_MS } from "../../cluster/net/budget.ts";
 
 const POLL_MS = 20;

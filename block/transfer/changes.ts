@@ -3,7 +3,7 @@
  * top layer is written in place, so two views that refer to the same object have the same data.
  */
 
-import type { ByteRange } from "../../cluster/client/striping.ts";
+import type { ByteRange } from "../../client/striping.ts";
 import { PAGE_OBJECTS } from "../volume/object-map.ts";
 import type { ResolvedPage } from "../volume/resolver.ts";
 import { MAX_IN_FLIGHT } from "./transfer.ts";

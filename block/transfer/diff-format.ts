@@ -9,8 +9,9 @@
  *   z  u64 offset, u64 length          a range of zeros
  *   e                                  the end of the diff
  */
+
+import type { ByteRange } from "../../client/striping.ts";
 import { decodeUtf8Lossy, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
 import { VolumeError } from "../volume/errors.ts";
 import { checkName, MAX_VOLUME_SIZE } from "../volume/record.ts";
 import type { Extent, Input } from "./transfer.ts";

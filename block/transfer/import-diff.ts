@@ -1,6 +1,6 @@
 /** Applies a diff to a volume that is in the state of the diff's start snapshot. */
 
-import { splitRange } from "../../cluster/client/striping.ts";
+import { splitRange } from "../../client/striping.ts";
 import { VolumeError } from "../volume/errors.ts";
 import { checkDetached } from "../volume/liveness.ts";
 import type { VolumeLock } from "../volume/lock.ts";

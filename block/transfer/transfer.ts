@@ -1,6 +1,7 @@
 /** Definitions that imports and exports share. */
+
+import type { ByteRange } from "../../client/striping.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
 import { SECTOR_SIZE } from "../volume/record.ts";
 
 /** Maximum reads or writes in flight. Each holds at most one object in memory. */

@@ -5,12 +5,13 @@
  * over when another process asks. If it loses the lock in any other way, it ends for good: it never
  * repeats a request under a new client name, because a newer write may have followed (invariant B2).
  */
+
+import { withFailFast } from "../../client/fencing.ts";
+import type { ByteRange } from "../../client/striping.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
-import { withFailFast } from "../../cluster/client/fencing.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
 import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
 import { isVolumeError, VolumeError } from "./errors.ts";
 import { ATTACHMENT_POLL_MS, AttachedError, answerProbe } from "./liveness.ts";

@@ -3,7 +3,7 @@ import {
   type CatalogAccess,
   type CatalogTransaction,
   RecordCatalog,
-} from "../../cluster/client/record-catalog.ts";
+} from "../../client/record-catalog.ts";
 import { BLOCK_SERVICE } from "./environment.ts";
 import { type VolumeRecord, volumeRecord } from "./record.ts";
 

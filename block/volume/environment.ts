@@ -1,10 +1,10 @@
 /** What volumes need from the cluster. block/connect supplies it, and so does the simulator. */
-import type { FencingEnvironment } from "../../cluster/client/fencing.ts";
-import { createChecks, type Service } from "../../cluster/client/service.ts";
+import type { FencingEnvironment } from "../../client/fencing.ts";
+import { createChecks, type Service } from "../../client/service.ts";
 import { BLOCK_APPLICATION, BLOCK_POOL_NAME } from "../../cluster/map/pool-info.ts";
 import { MissingObjectError, VolumeError } from "./errors.ts";
 
-export type { LockClient, ObjectClient } from "../../cluster/client/fencing.ts";
+export type { LockClient, ObjectClient } from "../../client/fencing.ts";
 
 export const BLOCK_SERVICE: Service = {
   noun: "volume",

@@ -1,4 +1,4 @@
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { ObjectAddress } from "../../client/cluster-client.ts";
 
 export type VolumeErrorCode =
   | "INVALID"

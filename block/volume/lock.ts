@@ -8,13 +8,14 @@
  * Each acquisition uses a new client name. An operation with an unknown outcome may still execute
  * later, so a holder that has one abandons the lock, and its successor has to blocklist it.
  */
+
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { guardClient, withFailFast } from "../../client/fencing.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import { guardClient, withFailFast } from "../../cluster/client/fencing.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
 import { revertedError, VolumeError } from "./errors.ts";

@@ -9,11 +9,12 @@
  * The volume's record lists the pages that exist (invariant B8). Two kinds of redundancy serve only
  * repairs: a whiteout has an empty data object, and a page has copies of the record (invariant B9).
  */
+
+import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { isMissing, REQUIRE_OBJECT, restoreObject } from "../../client/required-object.ts";
 import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { ALLOW_WHEN_FULL } from "../../cluster/client/class/space.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import { isMissing, REQUIRE_OBJECT, restoreObject } from "../../cluster/client/required-object.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { checkResult, type ObjectClient, rowsOf } from "./environment.ts";

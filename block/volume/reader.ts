@@ -1,9 +1,10 @@
 /** Reads byte ranges of a volume or snapshot. */
+
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { type ByteRange, type ObjectRange, splitRange } from "../../client/striping.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import { type ByteRange, type ObjectRange, splitRange } from "../../cluster/client/striping.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
 import { MissingObjectError } from "./errors.ts";
 import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";

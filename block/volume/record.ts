@@ -1,8 +1,9 @@
 /** A volume's entry in the catalog, and the limits on its fields. */
+
+import { createChecks } from "../../client/service.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import { epoch, parsePeerName } from "../../cluster/base/ids.ts";
-import { createChecks } from "../../cluster/client/service.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {

@@ -4,7 +4,7 @@
  * A page of the object map is resolved once, across all layers and ancestors, and then cached. A
  * read therefore costs one OSD request, however many snapshots and clones lie beneath it.
  */
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
+import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { Catalog } from "./catalog.ts";
 import type { ObjectClient } from "./environment.ts";
 import { MissingObjectError, VolumeError } from "./errors.ts";

@@ -6,6 +6,8 @@
  * atomic, and a snapshot is crash-consistent. Operations that leave data to copy or delete return
  * before that work is done; see `finishPendingWork`.
  */
+
+import { withFailFast } from "../../client/fencing.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -13,7 +15,6 @@ import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { withFailFast } from "../../cluster/client/fencing.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type Transaction } from "./catalog.ts";
 import { type BlockEnvironment, reportIfMissing } from "./environment.ts";

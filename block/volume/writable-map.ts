@@ -1,10 +1,11 @@
 /** Changes the object map of a volume whose lock this process holds. */
+
+import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
+import { isMissing } from "../../client/required-object.ts";
+import type { Done } from "../../client/service.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { ALLOW_WHEN_FULL } from "../../cluster/client/class/space.ts";
-import { isMissing } from "../../cluster/client/required-object.ts";
-import type { Done } from "../../cluster/client/service.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep } from "../../cluster/message/osd-op.ts";
 import { checkResult, type ObjectClient, rowsOf } from "./environment.ts";
 import { MissingObjectError } from "./errors.ts";

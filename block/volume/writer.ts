@@ -6,11 +6,12 @@
  *
  *   record an intent -> write the new object -> commit its version -> delete unused versions
  */
+
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { type ByteRange, splitRange } from "../../client/striping.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import { type ByteRange, splitRange } from "../../cluster/client/striping.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
 import { isVolumeError, MissingObjectError, revertedError } from "./errors.ts";

@@ -1,7 +1,7 @@
 /** The options that name the operator's certificate for an HTTPS port. */
 import type { Command } from "commander";
 import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
-import { usageError } from "./errors.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
 
 export interface CertificateFlags {
   readonly tlsCert?: string;

@@ -2,6 +2,7 @@
 import { CommanderError, InvalidArgumentError } from "commander";
 import { isVolumeError, type VolumeErrorCode } from "../../block/volume/errors.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
+import { isOperationError, type OperationErrorCode } from "../../cluster/base/operation-error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { FileSystemError } from "../../fs/catalog/environment.ts";
@@ -36,34 +37,18 @@ export const EXIT_CODE_HELP = `Exit codes:
   ${EXIT_CODE.noResponse}   no response from the cluster; try again later
   ${EXIT_CODE.interrupted}  interrupted`;
 
-/** An expected failure with its own message and exit code. */
-export class CommandError extends Error {
-  override readonly name = "CommandError";
-  readonly exitCode: ExitCode;
+const OPERATION_EXIT_CODES: Readonly<Record<OperationErrorCode, ExitCode>> = {
+  INVALID: EXIT_CODE.usage,
+  REJECTED: EXIT_CODE.rejected,
+  TIMEOUT: EXIT_CODE.noResponse,
+  INTERRUPTED: EXIT_CODE.interrupted,
+  FAILED: EXIT_CODE.failure,
+};
 
-  constructor(exitCode: ExitCode, message: string, options?: { cause?: unknown }) {
-    super(message, options);
-    this.exitCode = exitCode;
-  }
-}
-
-/** Creates an error whose message is followed by an indented line of advice. */
-export function errorWithHint(exitCode: ExitCode, problem: string, hint: string, cause?: Error) {
-  return new CommandError(exitCode, `${problem}\n  ${hint}`, cause && { cause });
-}
-
-export function usageError(message: string): CommandError {
-  return new CommandError(EXIT_CODE.usage, message);
-}
-
-export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
-  return error instanceof Error && "syscall" in error;
-}
-
-/** Converts CONFIG_INVALID into a usage error. Other errors are returned unchanged. */
-export function toUsageError(error: unknown): unknown {
-  if (!isClusterError(error, "CONFIG_INVALID")) return error;
-  return new CommandError(EXIT_CODE.usage, error.message, { cause: error });
+/** Returns the error code for the exit code of another `kelp` process. */
+export function errorCodeOfExit(exitCode: number | null): OperationErrorCode {
+  const codes = Object.keys(OPERATION_EXIT_CODES) as OperationErrorCode[];
+  return codes.find((code) => OPERATION_EXIT_CODES[code] === exitCode) ?? "FAILED";
 }
 
 export interface Failure {
@@ -93,8 +78,11 @@ export function describeFailure(error: unknown, columns = DEFAULT_COLUMNS): Fail
   if (error instanceof CommanderError) {
     return { text: "", exitCode: error.exitCode === 0 ? EXIT_CODE.ok : EXIT_CODE.usage };
   }
-  if (error instanceof CommandError) {
-    return { text: format(prefixedLines(error.message)), exitCode: error.exitCode };
+  if (isOperationError(error)) {
+    return {
+      text: format(prefixedLines(error.message)),
+      exitCode: OPERATION_EXIT_CODES[error.code],
+    };
   }
   // The generic explanation of CONFIG_INVALID is about settings and would mislead here.
   if (isClusterError(error, "CONFIG_INVALID") && isZooKeeperError(error.cause, "NOAUTH")) {

@@ -1,13 +1,13 @@
 /** File input and output for commands, with errors that name the file. */
 
 import { readFileSync, writeFileSync } from "node:fs";
+import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
 import { decodeBinary } from "../../crush/format/binary.ts";
 import { compileText } from "../../crush/format/text.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
-import { CommandError, EXIT_CODE, isSystemError } from "./errors.ts";
 
-/** Reads a text or binary CRUSH map. Throws CommandError if the file is unreadable or invalid. */
+/** Reads a text or binary CRUSH map. Throws OperationError if the file is unreadable or invalid. */
 export function readMapFile(file: string): CrushMap {
   const bytes = readInput(file);
   return withFile(file, () =>
@@ -34,12 +34,12 @@ export function withFile<T>(file: string, body: () => T): T {
 }
 
 /**
- * Wraps I/O and parse errors in a CommandError that names the file. Returns other errors unchanged.
+ * Wraps I/O and parse errors in an OperationError that names the file. Returns other errors unchanged.
  */
 export function toFileError(file: string, cause: unknown): unknown {
   const isExpected = cause instanceof CrushError || isSystemError(cause);
   if (!isExpected) return cause;
-  return new CommandError(EXIT_CODE.failure, `${file}: ${cause.message}`, { cause });
+  return new OperationError("FAILED", `${file}: ${cause.message}`, { cause });
 }
 
 /** A binary map starts with two zero bytes; a text map contains none. */

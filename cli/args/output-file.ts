@@ -1,7 +1,7 @@
 import { rmSync } from "node:fs";
 import { stat, writeFile } from "node:fs/promises";
+import { isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { temporaryPathOf, writeDurableFile } from "../../cluster/kv/durable-file.ts";
-import { CommandError, EXIT_CODE, isSystemError, usageError } from "./errors.ts";
 
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
@@ -42,6 +42,6 @@ export async function writeOutputFile<T = undefined>(
   }
 }
 
-function writeError(path: string, cause: Error): CommandError {
-  return new CommandError(EXIT_CODE.failure, `cannot write ${path}: ${cause.message}`, { cause });
+function writeError(path: string, cause: Error): OperationError {
+  return new OperationError("FAILED", `cannot write ${path}: ${cause.message}`, { cause });
 }

@@ -1,12 +1,12 @@
 /** Parsers for command-line arguments and option values. */
 import { InvalidArgumentError } from "commander";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { duration, size } from "../../cluster/config/config-value.ts";
 import { MAX_OSD_COUNT } from "../../cluster/map/osd-info.ts";
 import { type PgId, parsePgId } from "../../cluster/map/pg-id.ts";
 import { MAX_OSDS_PER_COMMAND } from "../../cluster/message/command.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/runtime/pino-log.ts";
-import { CommandError, EXIT_CODE } from "./errors.ts";
 
 const SIZE = size({ about: "" });
 
@@ -96,14 +96,14 @@ const DURATION = duration({ about: "" });
 export function parseDuration(text: string): number {
   const value = DURATION.parse(text);
   if (value !== undefined) return value;
-  throw new CommandError(EXIT_CODE.usage, `"${text}" is not ${DURATION.expects}`);
+  throw new OperationError("INVALID", `"${text}" is not ${DURATION.expects}`);
 }
 
 export function parseLogLevel(text: string): LogLevel {
   const level = LOG_LEVELS.find((known) => known === text);
   if (level !== undefined) return level;
-  throw new CommandError(
-    EXIT_CODE.usage,
+  throw new OperationError(
+    "INVALID",
     `invalid log level "${text}"; expected one of ${LOG_LEVELS.join(", ")}`,
   );
 }

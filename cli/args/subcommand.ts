@@ -1,6 +1,6 @@
 /** Helpers for declaring subcommands. */
 import type { Command } from "commander";
-import { EXIT_CODE, errorWithHint } from "./errors.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 
 export const CONFIRM_FLAG = "--yes-i-really-mean-it";
 
@@ -20,5 +20,5 @@ export function addConfirmOption(command: Command): Command {
 
 export function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, consequence: string): void {
   if (yesIReallyMeanIt) return;
-  throw errorWithHint(EXIT_CODE.rejected, consequence, `Add ${CONFIRM_FLAG} to proceed.`);
+  throw errorWithHint("REJECTED", consequence, `Add ${CONFIRM_FLAG} to proceed.`);
 }

@@ -10,6 +10,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
@@ -21,7 +22,6 @@ import {
 } from "../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import { suggestNames } from "../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { type DryRunReport, printDryRun } from "../output/impact.ts";
 import { print } from "../output/output.ts";
@@ -92,7 +92,7 @@ export class ControllerSession {
   }
 
   /**
-   * Sends a request. Throws CommandError on a timeout or if the response is not of the given type.
+   * Sends a request. Throws OperationError on a timeout or if the response is not of the given type.
    */
   async request<Type extends ControllerMessage["type"]>(
     request: ControllerMessage,
@@ -101,9 +101,9 @@ export class ControllerSession {
   ): Promise<ResponseOf<Type>> {
     const response = await this.#send(request, timeoutMs);
     if (response.type === type) return response as ResponseOf<Type>;
-    if (response.type === "rejected") throw new CommandError(EXIT_CODE.rejected, response.message);
-    throw new CommandError(
-      EXIT_CODE.failure,
+    if (response.type === "rejected") throw new OperationError("REJECTED", response.message);
+    throw new OperationError(
+      "FAILED",
       `unexpected response ${response.type} to ${request.type}; the controller may ` +
         "run a different Kelp version",
     );
@@ -154,10 +154,10 @@ export class ControllerSession {
   async #explainRejection(
     { code, message }: ResponseOf<"rejected">,
     command: ControllerCommand,
-  ): Promise<CommandError> {
+  ): Promise<OperationError> {
     const suggestion = code === "NOT_FOUND" ? suggestNames(await this.map(), command) : undefined;
     const hint = suggestion === undefined ? "" : `\n  Did you mean ${suggestion}?`;
-    return new CommandError(EXIT_CODE.rejected, `${message}${hint}`);
+    return new OperationError("REJECTED", `${message}${hint}`);
   }
 
   map(): Promise<OsdMap> {
@@ -173,7 +173,7 @@ export class ControllerSession {
         request.type === "command"
           ? `${TIMEOUT_ADVICE}\n  ${UNKNOWN_OUTCOME_ADVICE}`
           : TIMEOUT_ADVICE;
-      throw errorWithHint(EXIT_CODE.noResponse, error.message, hint, error);
+      throw errorWithHint("TIMEOUT", error.message, hint, error);
     }
   }
 }

@@ -5,6 +5,7 @@
  */
 import type { Command } from "commander";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { type ClusterIdentity, readCluster } from "../../cluster/coordination/cluster-node.ts";
 import {
   loadRevocations,
@@ -16,7 +17,6 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { DIRECTORY_HELP, findLocalCluster } from "../data-directory/data-directory.ts";
 import type { HostLayout } from "../data-directory/host-layout.ts";
 import { openKeyring } from "./keyring.ts";
@@ -71,7 +71,7 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
       if (keyFile) return { ...local, keyFile };
       const problem = `${local.host.name} joined without the monitor role, so it has no cluster key`;
       const hint = "Run this on a monitor's host, or pass an admin credential with --key-file.";
-      throw errorWithHint(EXIT_CODE.usage, problem, hint);
+      throw errorWithHint("INVALID", problem, hint);
     }
     if (local !== undefined) return { ...local, ...(flags.keyFile && { keyFile: flags.keyFile }) };
   }
@@ -83,7 +83,7 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
     !keyFile && `no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`,
   ].filter(Boolean);
   const hint = coordinator ? "" : `\n  ${LOCAL_HINT}`;
-  throw new CommandError(EXIT_CODE.usage, `${missing.join("\n  ")}${hint}`);
+  throw new OperationError("INVALID", `${missing.join("\n  ")}${hint}`);
 }
 
 /** Resolves the key file for a command that needs no coordinator. */
@@ -113,10 +113,7 @@ export async function withCluster<T>(
       location.remedy === undefined
         ? "create one with kelp cluster init"
         : "wait until kelp up reports that it is ready";
-    throw new CommandError(
-      EXIT_CODE.failure,
-      `no cluster exists at ${location.coordinator}; ${hint}`,
-    );
+    throw new OperationError("FAILED", `no cluster exists at ${location.coordinator}; ${hint}`);
   });
 }
 

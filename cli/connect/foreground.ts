@@ -3,12 +3,13 @@
 import { lookup } from "node:dns/promises";
 import { type Command, Option } from "commander";
 import type { Log } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import { createLog, LOG_LEVELS, type LogLevel } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
-import { CommandError, describeFailure, EXIT_CODE } from "../args/errors.ts";
+import { describeFailure, EXIT_CODE } from "../args/errors.ts";
 import { parseDuration, parseLogLevel } from "../args/parsers.ts";
 
 export interface DaemonFlags {
@@ -89,8 +90,8 @@ export async function rejectLoopback({ coordinator, flag, address }: ListenOptio
   if (!(await isLoopback(address))) return;
   for (const server of parseConnectString(coordinator).servers) {
     if (await isLoopback(server)) continue;
-    throw new CommandError(
-      EXIT_CODE.usage,
+    throw new OperationError(
+      "INVALID",
       `${flag} ${address} is a loopback address, but the coordinator is at ${server}; ` +
         `set ${flag} to an address that other hosts can reach. ` +
         "If all daemons and commands run on this host, pass the loopback address to --advertise",

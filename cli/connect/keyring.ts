@@ -3,7 +3,7 @@
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { Keyring, TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
-import { usageError } from "../args/errors.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
 import { isKeyOfTlsCluster } from "../data-directory/data-directory.ts";
 import { findHostOfKey } from "../data-directory/host-layout.ts";
 

@@ -4,7 +4,7 @@ import { readFile } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
 import { request } from "node:https";
 import { finished } from "node:stream/promises";
-import { CommandError, EXIT_CODE, usageError } from "../args/errors.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 
 const SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT_MS = 15_000;
@@ -61,7 +61,7 @@ export async function readNodeLabel(node: string, label: string): Promise<string
     .then((response) => parseNodeLabel(response, label))
     .catch((cause: Error) => {
       const message = `cannot read the Kubernetes Node "${node}": ${cause.message}`;
-      throw new CommandError(EXIT_CODE.failure, message, { cause });
+      throw new OperationError("FAILED", message, { cause });
     });
 }
 

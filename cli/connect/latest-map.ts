@@ -2,10 +2,10 @@
  * Reads the cluster map directly from the coordinator, for commands that do not need a controller.
  */
 import type { Command } from "commander";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { Feature } from "../../cluster/map/features.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import type { OutputFlags } from "../output/output.ts";
 import {
   addClusterOptions,
@@ -34,5 +34,5 @@ export async function withMap<T>(
 export function requireFeature({ features }: OsdMap, feature: Feature): void {
   if (features.has(feature)) return;
   const problem = `the ${feature} feature is not enabled`;
-  throw errorWithHint(EXIT_CODE.rejected, problem, "Run kelp versions to see why.");
+  throw errorWithHint("REJECTED", problem, "Run kelp versions to see why.");
 }

@@ -1,15 +1,15 @@
 /** Connects a command to the OSDs through the cluster client. */
 
 import type { Command } from "commander";
+import { ClusterClient } from "../../client/cluster-client.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
-import { ClusterClient } from "../../cluster/client/cluster-client.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags } from "./latest-map.ts";
@@ -53,7 +53,7 @@ export async function withOsds<T>(
     } catch (error) {
       if (!isClusterError(error, "TIMEOUT")) throw error;
       const hint = "Run kelp health --detail to diagnose the cluster.";
-      throw errorWithHint(EXIT_CODE.noResponse, error.message, hint, error);
+      throw errorWithHint("TIMEOUT", error.message, hint, error);
     }
   });
 }

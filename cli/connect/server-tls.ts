@@ -3,11 +3,11 @@ import { access, constants } from "node:fs/promises";
 import { type Command, Option } from "commander";
 import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
 import { describeVerifyError } from "../../cluster/auth/tls-policy.ts";
+import { toUsageError, usageError } from "../../cluster/base/operation-error.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { type StreamNetwork, withTls } from "../../cluster/net/stream.ts";
 import type { TlsPolicy } from "../../cluster/net/tls.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
-import { toUsageError, usageError } from "../args/errors.ts";
 import { openKeyring, readAuthorities } from "./keyring.ts";
 
 export interface TlsFlags {

@@ -1,14 +1,14 @@
 /** Connects a command to volumes or file systems, and handles its progress and Ctrl-C. */
 import { hostname } from "node:os";
-import { isClusterError } from "../../cluster/base/error.ts";
-import { type Log, SILENT_LOG } from "../../cluster/base/log.ts";
 import {
   type ConnectionOptions,
   processIo,
   type ServiceConnection,
-} from "../../cluster/client/service-connection.ts";
+} from "../../client/service-connection.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { type Log, SILENT_LOG } from "../../cluster/base/log.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { DelayedProgress } from "../output/delayed-progress.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import type { MapFlags } from "./latest-map.ts";
@@ -47,7 +47,7 @@ export function withService<C extends Pick<ServiceConnection, "client" | "close"
     } catch (error) {
       if (!isClusterError(error, "TIMEOUT")) throw error;
       const hint = "Run kelp health --detail to diagnose the cluster.";
-      throw errorWithHint(EXIT_CODE.noResponse, error.message, hint, error);
+      throw errorWithHint("TIMEOUT", error.message, hint, error);
     } finally {
       progress.clear();
       await connection.close();
@@ -67,7 +67,7 @@ export async function withInterrupt<T>(
   const interrupt = (): void => {
     stopListening();
     progress.printLine("Stopping; press Ctrl-C again to quit immediately.");
-    controller.abort(new CommandError(EXIT_CODE.interrupted, "interrupted"));
+    controller.abort(new OperationError("INTERRUPTED", "interrupted"));
   };
   for (const name of SIGNALS) process.on(name, interrupt);
   try {

@@ -3,12 +3,12 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
+import { OperationError, toUsageError } from "../../cluster/base/operation-error.ts";
 import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
-import { CommandError, EXIT_CODE, toUsageError } from "../args/errors.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { DIRECTORY_HELP, findLocalCluster } from "../data-directory/data-directory.ts";
 import {
@@ -130,7 +130,7 @@ export interface WaitOptions {
 }
 
 /**
- * Waits for a session. Throws a CommandError that diagnoses the cause on timeout, or as soon as TLS
+ * Waits for a session. Throws an OperationError that diagnoses the cause on timeout, or as soon as TLS
  * fails with every server.
  */
 export async function waitForSession(client: ZooKeeperClient, options: WaitOptions): Promise<void> {
@@ -149,7 +149,7 @@ export async function waitForSession(client: ZooKeeperClient, options: WaitOptio
       ),
     );
     if (!isLate && !members.every(({ problem }) => isTlsFailure(problem))) continue;
-    throw new CommandError(EXIT_CODE.failure, await diagnose(members, client.lastFailure, options));
+    throw new OperationError("FAILED", await diagnose(members, client.lastFailure, options));
   }
 }
 
@@ -180,8 +180,8 @@ async function diagnose(
 async function authenticate(client: ZooKeeperClient, auth: string): Promise<void> {
   const colon = auth.indexOf(":");
   if (colon < 1) {
-    throw new CommandError(
-      EXIT_CODE.usage,
+    throw new OperationError(
+      "INVALID",
       "--auth expects scheme:credentials, e.g. digest:user:password",
     );
   }

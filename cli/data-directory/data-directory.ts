@@ -4,9 +4,9 @@ import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync } fr
 import { readdir, rm } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
-import { CommandError, EXIT_CODE, isSystemError } from "../args/errors.ts";
 import { formatZooCfg } from "./daemons.ts";
 import { type HostLayout, readHostLayout, resolveHostDirectory } from "./host-layout.ts";
 import {
@@ -37,7 +37,7 @@ const POLL_INTERVAL_MS = 1_000;
 /** Returns an absolute path, so that daemons do not depend on the working directory. */
 export function resolveDirectory(dir: string | undefined): string {
   // Usually an unset shell variable; it would resolve to the working directory.
-  if (dir === "") throw new CommandError(EXIT_CODE.usage, "--dir must not be empty");
+  if (dir === "") throw new OperationError("INVALID", "--dir must not be empty");
   return resolve(dir ?? (process.env[DIRECTORY_VARIABLE] || DEFAULT_DIRECTORY));
 }
 
@@ -142,13 +142,13 @@ export function findLocalCluster(dir?: string): LocalLocation | undefined {
   if (layout === undefined) {
     if (dir === undefined) return undefined;
     const hint = `no cluster exists in ${dir}; create one with kelp up --dir ${dir}`;
-    throw new CommandError(EXIT_CODE.failure, hint);
+    throw new OperationError("FAILED", hint);
   }
   const remedy = `Run kelp up to start the cluster in ${directory}.`;
   return { coordinator: connectStringOf(layout), keyFile: keyPath(directory), remedy };
 }
 
-/** Runs `work` and converts file system errors into a CommandError that names the directory. */
+/** Runs `work` and converts file system errors into an OperationError that names the directory. */
 export async function withDirectoryErrors<Result>(
   directory: string,
   work: () => Result | Promise<Result>,
@@ -160,9 +160,9 @@ export async function withDirectoryErrors<Result>(
   }
 }
 
-function directoryError(directory: string, cause: Error): CommandError {
+function directoryError(directory: string, cause: Error): OperationError {
   const message = `cannot use ${directory}: ${cause.message}`;
-  return new CommandError(EXIT_CODE.failure, message, { cause });
+  return new OperationError("FAILED", message, { cause });
 }
 
 /** Writes cluster.json and regenerates each monitor's zoo.cfg and myid. */

@@ -12,6 +12,7 @@ import { readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import {
   AGENT_PORT,
   type HostRole,
@@ -19,7 +20,6 @@ import {
 } from "../../cluster/coordination/host-store.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
-import { CommandError, EXIT_CODE, usageError } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { type Daemon, keystoneArgs, LAYER } from "./daemons.ts";
 import { credentialPath, keyPath, type OsdEntry, RESTORE_ADVICE } from "./layout.ts";
@@ -87,10 +87,10 @@ export function readHostLayout(directory: string): HostLayout | undefined {
   throw new ClusterError("CONFIG_INVALID", `${problem}. ${RESTORE_ADVICE}`);
 }
 
-function readError(path: string, cause: NodeJS.ErrnoException): CommandError {
+function readError(path: string, cause: NodeJS.ErrnoException): OperationError {
   const advice = cause.code === "EACCES" ? "; run this command with sudo" : `. ${RESTORE_ADVICE}`;
   const message = `cannot read ${path}: ${cause.message}${advice}`;
-  return new CommandError(EXIT_CODE.failure, message, { cause });
+  return new OperationError("FAILED", message, { cause });
 }
 
 /** Returns the layout of the host whose directory contains the key or credential. */

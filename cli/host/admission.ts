@@ -6,6 +6,7 @@ import { randomBytes } from "node:crypto";
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { enrollOsd } from "../../cluster/coordination/host-osds.ts";
@@ -30,7 +31,6 @@ import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
 import { DEFAULT_ROOT } from "../../monitor/controller/edit/crush-location.ts";
-import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { isExpected } from "../local-cluster/daemon-agent.ts";
 import {
   type Applicant,
@@ -63,7 +63,7 @@ export async function createToken(
     .map(([, { address }]) => address);
   if (servers.length === 0) {
     const hint = "Hosts can only join a cluster that kelp bootstrap created.";
-    throw errorWithHint(EXIT_CODE.rejected, "this cluster has no host that accepts joins", hint);
+    throw errorWithHint("REJECTED", "this cluster has no host that accepts joins", hint);
   }
   const secret = randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);

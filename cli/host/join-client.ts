@@ -4,8 +4,8 @@ import { once } from "node:events";
 import { connect, type TLSSocket } from "node:tls";
 import { keyIdOf, readPrincipal } from "../../cluster/auth/certificate.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
-import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { HOST_PORTS } from "../data-directory/host-layout.ts";
 import {
   type Applicant,
@@ -29,7 +29,7 @@ export async function findOwnAddress(token: JoinToken, preferred?: string): Prom
   return localAddress;
 }
 
-/** Throws CommandError only if the request was not sent. */
+/** Throws OperationError only if the request was not sent. */
 export async function requestJoin(token: JoinToken, applicant: Applicant): Promise<JoinResult> {
   const socket = await connectToCluster(token, applicant.address);
   socket.setTimeout(RESPONSE_TIMEOUT_MS, () => socket.destroy());
@@ -57,7 +57,7 @@ async function connectToCluster(token: JoinToken, localAddress?: string): Promis
   }
   const problem = ["cannot reach the token's cluster; nothing was changed", ...problems].join("\n");
   const hint = "Check the network and firewall, or get a new token with kelp token create.";
-  throw errorWithHint(EXIT_CODE.noResponse, problem, hint);
+  throw errorWithHint("TIMEOUT", problem, hint);
 }
 
 function checkServer(socket: TLSSocket, { authority }: JoinToken): string | undefined {

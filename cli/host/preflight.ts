@@ -4,9 +4,9 @@ import { access, realpath, stat } from "node:fs/promises";
 import { createServer } from "node:net";
 import { isAbsolute } from "node:path";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { isSystemError, usageError } from "../../cluster/base/operation-error.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { readIdentity } from "../../osd/daemon/data-directory.ts";
-import { isSystemError, usageError } from "../args/errors.ts";
 import { FIRST_OSD_PORT } from "../data-directory/host-layout.ts";
 
 const LAST_OSD_PORT = 7_300;

@@ -10,10 +10,10 @@ import type { ChildProcess } from "node:child_process";
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { type Daemon, LAYER } from "../data-directory/daemons.ts";
 import { isDirectoryLocked, lockDirectory } from "../data-directory/lock.ts";
 import type { DaemonControl } from "../local-cluster/daemon-agent.ts";
@@ -52,7 +52,7 @@ export function createHostSupervisor(
 /** Resolves once the agent has been spawned. The process then runs until it receives a signal. */
 export async function runService(directory: string): Promise<void> {
   if (!(await lockDirectory(directory))) {
-    throw new CommandError(EXIT_CODE.rejected, `the daemons of ${directory} are already running`);
+    throw new OperationError("REJECTED", `the daemons of ${directory} are already running`);
   }
   await writeDurableFile(pidPath(directory), `${process.pid}\n`);
   const notify = (text: string): void => void process.stderr.write(`kelp: ${text}\n`);

@@ -14,6 +14,7 @@ import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { type Command, InvalidArgumentError } from "commander";
 import { toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import {
   type HostRole,
   hostCredentials,
@@ -24,7 +25,6 @@ import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { claimDirectory } from "../../osd/daemon/data-directory.ts";
-import { EXIT_CODE, errorWithHint, usageError } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { integerParser } from "../args/parsers.ts";
 import { openKeyring } from "../connect/keyring.ts";
@@ -165,7 +165,7 @@ async function readMarker(directory: string, kind: Kind): Promise<Uint8Array | u
   if (found === undefined) return undefined;
   const problem = `${directory} already contains ${found}, but no host.json`;
   const hint = `For a new host, choose another --dir. Otherwise host.json was lost. ${RESTORE_ADVICE}`;
-  throw errorWithHint(EXIT_CODE.usage, problem, hint);
+  throw errorWithHint("INVALID", problem, hint);
 }
 
 /**
@@ -249,7 +249,7 @@ export async function requireSameHost(layout: HostLayout, flags: SetupFlags): Pr
   if (isSame) return;
   const problem = `this host is already set up as ${layout.name} at ${layout.address}, with other options`;
   const hint = `To add a disk, run kelp osd add --host ${layout.name} --disk PATH.`;
-  throw errorWithHint(EXIT_CODE.usage, problem, hint);
+  throw errorWithHint("INVALID", problem, hint);
 }
 
 /** Starts the daemons unless they are running, and waits until the OSDs and the gateway are up. */

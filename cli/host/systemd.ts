@@ -2,9 +2,9 @@
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { IDENTITY_FILE } from "../../osd/daemon/data-directory.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../args/errors.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
 import { type HostLayout, hostLayoutPath } from "../data-directory/host-layout.ts";
 import { findServicePid, kelpProgram, SERVICE_STOP_TIMEOUT_MS } from "./service.ts";
@@ -26,7 +26,7 @@ export function requireSystemd(): void {
   if (tryRun([...program, "--version"], { uid: NOBODY, gid: NOBODY, cwd: "/" }) === undefined)
     return;
   const hint = "Install Node and Kelp where all users can read them, such as in /opt.";
-  throw errorWithHint(EXIT_CODE.usage, `the user ${USER} could not run ${program.join(" ")}`, hint);
+  throw errorWithHint("INVALID", `the user ${USER} could not run ${program.join(" ")}`, hint);
 }
 
 /** Installs or updates the unit, and starts it unless it is running. */
@@ -132,5 +132,5 @@ function tryRun([file = "", ...args]: readonly string[], options: SpawnSyncOptio
 function run(command: readonly string[]): void {
   const reason = tryRun(command);
   if (reason === undefined) return;
-  throw new CommandError(EXIT_CODE.failure, `${command.join(" ")} failed: ${reason}`);
+  throw new OperationError("FAILED", `${command.join(" ")} failed: ${reason}`);
 }

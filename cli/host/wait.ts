@@ -1,7 +1,7 @@
 /** Waiting for a state of the cluster, with progress on standard error. */
 import { setTimeout as delay } from "node:timers/promises";
 import { formatDuration } from "../../cluster/base/format.ts";
-import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { isExpected } from "../local-cluster/daemon-agent.ts";
 import { wrapHanging } from "../output/text.ts";
 
@@ -31,7 +31,7 @@ export async function waitUntil(
     const elapsedMs = performance.now() - startMs;
     if (elapsedMs >= timeoutMs) {
       const problem = `timed out after ${formatDuration(timeoutMs)}: ${reason}`;
-      throw errorWithHint(EXIT_CODE.noResponse, problem, hint);
+      throw errorWithHint("TIMEOUT", problem, hint);
     }
     if (elapsedMs >= progressDueMs) {
       progressDueMs = elapsedMs + PROGRESS_INTERVAL_MS;

@@ -1,12 +1,12 @@
 /** Client for the agents of hosts and of `kelp up` (see cluster/message/agent.ts). */
 
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import {
   type AgentEndpoint,
   type AgentLocation,
   requestAgent,
 } from "../../cluster/coordination/agent-requests.ts";
 import type { AgentDone, AgentMessage } from "../../cluster/message/agent.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { openKeyring } from "../connect/keyring.ts";
 import { readLayout } from "../data-directory/data-directory.ts";
 import { addressOf, keyPath } from "../data-directory/layout.ts";
@@ -16,7 +16,7 @@ import { isPortFree } from "./free-ports.ts";
 /** Timeout for probing the local agent. If it expires, another program probably has the port. */
 const LOCAL_TIMEOUT_MS = 2_000;
 
-/** Throws CommandError if the agent rejects the command or does not respond. */
+/** Throws OperationError if the agent rejects the command or does not respond. */
 export async function runAgentCommand(
   endpoint: AgentEndpoint,
   message: AgentMessage,
@@ -30,9 +30,9 @@ export function requireDone(
   endpoint: AgentLocation,
 ): AgentDone {
   if (response?.type === "agentDone") return response;
-  if (response?.type === "agentError") throw new CommandError(EXIT_CODE.rejected, response.message);
-  throw new CommandError(
-    EXIT_CODE.noResponse,
+  if (response?.type === "agentError") throw new OperationError("REJECTED", response.message);
+  throw new OperationError(
+    "TIMEOUT",
     `no response from the agent at ${endpoint.address}; check that kelp up or kelp agent is running`,
   );
 }
@@ -59,12 +59,12 @@ export async function findRunningAgent(directory: string): Promise<RunningAgent 
   return undefined;
 }
 
-export function directoryBusyError(directory: string): CommandError {
+export function directoryBusyError(directory: string): OperationError {
   const problem =
     `the cluster in ${directory} is in use by startCluster() or by a kelp up that ` +
     "is not responding";
   const hint =
     "If it is starting or stopping, try again shortly. If it was suspended with " +
     "Ctrl-Z, resume it with fg.";
-  return errorWithHint(EXIT_CODE.noResponse, problem, hint);
+  return errorWithHint("TIMEOUT", problem, hint);
 }

@@ -8,6 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
@@ -18,7 +19,6 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { type Daemon, listDaemons } from "../data-directory/daemons.ts";
 import { removeOsdDirectory, writeLayout } from "../data-directory/data-directory.ts";
 import {
@@ -197,7 +197,7 @@ export class Agent extends DaemonAgent<Layout> {
     if (!this.layout.tls) return undefined;
     const { keyring, directory } = this.options;
     const client = this.#zookeeper;
-    if (client === undefined) throw new CommandError(EXIT_CODE.rejected, STILL_STARTING);
+    if (client === undefined) throw new OperationError("REJECTED", STILL_STARTING);
     return new LocalCredentials({ client, keyring }, directory);
   }
 

@@ -7,6 +7,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
 import { agentName } from "../../cluster/coordination/agent-requests.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
 import {
@@ -14,7 +15,6 @@ import {
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
-import { CommandError, isSystemError } from "../args/errors.ts";
 import type { Daemon } from "../data-directory/daemons.ts";
 import { type OsdEntry, withoutOsd, withStopped } from "../data-directory/layout.ts";
 import type { Supervisor } from "./supervisor.ts";
@@ -241,6 +241,6 @@ function toErrorResponse(error: unknown): AgentResponse {
 }
 
 export function isExpected(error: unknown): error is Error {
-  if (error instanceof CommandError || isSystemError(error)) return true;
+  if (error instanceof OperationError || isSystemError(error)) return true;
   return isClusterError(error) || isZooKeeperError(error);
 }

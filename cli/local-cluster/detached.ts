@@ -2,8 +2,9 @@
 import { spawn } from "node:child_process";
 import { closeSync, fstatSync, readFileSync } from "node:fs";
 import { dirname } from "node:path";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { errorCodeOfExit } from "../args/errors.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
 import type { ConnectionInfo } from "./banner.ts";
 import { openLog } from "./supervisor.ts";
@@ -59,10 +60,9 @@ export async function startDetached<Ready extends object = ConnectionInfo>({
     .split("\n")
     .filter((line) => !relayed.has(line));
   // Exit code 0, for example after `kelp down`, is still a failure to start.
-  const failures = Object.values(EXIT_CODE).filter((code) => code !== EXIT_CODE.ok);
-  const exitCode = failures.find((code) => code === outcome) ?? EXIT_CODE.failure;
-  throw new CommandError(
-    exitCode,
+  const code = errorCodeOfExit(outcome);
+  throw new OperationError(
+    code,
     unrelayed.join("\n").trim() || "the cluster exited before it was ready",
   );
 }

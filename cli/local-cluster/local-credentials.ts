@@ -6,6 +6,7 @@ import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import {
   CredentialStore,
@@ -16,7 +17,6 @@ import {
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { ROLE_FEATURES } from "../../cluster/map/features.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
 import {
@@ -81,7 +81,7 @@ export class LocalCredentials {
     const prepared = await this.#store.prepare(name, spec, previous);
     await writeOutputFile(path, [utf8(prepared.text)], async () => {
       if (await this.#store.commit(prepared)) return;
-      throw new CommandError(EXIT_CODE.rejected, `credential "${name}" changed; try again`);
+      throw new OperationError("REJECTED", `credential "${name}" changed; try again`);
     });
   }
 

@@ -7,8 +7,8 @@ import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { storeDirectory } from "../../osd/daemon/data-directory.ts";
-import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { minimumMemory } from "../data-directory/daemons.ts";
 import {
   countMonitorStores,
@@ -57,7 +57,7 @@ export async function prepareDirectory(
   if (running !== undefined) {
     const hint = `Stop it with kelp down --dir ${directory}`;
     throw errorWithHint(
-      EXIT_CODE.rejected,
+      "REJECTED",
       `the cluster in ${directory} is already running (pid ${running.pid})`,
       hint,
     );
@@ -66,11 +66,7 @@ export async function prepareDirectory(
   const problem = existing === undefined ? undefined : findLayoutConflict(existing, options);
   if (problem !== undefined) {
     const hint = "Omit that option to start it, or use --fresh to delete it and create a new one.";
-    throw errorWithHint(
-      EXIT_CODE.rejected,
-      `a cluster already exists in ${directory}: ${problem}`,
-      hint,
-    );
+    throw errorWithHint("REJECTED", `a cluster already exists in ${directory}: ${problem}`, hint);
   }
   const layout =
     existing === undefined ? newLayout(randomUUID(), options) : updateLayout(existing, options);
@@ -106,7 +102,7 @@ function requireMonitorStores(directory: string, layout: Layout): void {
   );
   if (!hasOsdStore || countMonitorStores(directory, layout) > 0) return;
   throw errorWithHint(
-    EXIT_CODE.rejected,
+    "REJECTED",
     `the monitors in ${directory} have lost their stores`,
     `Rebuild them from the OSDs with kelp cluster recover --dir ${directory}`,
   );
@@ -118,7 +114,7 @@ function requireMemory(layout: Layout): void {
   if (memory === undefined || memory >= minimum) return;
   const message = `${formatBytes(memory)} of memory is not enough for ${formatQuantity(osds.length, "OSD")}`;
   throw errorWithHint(
-    EXIT_CODE.rejected,
+    "REJECTED",
     message,
     `Use at least --memory ${Math.ceil(minimum / MIB)}MiB, or fewer --osds.`,
   );

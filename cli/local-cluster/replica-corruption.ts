@@ -4,11 +4,12 @@
  * steps, and stops and starts the OSD.
  */
 import { setTimeout as delay } from "node:timers/promises";
+import type { ClusterClient } from "../../client/cluster-client.ts";
+import { locate } from "../../client/routing.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { locate } from "../../cluster/client/routing.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import {
   type ControllerAccess,
   withControllerClient,
@@ -27,7 +28,6 @@ import { corruptObject } from "../../osd/store/corrupt-object.ts";
 import { closeLevelStores, openLevelStores } from "../../osd/store/level-object-store.ts";
 import { MAX_INLINE_BYTES } from "../../osd/store/object-data.ts";
 import type { ObjectKey } from "../../osd/store/object-store.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { withClusterClient } from "../connect/osd-access.ts";
 import type { Replica } from "../data-directory/layout.ts";
 
@@ -67,7 +67,7 @@ export function describeReplica({ osd, pg, object }: Replica): string {
 
 /**
  * Chooses an object on the OSD, and verifies all of its replicas with a deep scrub. Throws
- * CommandError if no replica can be corrupted safely.
+ * OperationError if no replica can be corrupted safely.
  */
 export function chooseReplica(access: ControllerAccess, osd: OsdId): Promise<ChosenReplica> {
   return withClients(access, async ({ controller, osds }) => {
@@ -208,6 +208,6 @@ async function scrub(
   }
 }
 
-function refusal(reason: string): CommandError {
-  return new CommandError(EXIT_CODE.rejected, `cannot corrupt a replica: ${reason}`);
+function refusal(reason: string): OperationError {
+  return new OperationError("REJECTED", `cannot corrupt a replica: ${reason}`);
 }

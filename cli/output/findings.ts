@@ -1,7 +1,7 @@
 /** Prints the findings of a check as they arrive, as text or as one JSON document. */
 import type { CheckSummary } from "../../admin/check/check.ts";
+import { type Finding, formatSubject, type Location } from "../../client/damage.ts";
 import { formatCount } from "../../cluster/base/format.ts";
-import { type Finding, formatSubject, type Location } from "../../cluster/client/damage.ts";
 import { wrapText } from "./text.ts";
 
 /** Maximum findings printed per subject. Those with a repair have a separate count. */

@@ -1,5 +1,5 @@
 /** Failed S3 requests: their messages, exit codes and whether to retry them. */
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { sanitize } from "../output/table.ts";
 import { truncate } from "../output/text.ts";
 
@@ -47,8 +47,8 @@ interface Failure {
   readonly cause?: unknown;
 }
 
-export class S3ClientError extends CommandError {
-  readonly code: string;
+export class S3ClientError extends OperationError {
+  readonly s3Code: string;
   readonly status: number | undefined;
   readonly isTransient: boolean;
   readonly isLocked: boolean;
@@ -60,11 +60,11 @@ export class S3ClientError extends CommandError {
     const hint = advice === undefined ? "" : `\n  ${advice}`;
     const isUnavailable = status === undefined || TRANSIENT_STATUSES.includes(status);
     super(
-      isUnavailable ? EXIT_CODE.noResponse : EXIT_CODE.rejected,
+      isUnavailable ? "TIMEOUT" : "REJECTED",
       `${subject}: ${sanitize(truncate(detail, MAX_MESSAGE_LENGTH))}${hint}`,
       { cause },
     );
-    this.code = code;
+    this.s3Code = code;
     this.status = status;
     this.isLocked = isLocked;
     this.isTransient = isUnavailable || TRANSIENT_CODES.includes(code);

@@ -2,10 +2,10 @@
 import { hash } from "node:crypto";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { childrenNamed } from "../../gateway/s3/xml/xml-reader.ts";
 import { encodeXml, escapeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { sanitize } from "../output/table.ts";
 import { ignoreStatus, isLockError, LOCK_HINT, S3ClientError } from "./client-error.ts";
 import { listUploads, listVersions, type ObjectVersion } from "./listing.ts";
@@ -48,7 +48,7 @@ export async function deleteObjects(
     if (failure !== undefined) {
       const { key, code, message } = failure;
       const problem = `cannot delete ${formatS3Url({ bucket, key })}: ${message} (${code})`;
-      throw new CommandError(EXIT_CODE.failure, sanitize(problem));
+      throw new OperationError("FAILED", sanitize(problem));
     }
     lockedCount += refusals.length;
     firstLocked ??= refusals[0];
@@ -57,7 +57,7 @@ export async function deleteObjects(
   const { key, versionId } = firstLocked;
   const example = sanitize(`${formatS3Url({ bucket, key })} (version ${versionId})`);
   const problem = `object lock protects ${formatQuantity(lockedCount, "version")}, including ${example}`;
-  throw errorWithHint(EXIT_CODE.failure, problem, LOCK_HINT);
+  throw errorWithHint("FAILED", problem, LOCK_HINT);
 }
 
 /** The XML writer replaces control characters with U+FFFD, which would name a different key. */
@@ -96,7 +96,7 @@ async function deleteOne(
     return [];
   } catch (error) {
     if (!(error instanceof S3ClientError && error.isLocked)) throw error;
-    return [{ ...object, code: error.code, message: error.message }];
+    return [{ ...object, code: error.s3Code, message: error.message }];
   }
 }
 

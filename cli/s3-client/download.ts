@@ -1,10 +1,10 @@
 /** Downloads that resume after a broken connection and verify the object's checksum. */
 import { createHash, hash } from "node:crypto";
 import type { IncomingMessage } from "node:http";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { checksumHeaderName, startHash } from "../../gateway/s3/body/checksums.ts";
 import { childrenNamed, optionalChild } from "../../gateway/s3/xml/xml-reader.ts";
 import { CHECKSUM_ALGORITHMS } from "../../gateway/service/object-metadata.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { S3ClientError } from "./client-error.ts";
 import { type Headers, type S3Client, type S3Request, textOf } from "./s3-client.ts";
 import { formatS3Url, type S3Url } from "./s3-url.ts";
@@ -80,8 +80,8 @@ export async function* downloadObject(
   }
 }
 
-function downloadError(object: S3Url, problem: string): CommandError {
-  return new CommandError(EXIT_CODE.failure, `${formatS3Url(object)}: ${problem}; try again`);
+function downloadError(object: S3Url, problem: string): OperationError {
+  return new OperationError("FAILED", `${formatS3Url(object)}: ${problem}; try again`);
 }
 
 /** Prefers a full-object checksum to the ETag. Returns undefined if neither can be checked. */
@@ -156,7 +156,7 @@ async function readPartSizes(client: S3Client, object: S3Url, etag: string): Pro
     );
     // Servers without GetObjectAttributes reject the request, or return the object instead.
     const next = await request.catch((error: unknown) => {
-      if (error instanceof CommandError && error.exitCode !== EXIT_CODE.noResponse) return;
+      if (error instanceof OperationError && error.code !== "TIMEOUT") return;
       throw error;
     });
     if (next === undefined || !(next > marker)) return sizes;

@@ -1,11 +1,12 @@
 /** Finds the server and credentials for `kelp s3`, `kelp env` and `kelp bench s3`. */
 import { randomBytes } from "node:crypto";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import type { S3Endpoint } from "../../bench/s3-load/connection.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { withCluster } from "../connect/coordinator.ts";
 import { readAuthorities } from "../connect/keyring.ts";
 import {
@@ -17,7 +18,6 @@ import {
 import { s3UrlOf } from "../data-directory/host-layout.ts";
 import { caPath, urlOf } from "../data-directory/layout.ts";
 import { findDefaultUser } from "../local-cluster/bootstrap.ts";
-import type { S3Endpoint } from "../s3-bench/connection.ts";
 
 export interface EndpointFlags {
   readonly endpoint?: URL | undefined;
@@ -70,8 +70,7 @@ export async function resolveEndpoint(flags: EndpointFlags): Promise<[URL, Requi
   const credentials = isLocalUser ? await readDefaultKey(flags.dir) : readCredentials(flags, env);
   const { AWS_REGION, AWS_DEFAULT_REGION, AWS_CA_BUNDLE } = env;
   const region = flags.region || AWS_REGION || AWS_DEFAULT_REGION || DEFAULT_REGION;
-  if (!/^[\w-]+$/.test(region))
-    throw new CommandError(EXIT_CODE.usage, `invalid region "${region}"`);
+  if (!/^[\w-]+$/.test(region)) throw new OperationError("INVALID", `invalid region "${region}"`);
   const isTls = url.protocol === "https:";
   const host = url.hostname.replace(/^\[|\]$/g, "");
   const port = Number(url.port || (isTls ? 443 : 80));
@@ -92,7 +91,7 @@ function readCredentials(flags: EndpointFlags, env: NodeJS.ProcessEnv): Credenti
   const sessionToken = flags.accessKey === undefined ? AWS_SESSION_TOKEN : undefined;
   if (accessKey && secretKey) return { accessKey, secretKey, sessionToken };
   throw errorWithHint(
-    EXIT_CODE.usage,
+    "INVALID",
     `no ${accessKey ? "secret" : "access"} key specified`,
     "Use --access-key and --secret-key. With an endpoint, you can set AWS_ACCESS_KEY_ID and " +
       "AWS_SECRET_ACCESS_KEY instead.",
@@ -110,7 +109,7 @@ function findLocalGateway(dir: string | undefined): URL {
   const layout = readLayout(directory);
   if (layout?.gateways) return new URL(urlOf(layout, "gateway.1"));
   throw errorWithHint(
-    EXIT_CODE.usage,
+    "INVALID",
     `no local cluster with a gateway exists in ${directory}`,
     "Run kelp up, or pass its data directory with --dir PATH. For another S3 server, use " +
       "--endpoint URL.",
@@ -126,6 +125,6 @@ function readDefaultKey(dir: string | undefined): Promise<Credentials> {
       return { accessKey, secretKey: secretKey.reveal(), sessionToken: undefined };
     }
     const problem = "the default user has no access key without a policy";
-    throw errorWithHint(EXIT_CODE.failure, problem, "Use --access-key and --secret-key.");
+    throw errorWithHint("FAILED", problem, "Use --access-key and --secret-key.");
   });
 }

@@ -1,7 +1,8 @@
 /** Listings of buckets, objects, versions and multipart uploads, one page at a time. */
+
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { decodeForm } from "../../gateway/s3/protocol/request.ts";
 import { childrenNamed, requiredChild, type XmlElement } from "../../gateway/s3/xml/xml-reader.ts";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
 import { type S3Client, type S3Request, textOf } from "./s3-client.ts";
 import type { S3Url } from "./s3-url.ts";
 
@@ -152,7 +153,7 @@ async function* paginate<T>(
     const { items, next }: Page<T> = await client.sendForXml({ ...request, query }, root, parse);
     if (JSON.stringify(next) === JSON.stringify(position)) {
       const message = `${client.url.origin} returned the same page of a listing twice`;
-      throw new CommandError(EXIT_CODE.failure, message);
+      throw new OperationError("FAILED", message);
     }
     yield items;
     position = next;

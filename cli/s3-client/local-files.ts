@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { chmod, lstat, mkdir, open, readdir, rename, rm, stat, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { CommandError, EXIT_CODE } from "../args/errors.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { sanitize } from "../output/table.ts";
 import type { UploadSource } from "./upload.ts";
 
@@ -57,7 +57,7 @@ export async function withFileSource(
       const after = await file.stat();
       if (size === undefined || (after.size === size && after.mtimeMs === before.mtimeMs)) return;
       const message = `${sanitize(path)} was modified during the upload; try again`;
-      throw new CommandError(EXIT_CODE.failure, message);
+      throw new OperationError("FAILED", message);
     }
     await body({ chunks: chunks(), size });
   } finally {
@@ -83,10 +83,7 @@ export async function createDirectories(root: string, segments: readonly string[
     const found = await lstat(path);
     if (found.isDirectory()) continue;
     const problem = found.isSymbolicLink() ? "is a symbolic link" : "is not a directory";
-    throw new CommandError(
-      EXIT_CODE.failure,
-      `cannot write below ${sanitize(path)}: it ${problem}`,
-    );
+    throw new OperationError("FAILED", `cannot write below ${sanitize(path)}: it ${problem}`);
   }
 }
 

@@ -4,6 +4,8 @@ import { setMaxListeners } from "node:events";
 import http, { type IncomingHttpHeaders, type IncomingMessage } from "node:http";
 import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { S3Endpoint } from "../../bench/s3-load/connection.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { presignUrl, signRequest } from "../../gateway/s3/auth/presign.ts";
 import { S3Error } from "../../gateway/s3/s3-error.ts";
 import {
@@ -12,8 +14,6 @@ import {
   readXml,
   type XmlElement,
 } from "../../gateway/s3/xml/xml-reader.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../args/errors.ts";
-import type { S3Endpoint } from "../s3-bench/connection.ts";
 import { S3ClientError } from "./client-error.ts";
 import { formatS3Url, type S3Url } from "./s3-url.ts";
 
@@ -117,7 +117,7 @@ export class S3Client {
     } catch (cause) {
       if (!(cause instanceof S3Error)) throw cause;
       const problem = `${this.url.origin} did not return a valid ${root}`;
-      throw errorWithHint(EXIT_CODE.failure, problem, "Check that it is an S3 server.", cause);
+      throw errorWithHint("FAILED", problem, "Check that it is an S3 server.", cause);
     }
   }
 
@@ -211,7 +211,7 @@ export class S3Client {
       size += chunk.byteLength;
       if (size <= MAX_XML_BYTES) continue;
       const message = `${this.url.origin} sent a response of more than ${MAX_XML_BYTES} bytes`;
-      throw new CommandError(EXIT_CODE.failure, message);
+      throw new OperationError("FAILED", message);
     }
     return Buffer.concat(chunks);
   }

@@ -35,7 +35,7 @@ function bucketSetting<T>(
     get: (client: S3Client, { bucket }: S3Url): Promise<T | undefined> =>
       client.sendForXml({ method: "GET", bucket, query }, root, parse).catch((error: unknown) => {
         const isNotFound = error instanceof S3ClientError && error.status === 404;
-        if (isNotFound && error.code !== "NoSuchBucket") return undefined;
+        if (isNotFound && error.s3Code !== "NoSuchBucket") return undefined;
         throw error;
       }),
     put: (client: S3Client, { bucket }: S3Url, value: T) =>

@@ -5,16 +5,16 @@
  * becomes visible, and stores it for downloads to check.
  */
 
+import { MAX_PARTS } from "../../client/class/bucket-index/index-rows.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import type { Semaphore } from "../../cluster/base/waiters.ts";
-import { MAX_PARTS } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { startHash } from "../../gateway/s3/body/checksums.ts";
 import { selectStoredHeaders } from "../../gateway/s3/protocol/object-headers.ts";
 import { encodeUri } from "../../gateway/s3/protocol/request.ts";
 import { childrenNamed, requiredChild, requiredText } from "../../gateway/s3/xml/xml-reader.ts";
 import { encodeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
-import { EXIT_CODE, errorWithHint } from "../args/errors.ts";
 import { ignoreStatus } from "./client-error.ts";
 import { type Headers, type S3Client, sizeOf, textOf } from "./s3-client.ts";
 import { formatS3Url, type S3Url } from "./s3-url.ts";
@@ -68,7 +68,7 @@ export async function uploadObject(
     for (let count = 1; !next.done; count++, next = await bodies.next()) {
       if (count > MAX_PARTS) {
         const problem = `the input is larger than ${MAX_PARTS} parts of ${formatBytes(partBytes)}`;
-        throw errorWithHint(EXIT_CODE.failure, problem, "Use a larger --part-size.");
+        throw errorWithHint("FAILED", problem, "Use a larger --part-size.");
       }
       const body = next.value;
       for (const chunk of body) whole.update(chunk);

@@ -1,8 +1,9 @@
 /** What file systems need from the cluster. fs/connect supplies it, and so does the simulator. */
+
+import type { ClusterClient } from "../../client/cluster-client.ts";
+import type { FencingEnvironment, ObjectClient } from "../../client/fencing.ts";
+import { createChecks, type Service, type ServiceErrorCode } from "../../client/service.ts";
 import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import type { FencingEnvironment, ObjectClient } from "../../cluster/client/fencing.ts";
-import { createChecks, type Service, type ServiceErrorCode } from "../../cluster/client/service.ts";
 import { FS_APPLICATION, FS_POOL_NAME } from "../../cluster/map/pool-info.ts";
 
 /** An expected failure of a command on a whole file system. The message is written for the user. */

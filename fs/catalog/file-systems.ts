@@ -1,10 +1,11 @@
 /** The operations on whole file systems. None of them needs a running NFS server. */
+
+import { withFailFast } from "../../client/fencing.ts";
+import { type ListCursor, listedFraction } from "../../client/list-page.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { withFailFast } from "../../cluster/client/fencing.ts";
-import { type ListCursor, listedFraction } from "../../cluster/client/list-page.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import { readUsage } from "../store/journal.ts";
 import type { Counters } from "../store/schema.ts";

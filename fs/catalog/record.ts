@@ -1,7 +1,8 @@
 /** A file system's entry in the catalog, and the limits on its fields. */
+
+import { type CatalogAccess, RecordCatalog } from "../../client/record-catalog.ts";
 import { type Epoch, parsePeerName } from "../../cluster/base/ids.ts";
 import { parseIpRange } from "../../cluster/base/ip-range.ts";
-import { type CatalogAccess, RecordCatalog } from "../../cluster/client/record-catalog.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {

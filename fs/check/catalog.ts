@@ -1,7 +1,8 @@
 /** Rebuilds a lost or reverted catalog from its backup, the records' copies and the pools. */
+
+import { recoveredName, renameDuplicates } from "../../client/catalog-checker.ts";
+import type { CheckContext } from "../../client/damage.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { recoveredName, renameDuplicates } from "../../cluster/client/catalog-checker.ts";
-import type { CheckContext } from "../../cluster/client/damage.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import {
   type Catalog,

@@ -1,6 +1,6 @@
 /** Reports the paths of a file system that are damaged or unavailable, or depend on a PG. */
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { CheckContext, Finding, Problem } from "../../cluster/client/damage.ts";
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import type { CheckContext, Finding, Problem } from "../../client/damage.ts";
 import {
   dataAddress,
   entryTable,

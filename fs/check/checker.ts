@@ -1,6 +1,6 @@
 /** The part of `kelp check` that covers file systems and their catalog. */
-import { CatalogChecker } from "../../cluster/client/catalog-checker.ts";
-import type { CheckContext, Checker } from "../../cluster/client/damage.ts";
+import { CatalogChecker } from "../../client/catalog-checker.ts";
+import type { CheckContext, Checker } from "../../client/damage.ts";
 import { type FileSystemEnvironment, FileSystemError } from "../catalog/environment.ts";
 import { Catalog, type FileSystemRecord } from "../catalog/record.ts";
 import { findRevertedRecords, mergeRecord, rebuildRecords } from "./catalog.ts";

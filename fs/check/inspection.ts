@@ -2,8 +2,9 @@
  * Reads a file system for a check or a repair, which any process can do while the server is active.
  * It holds all metadata in memory. It does not read file data, which the OSDs verify in deep scrubs.
  */
+
+import { type CheckContext, isUnavailable } from "../../client/damage.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { type CheckContext, isUnavailable } from "../../cluster/client/damage.ts";
 import type { FileSystemRecord } from "../catalog/record.ts";
 import {
   EMPTY_HEAD,

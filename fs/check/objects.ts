@@ -1,8 +1,9 @@
 /** Compares the objects in the pools with an earlier snapshot of the metadata (invariant F4). */
+
+import { type CheckContext, listParsedObjects } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { type CheckContext, listParsedObjects } from "../../cluster/client/damage.ts";
 import { checkResult, type StoreClient } from "../store/objects.ts";
 import { dataAddress, extentTable, type Layout, parseObjectName } from "../store/schema.ts";
 import type { FileExtent } from "./metadata.ts";

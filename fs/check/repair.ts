@@ -4,10 +4,11 @@
  * The repair takes the file system over as a server would, and commits all its changes as one
  * journal transaction. It deletes no data object.
  */
+
+import type { CheckContext } from "../../client/damage.ts";
+import type { LockClient } from "../../client/fencing.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { Poller } from "../../cluster/base/poller.ts";
-import type { CheckContext } from "../../cluster/client/damage.ts";
-import type { LockClient } from "../../cluster/client/fencing.ts";
 import { type FileSystemEnvironment, FileSystemError } from "../catalog/environment.ts";
 import {
   Catalog,

@@ -5,9 +5,10 @@
  * it (invariant F1). The shards can therefore be read at any time, provided that all records since
  * that checkpoint are applied on top.
  */
+
+import { isUnavailable } from "../../client/damage.ts";
 import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { isUnavailable } from "../../cluster/client/damage.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { FileError } from "../store/errors.ts";

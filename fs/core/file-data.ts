@@ -8,9 +8,9 @@
  * or extend an object also exclude each other. Removing a file takes no lock.
  */
 
+import { type ByteRange, type ObjectRange, splitRange } from "../../client/striping.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { ObjectLocks } from "../../cluster/base/object-locks.ts";
-import { type ByteRange, type ObjectRange, splitRange } from "../../cluster/client/striping.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";

@@ -4,11 +4,12 @@
  * Every change is durable before its call returns. A FileError is a final result. After any other
  * error the outcome is unknown, and the client must retransmit the call.
  */
+
+import type { ByteRange } from "../../client/striping.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { TransientMap } from "../../cluster/base/transient-map.ts";
 import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import { MetadataStore } from "../store/metadata-store.ts";
 import type { Reply } from "../store/reply-cache.ts";

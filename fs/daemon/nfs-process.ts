@@ -2,8 +2,8 @@
 import { readFile, readlink } from "node:fs/promises";
 import { createServer } from "node:net";
 import { hostname, networkInterfaces } from "node:os";
-import { createDamageReporter } from "../../cluster/client/damage-reports.ts";
-import { processIo } from "../../cluster/client/service-connection.ts";
+import { createDamageReporter } from "../../client/damage-reports.ts";
+import { processIo } from "../../client/service-connection.ts";
 import {
   announceService,
   formatServiceUrl,

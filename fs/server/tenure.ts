@@ -5,11 +5,12 @@
  * expire. A record without an owner means that no lease is running and no operation is in flight.
  * A tenure that cannot promise both leaves its name in the record, for its successor to fence.
  */
+
+import { guardClient, type LockClient, type ObjectClient } from "../../client/fencing.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
-import { guardClient, type LockClient, type ObjectClient } from "../../cluster/client/fencing.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import {
   Catalog,

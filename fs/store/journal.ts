@@ -7,11 +7,12 @@
  * copies their replies to an entry that outlives them. It also updates the list of the shards that
  * must exist (invariant F7).
  */
+
+import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
-import { ALLOW_WHEN_FULL } from "../../cluster/client/class/space.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   type Codec,

@@ -1,10 +1,10 @@
 /** Object operations with the file system's error handling. */
 
+import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
+import { createChecks } from "../../client/service.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
-import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import { createChecks } from "../../cluster/client/service.ts";
 import { FileError } from "./errors.ts";
 
 export type StoreClient = Pick<ClusterClient, "operate">;

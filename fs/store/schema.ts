@@ -8,9 +8,10 @@
  * Metadata consists of tables, each of which maps integers to rows of one kind. Inode numbers and
  * data object numbers are never reused.
  */
+
+import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { readU53BE, transientBytes, writeU53BE } from "../../cluster/base/bytes.ts";
 import type { Brand, PoolId } from "../../cluster/base/ids.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import {
   bool,
   type Codec,

@@ -1,10 +1,11 @@
 /** Reads and writes the objects that hold the metadata tables. */
+
+import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { ALLOW_WHEN_FULL } from "../../cluster/client/class/space.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import { DamageError } from "./errors.ts";

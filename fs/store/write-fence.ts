@@ -5,10 +5,11 @@
  * After a timeout, the next operation on that object first increments the counter. Unlike
  * blocklisting the client, this affects no other object.
  */
+
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import type { OperationResult } from "../../client/pg-queue.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { OperationResult } from "../../cluster/client/pg-queue.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { decode, encode, u53 } from "../../cluster/wire/codec.ts";
 import { checkResult, readAttributes, type StoreClient } from "./objects.ts";

@@ -1,7 +1,8 @@
 /** Checks and repairs one bucket: its record, its index shards and its versions. */
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import type { Location, Problem } from "../../client/damage.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { Location, Problem } from "../../cluster/client/damage.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";

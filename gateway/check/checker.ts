@@ -1,8 +1,8 @@
 /** The part of `kelp check` that covers S3 and Swift: the root objects, then each bucket. */
 import { randomBytes } from "node:crypto";
+import type { CheckContext, Checker, Problem, Subject } from "../../client/damage.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8 } from "../../cluster/base/bytes.ts";
-import type { CheckContext, Checker, Problem, Subject } from "../../cluster/client/damage.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { BucketCatalog, fromBucketEntry } from "../store/bucket-catalog.ts";

@@ -1,9 +1,10 @@
 /** Checks and restores the key store, the webhooks, the bucket catalog and the owners' lists. */
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { call } from "../../client/class/class-method.ts";
+import type { Problem } from "../../client/damage.ts";
+import { isMissing, REQUIRE_OBJECT, RESTORING } from "../../client/required-object.ts";
 import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { call } from "../../cluster/client/class/class-method.ts";
-import type { Problem } from "../../cluster/client/damage.ts";
-import { isMissing, REQUIRE_OBJECT, RESTORING } from "../../cluster/client/required-object.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import {

@@ -1,9 +1,10 @@
 /** Pool access and error handling for the S3 checker. */
+
+import { type CheckContext, isUnavailable, type Problem } from "../../client/damage.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { type CheckContext, isUnavailable, type Problem } from "../../cluster/client/damage.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import type { OsdClient, PoolListing } from "../store/operation.ts";
 import type { GatewayPools } from "../store/pools.ts";

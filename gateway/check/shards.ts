@@ -6,14 +6,15 @@
  * single exclusive creation restores the chain and changes no surviving shard, so it cannot conflict
  * with writes, splits or another repair.
  */
-import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   keyOfRow,
   rowKey,
-} from "../../cluster/client/class/bucket-index/index-keys.ts";
-import type { Location, Problem } from "../../cluster/client/damage.ts";
+} from "../../client/class/bucket-index/index-keys.ts";
+import type { Location, Problem } from "../../client/damage.ts";
+import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";

@@ -2,8 +2,8 @@
  * Checks that the versions in an index shard have their stripes and master keys. It reads no stripe
  * data; a deep scrub does that.
  */
-import { compareBytes, readU53BE } from "../../cluster/base/bytes.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   afterRow,
   keyOfRow,
@@ -11,14 +11,15 @@ import {
   rangeOfKind,
   rowKey,
   suffixOfRow,
-} from "../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../client/class/bucket-index/index-keys.ts";
 import {
   detailsRow,
   isExpired,
   MAX_PAGE_ITEMS,
-} from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { Location, Problem } from "../../cluster/client/damage.ts";
+} from "../../client/class/bucket-index/index-rows.ts";
+import type { ObjectAddress } from "../../client/cluster-client.ts";
+import type { Location, Problem } from "../../client/damage.ts";
+import { compareBytes, readU53BE } from "../../cluster/base/bytes.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";

@@ -1,9 +1,9 @@
 /** Builds the services that handle requests, on top of a gateway's connections to the cluster. */
 import { randomBytes } from "node:crypto";
+import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";

@@ -4,12 +4,12 @@
  */
 
 import { randomBytes } from "node:crypto";
+import { ClusterClient } from "../../client/cluster-client.ts";
+import { createDamageReporter } from "../../client/damage-reports.ts";
 import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
-import { ClusterClient } from "../../cluster/client/cluster-client.ts";
-import { createDamageReporter } from "../../cluster/client/damage-reports.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";

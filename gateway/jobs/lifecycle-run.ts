@@ -5,18 +5,13 @@
  * Clients change objects and rules during a run. Each deletion therefore carries its preconditions,
  * including the generation of the rules, and the index shard verifies them (invariant G6).
  */
+
+import { indexClass, type VersionRole } from "../../client/class/bucket-index/index-class.ts";
+import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
+import type { IndexedVersion, ShardHeader } from "../../client/class/bucket-index/index-rows.ts";
+import type { ClassMethod } from "../../client/class/class-method.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import {
-  indexClass,
-  type VersionRole,
-} from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { IndexPosition } from "../../cluster/client/class/bucket-index/index-keys.ts";
-import type {
-  IndexedVersion,
-  ShardHeader,
-} from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import {
   getLifecycleRules,

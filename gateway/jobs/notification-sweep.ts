@@ -4,9 +4,10 @@
  * The sweep resumes the deliveries that a crashed gateway left behind (invariant G17). It also
  * counts each webhook's events, which is how the gateways learn that a backlog is full.
  */
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-rows.ts";
 import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { MAX_PAGE_ITEMS } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import type { Buckets } from "../store/buckets.ts";
 import { type CollectorOptions, listIndexObjects } from "../store/collector.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";

@@ -8,13 +8,14 @@
  * The events of one key are sent in order, each after the previous one was accepted. Two gateways
  * that work on the same key can send duplicates, but neither skips ahead.
  */
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import type { WebhookRef } from "../../client/class/bucket-index/index-rows.ts";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { WebhookRef } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { ServiceError } from "../service-error.ts";
 import type { EventDelivery, IndexedKey } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";

@@ -9,10 +9,10 @@
  * bucket ID and the object key, so an envelope is useless under another name (invariant G15).
  */
 import { createHash } from "node:crypto";
+import type { ObjectData } from "../../client/class/bucket-index/index-rows.ts";
 import { TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { equalBytes, toHex } from "../../cluster/base/bytes.ts";
-import type { ObjectData } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { bool, optional, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";

@@ -6,21 +6,19 @@
  * upload, with an upper bound on its stripe count. If the gateway crashes, garbage collection finds
  * the stripes through that intent (invariant G4).
  */
-import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
-import type { PoolId } from "../../cluster/base/ids.ts";
-import type { Log } from "../../cluster/base/log.ts";
-import {
-  indexClass,
-  MAX_INLINE_BYTES,
-} from "../../cluster/client/class/bucket-index/index-class.ts";
-import { positionOfKey, rowKey } from "../../cluster/client/class/bucket-index/index-keys.ts";
+
+import { indexClass, MAX_INLINE_BYTES } from "../../client/class/bucket-index/index-class.ts";
+import { positionOfKey, rowKey } from "../../client/class/bucket-index/index-keys.ts";
 import {
   type ObjectData,
   STRIPE_BYTES,
   stripeCount,
-} from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
+} from "../../client/class/bucket-index/index-rows.ts";
+import type { ByteRange } from "../../client/striping.ts";
+import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";

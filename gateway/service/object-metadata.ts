@@ -1,6 +1,6 @@
 /** Stored metadata of objects and multipart uploads. To the index, it is opaque bytes. */
 
-import { MAX_PARTS, objectLock } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { MAX_PARTS, objectLock } from "../../client/class/bucket-index/index-rows.ts";
 import {
   bytes,
   list,

@@ -8,14 +8,13 @@
  * the caller passes a CommitGuard, which is run against the current bucket settings just before
  * the commit. The index rejects the commit if those settings have changed since (invariant G1).
  */
-import { utf8Size } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+
 import {
   type IndexCondition,
   indexClass,
   type SplitNeed,
   type VersionSelector,
-} from "../../cluster/client/class/bucket-index/index-class.ts";
+} from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
   isExpired,
@@ -24,9 +23,11 @@ import {
   type Segment,
   type VersionDetails,
   type VersionExtras,
-} from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ReportDamage } from "../../cluster/client/damage.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
+} from "../../client/class/bucket-index/index-rows.ts";
+import type { ReportDamage } from "../../client/damage.ts";
+import type { ByteRange } from "../../client/striping.ts";
+import { utf8Size } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import { type BucketName, bucketSubject } from "../store/bucket-record.ts";

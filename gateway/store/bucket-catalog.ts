@@ -9,10 +9,11 @@
  * pending at first, and becomes a copy by compare-and-swap after the bucket was seen to be open.
  * DeleteBucket marks the record as closing, removes the entry, and only then removes the record.
  */
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { call } from "../../client/class/class-method.ts";
+import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { decodeUtf8, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { call } from "../../cluster/client/class/class-method.ts";
-import type { ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
 import { bytes, decode, encode, map, record, str, union } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";

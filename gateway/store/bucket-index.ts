@@ -9,20 +9,20 @@
  * it by listing the index pool, and continues to serve those.
  */
 
-import { compareBytes } from "../../cluster/base/bytes.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
-import type { PoolId } from "../../cluster/base/ids.ts";
-import { PromiseCache } from "../../cluster/base/promise-cache.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   positionAfterPrefix,
   positionOfKey,
   positionOfPrefix,
-} from "../../cluster/client/class/bucket-index/index-keys.ts";
-import type { ShardHeader } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
+} from "../../client/class/bucket-index/index-keys.ts";
+import type { ShardHeader } from "../../client/class/bucket-index/index-rows.ts";
+import type { ClassMethod } from "../../client/class/class-method.ts";
+import { compareBytes } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import {
   callIndex,
   type IndexPool,

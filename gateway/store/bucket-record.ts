@@ -14,13 +14,13 @@
  * as deleted only once the record is missing or has another ID.
  */
 
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { VERSIONING } from "../../client/class/bucket-index/index-rows.ts";
+import { call } from "../../client/class/class-method.ts";
+import type { Subject } from "../../client/damage.ts";
+import type { ListCursor } from "../../client/list-page.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { VERSIONING } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { call } from "../../cluster/client/class/class-method.ts";
-import type { Subject } from "../../cluster/client/damage.ts";
-import type { ListCursor } from "../../cluster/client/list-page.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   decode,

@@ -7,20 +7,17 @@
  * shards, which reject mutations that were authorized against older settings (invariant G1).
  */
 
-import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
-import { PromiseCache } from "../../cluster/base/promise-cache.ts";
-import {
-  indexClass,
-  type KeyMutation,
-} from "../../cluster/client/class/bucket-index/index-class.ts";
-import { positionOfKey } from "../../cluster/client/class/bucket-index/index-keys.ts";
+import { indexClass, type KeyMutation } from "../../client/class/bucket-index/index-class.ts";
+import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexVersioning,
   NO_COUNTS,
   type WebhookRef,
-} from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
+} from "../../client/class/bucket-index/index-rows.ts";
+import type { ClassMethod } from "../../client/class/class-method.ts";
+import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import {
   MAX_OBJECT_NAME_SIZE,
   MAX_OMAP_VALUE_SIZE,

@@ -10,13 +10,10 @@
  * safe (invariants G4 and G6).
  */
 
+import { type IndexErrorCode, indexClass } from "../../client/class/bucket-index/index-class.ts";
+import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import {
-  type IndexErrorCode,
-  indexClass,
-} from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { firstShardName, ignoreMissingShard, listShards, readHeader } from "./bucket-index.ts";
 import { isBucketDeleted } from "./bucket-record.ts";

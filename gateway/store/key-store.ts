@@ -7,14 +7,14 @@
  * the cluster key, and that OSDs do not have.
  */
 import { createHmac } from "node:crypto";
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { call } from "../../client/class/class-method.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecret, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { PromiseCache } from "../../cluster/base/promise-cache.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { call } from "../../cluster/client/class/class-method.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import {
   bool,

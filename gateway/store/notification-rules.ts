@@ -8,8 +8,8 @@ import type {
   KeyMutation,
   VersionRole,
   VersionSelector,
-} from "../../cluster/client/class/bucket-index/index-class.ts";
-import { type NewEvent, webhookRef } from "../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../client/class/bucket-index/index-class.ts";
+import { type NewEvent, webhookRef } from "../../client/class/bucket-index/index-rows.ts";
 import { list, optional, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { BucketName, BucketRecord } from "./bucket-record.ts";

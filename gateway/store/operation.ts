@@ -3,18 +3,18 @@
  * (Ceph's OSDOp), and a row is an omap entry.
  */
 
-import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
-import type { PoolId } from "../../cluster/base/ids.ts";
-import type { IndexErrorCode } from "../../cluster/client/class/bucket-index/index-class.ts";
+import type { IndexErrorCode } from "../../client/class/bucket-index/index-class.ts";
 import {
   type ClassMethod,
   call,
   classErrorCode,
   decodeOutput,
-} from "../../cluster/client/class/class-method.ts";
-import type { ClusterClient, ObjectAddress } from "../../cluster/client/cluster-client.ts";
-import type { ListCursor } from "../../cluster/client/list-page.ts";
+} from "../../client/class/class-method.ts";
+import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
+import type { ListCursor } from "../../client/list-page.ts";
+import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Failure, ObjectStep, OmapEntry, StepResult } from "../../cluster/message/osd-op.ts";
 import { ServiceError, type ServiceErrorCode } from "../service-error.ts";
 

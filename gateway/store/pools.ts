@@ -5,9 +5,10 @@
  * a znode. Later gateways use the IDs, so a rename is harmless. A gateway never creates a
  * replacement for a deleted pool: an empty index would release every bucket name to other users.
  */
+
+import type { ClusterClient } from "../../client/cluster-client.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { GATEWAY_POOLS_PATH } from "../../cluster/coordination/paths.ts";
 import {

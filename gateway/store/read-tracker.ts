@@ -7,13 +7,13 @@
  * the gateway crashes.
  */
 
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import type { ObjectData } from "../../client/class/bucket-index/index-rows.ts";
 import { decodeUtf8, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import type { ObjectData } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { callIndex, type OsdClient, operateIfExists, rowsOf } from "./operation.ts";

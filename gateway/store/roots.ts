@@ -9,8 +9,8 @@
  * The three roots are created together, once. From then on, a missing root is data loss, and only
  * `kelp check --repair` creates it again.
  */
-import type { ReportDamage, Subject } from "../../cluster/client/damage.ts";
-import { isMissing, REQUIRE_OBJECT } from "../../cluster/client/required-object.ts";
+import type { ReportDamage, Subject } from "../../client/damage.ts";
+import { isMissing, REQUIRE_OBJECT } from "../../client/required-object.ts";
 import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
 import { ServiceError } from "../service-error.ts";
 import {

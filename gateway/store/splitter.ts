@@ -7,10 +7,11 @@
  * source is the commit point, so exactly one shard owns each key at any time (invariant G3). If the
  * gateway crashes, any other gateway can recover the split.
  */
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { NO_COUNTS } from "../../client/class/bucket-index/index-rows.ts";
+import type { ClassMethod } from "../../client/class/class-method.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { NO_COUNTS } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ClassMethod } from "../../cluster/client/class/class-method.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
 

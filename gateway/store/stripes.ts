@@ -7,14 +7,14 @@
  * deferred deletes thus record the pool, and redefining a storage class affects only new objects.
  */
 
-import { isClusterError } from "../../cluster/base/error.ts";
-import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import {
   type Segment,
   STRIPE_BYTES,
   type Stripes,
-} from "../../cluster/client/class/bucket-index/index-rows.ts";
-import { type ByteRange, splitRange } from "../../cluster/client/striping.ts";
+} from "../../client/class/bucket-index/index-rows.ts";
+import { type ByteRange, splitRange } from "../../client/striping.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import { ServiceError } from "../service-error.ts";
 import { failureToError, isNotFound, type OsdClient, removeObject } from "./operation.ts";
 

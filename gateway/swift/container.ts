@@ -1,7 +1,7 @@
 /** Creates, configures, lists and deletes containers. A container is a bucket. */
 
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { MAX_PAGE_ITEMS } from "../../cluster/client/class/bucket-index/index-rows.ts";
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-rows.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { type Headers, NO_CONTENT, type S3Response } from "../s3/handlers/call.ts";

@@ -1,8 +1,8 @@
 /** GET and HEAD of an object, with conditions and ranges. */
 import { createHash, randomUUID } from "node:crypto";
 import { buffer } from "node:stream/consumers";
+import type { ByteRange } from "../../client/striping.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import {
   contentRange,

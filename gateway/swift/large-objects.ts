@@ -7,8 +7,8 @@
  */
 import { createHash } from "node:crypto";
 import { buffer } from "node:stream/consumers";
-import type { IndexedVersion } from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
+import type { IndexedVersion } from "../../client/class/bucket-index/index-rows.ts";
+import type { ByteRange } from "../../client/striping.ts";
 import type { SwiftCall } from "./call.ts";
 import { listEntries } from "./listing.ts";
 import { parsePath } from "./names.ts";

@@ -1,18 +1,19 @@
 /** The parameters and formats that account and container listings share, and the index scan. */
-import { compareBytes, trimTrailing, utf8 } from "../../cluster/base/bytes.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   positionAfterKey,
   positionAfterPrefix,
   positionAfterVersion,
   positionOfPrefix,
-} from "../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
   isExpired,
   MAX_PAGE_ITEMS,
-} from "../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../client/class/bucket-index/index-rows.ts";
+import { compareBytes, trimTrailing, utf8 } from "../../cluster/base/bytes.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import { positionAfterVersionCursor } from "../s3/handlers/list-objects.ts";
 import { checkKeySize } from "../s3/protocol/names.ts";

@@ -1,10 +1,7 @@
 /** Authorized reads and writes of single objects, from which the handlers are composed. */
 import { createHash } from "node:crypto";
-import type {
-  IndexedVersion,
-  VersionExtras,
-} from "../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ByteRange } from "../../cluster/client/striping.ts";
+import type { IndexedVersion, VersionExtras } from "../../client/class/bucket-index/index-rows.ts";
+import type { ByteRange } from "../../client/striping.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { ChunkQueue } from "../s3/body/upload-body.ts";

@@ -6,11 +6,12 @@
  *
  * The encryption hides a webhook's secrets from the OSDs, and prevents them from changing its URL.
  */
+
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { call } from "../../client/class/class-method.ts";
 import { NONCE_SIZE, openGcm, sealGcm } from "../../cluster/auth/gcm.ts";
 import { concatBytes, decodeUtf8, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { indexClass } from "../../cluster/client/class/bucket-index/index-class.ts";
-import { call } from "../../cluster/client/class/class-method.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode, map, str } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";

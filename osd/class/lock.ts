@@ -9,7 +9,7 @@ import {
   lockClass,
   lockState,
   MAX_LOCK_HOLDERS,
-} from "../../cluster/client/class/lock.ts";
+} from "../../client/class/lock.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { implement, type MethodContext } from "./object-class.ts";

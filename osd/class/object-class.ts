@@ -3,11 +3,12 @@
  * their reads and writes are atomic. A method runs only on the primary, and replicas receive the
  * resulting change, so it may depend on the client's identity and on the time.
  *
- * A method and its callers share a declaration in cluster/client/class, which supplies the codecs
+ * A method and its callers share a declaration in client/class, which supplies the codecs
  * of its input and output.
  */
+
+import type { ClassMethod, ObjectClass } from "../../client/class/class-method.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
-import type { ClassMethod, ObjectClass } from "../../cluster/client/class/class-method.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";

@@ -1,4 +1,4 @@
-import { spaceClass } from "../../cluster/client/class/space.ts";
+import { spaceClass } from "../../client/class/space.ts";
 import { bucketIndexMethods } from "../class/bucket-index/bucket-index.ts";
 import { lockMethods } from "../class/lock.ts";
 import { type ClassRegistry, implement } from "../class/object-class.ts";

@@ -4,12 +4,13 @@
  * A message is accepted only from the incarnation that the map shows up. A message from a newer
  * epoch waits for that map, as do the messages queued behind it.
  */
+
+import { OsdRoutes } from "../../client/routing.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Epoch, OsdId, PeerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import { OsdRoutes } from "../../cluster/client/routing.ts";
 import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import { osdIdOfPeer } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";

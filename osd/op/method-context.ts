@@ -1,8 +1,8 @@
 /** The `MethodContext` that a class method runs with, backed by the object's uncommitted state. */
 
+import { formatClassError } from "../../client/class/class-method.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
-import { formatClassError } from "../../cluster/client/class/class-method.ts";
 import type { ClusterTime, MethodContext } from "../class/object-class.ts";
 import type { OmapQuery } from "../store/object-store.ts";
 import type { ObjectDraft } from "./object-draft.ts";

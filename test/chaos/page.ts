@@ -1,7 +1,8 @@
 /** Renders the report as a self-contained HTML page, styled like that of `kelp bench placement`. */
-import { escapeHtml, fixed, label, svg } from "../../cli/placement-bench/chart.ts";
-import { STYLE, section, table, tile } from "../../cli/placement-bench/html-report.ts";
-import { count } from "../../cluster/placement-bench/figure.ts";
+
+import { count } from "../../bench/placement/figure.ts";
+import { escapeHtml, fixed, label, svg } from "../../cli/commands/bench/chart.ts";
+import { STYLE, section, table, tile } from "../../cli/commands/bench/html-report.ts";
 import { ANOMALY_KINDS } from "./checker.ts";
 import { PROTOCOLS } from "./history.ts";
 import {

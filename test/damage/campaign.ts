@@ -1,8 +1,8 @@
 /** Three OSD processes, one of which has its files damaged again and again. */
 import { setTimeout as delay } from "node:timers/promises";
+import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { forkPrng, type Prng, randomPick, randomShuffle } from "../../cluster/base/prng.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { storeDirectory } from "../../osd/daemon/data-directory.ts";
 import { deepScrub } from "../support/cluster/scrub.ts";

@@ -1,4 +1,6 @@
 /** Changes the data and omaps of a set of objects, and compares every read with a model. */
+
+import type { ClusterClient } from "../../client/cluster-client.ts";
 import { decodeUtf8Lossy, EMPTY_BYTES, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import {
@@ -8,7 +10,6 @@ import {
   randomInt,
   randomPick,
 } from "../../cluster/base/prng.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 import type { ObjectStep, StepResult } from "../../cluster/message/osd-op.ts";
 
 const NAMES = Array.from({ length: 32 }, (_, index) => `object-${index}`);

@@ -1,8 +1,8 @@
 import type { Page } from "playwright-core";
 import { expect, test } from "vitest";
+import { figure } from "../../bench/placement/figure.ts";
+import type { PlacementReport } from "../../bench/placement/report.ts";
 import { formatPercent } from "../../cluster/base/format.ts";
-import { figure } from "../../cluster/placement-bench/figure.ts";
-import type { PlacementReport } from "../../cluster/placement-bench/report.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 

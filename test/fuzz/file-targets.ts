@@ -14,11 +14,11 @@ import { encodeExtract, openExtract } from "../../admin/backup/osd-extract.ts";
 import { selectSnapshot } from "../../admin/backup/select-snapshot.ts";
 import { importDiff } from "../../block/transfer/import-diff.ts";
 import { isVolumeError } from "../../block/volume/errors.ts";
-import { CommandError } from "../../cli/args/errors.ts";
 import { encodeExport, verifyExport } from "../../cli/commands/znode/export-file.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { osdId } from "../../cluster/base/ids.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { forkPrng, type Prng, randomInt } from "../../cluster/base/prng.ts";
 import type { KeyValue } from "../../cluster/kv/store.ts";
 import { diffMaps, EMPTY_MAP, toIncremental } from "../../cluster/map/incremental.ts";
@@ -158,7 +158,7 @@ async function exportFormat(): Promise<FileFormat> {
       return encoder.take();
     },
     read: (file) => verifyExport({ name: "the file", read: () => [file] }),
-    isRejection: (error) => error instanceof CommandError,
+    isRejection: (error) => error instanceof OperationError,
   };
 }
 

@@ -1,7 +1,7 @@
 /** Valid S3 requests, which are the starting points of mutation. */
 import { createHmac } from "node:crypto";
+import { STRIPE_BYTES } from "../../client/class/bucket-index/index-rows.ts";
 import { type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
-import { STRIPE_BYTES } from "../../cluster/client/class/bucket-index/index-rows.ts";
 import { OPERATIONS, type Operation } from "../../gateway/s3/protocol/route.ts";
 import { keyOf, type Signing, scopeOf, timestampOf } from "../gateway/s3/auth/signer.ts";
 import { customerKeyHeaders, SSE } from "../gateway/s3/handlers/customer-key.ts";

@@ -4,7 +4,7 @@ import { symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { addGateway } from "../../bench/load/s3-cluster.ts";
-import { expectStatus, S3Connection } from "../../cli/s3-bench/connection.ts";
+import { expectStatus, S3Connection } from "../../bench/s3-load/connection.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { ENABLE_VERSIONING } from "../gateway/s3/handlers/gateway-fixture.ts";

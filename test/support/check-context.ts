@@ -1,4 +1,4 @@
-import type { CheckContext, Finding } from "../../cluster/client/damage.ts";
+import type { CheckContext, Finding } from "../../client/damage.ts";
 
 /** A context without lost PGs or backups, which collects the findings. */
 export function createCheckContext(

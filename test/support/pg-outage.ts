@@ -1,7 +1,7 @@
 import { onTestFinished } from "vitest";
+import type { ClusterClient } from "../../client/cluster-client.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import type { ClusterClient } from "../../cluster/client/cluster-client.ts";
 
 /** Makes a fake client treat the matching objects as if their PG were down, until `end` is called. */
 export class PgOutage {

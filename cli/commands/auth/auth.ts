@@ -7,6 +7,7 @@ import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import { describePrincipal, ROLES, type Role } from "../../../cluster/base/principal.ts";
 import { withControllerClient } from "../../../cluster/coordination/client-messenger.ts";
 import {
@@ -26,7 +27,6 @@ import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { renameDurably } from "../../../cluster/kv/durable-file.ts";
 import { ROLE_FEATURES } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -294,7 +294,7 @@ async function save(
   await writeOutputFile(pending, [utf8(prepared.text)]);
   const isCommitted = await store.commit(prepared, graceMs).catch((error: Error) => {
     const hint = `If kelp auth ls --json shows the key ID ${prepared.record.keyId}, rename ${pending} to ${out}. Otherwise delete it.`;
-    throw errorWithHint(EXIT_CODE.failure, error.message, hint, error);
+    throw errorWithHint("FAILED", error.message, hint, error);
   });
   if (!isCommitted) {
     await rm(pending);
@@ -357,7 +357,7 @@ function notFound(name: string, hint: string): Error {
 }
 
 export function rejection(problem: string, hint: string): Error {
-  return errorWithHint(EXIT_CODE.rejected, `${problem}; nothing was changed`, hint);
+  return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);
 }
 
 export function parseName(text: string): string {

@@ -4,34 +4,34 @@
 
 import { appendFileSync } from "node:fs";
 import { type Command, Option } from "commander";
-import { plural } from "../../../cluster/base/plural.ts";
 import {
   analyzeRule,
   type Cluster,
   createCluster,
   requireDevices,
-} from "../../../cluster/placement-bench/cluster.ts";
-import { measurePlacement, type Step } from "../../../cluster/placement-bench/measure.ts";
-import type { PlacementReport, PlacementResults } from "../../../cluster/placement-bench/report.ts";
-import { catchCrushError } from "../../../cluster/placement-bench/scheme.ts";
+} from "../../../bench/placement/cluster.ts";
+import { measurePlacement, type Step } from "../../../bench/placement/measure.ts";
+import type { PlacementReport, PlacementResults } from "../../../bench/placement/report.ts";
+import { catchCrushError } from "../../../bench/placement/scheme.ts";
 import {
   buildMap,
   DOMAINS,
   RULE_ID,
   type Topology,
   WEIGHTS,
-} from "../../../cluster/placement-bench/topology.ts";
+} from "../../../bench/placement/topology.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { plural } from "../../../cluster/base/plural.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { integerParser } from "../../args/parsers.ts";
 import { Progress } from "../../output/progress.ts";
-import { formatHtmlReport } from "../../placement-bench/html-report.ts";
-import { formatPartialReport, formatReport } from "../../placement-bench/text-report.ts";
 import { compareWithCrushtool, requireCrushtool } from "./crushtool.ts";
+import { formatHtmlReport } from "./html-report.ts";
 import { registerS3Bench } from "./s3.ts";
+import { formatPartialReport, formatReport } from "./text-report.ts";
 
 /** Maximum cluster size. Rendezvous hashing visits every device for every PG and gets too slow. */
 const MAX_DEVICES = 100_000;
@@ -153,10 +153,10 @@ function cpuTimeMs(): number {
 function loadCluster(flags: PlacementFlags): { cluster: Cluster; name: string } {
   const { map: file, rule, replicas, racks, hosts, osds, weights } = flags;
   if (file === undefined) {
-    if (rule !== undefined) throw new CommandError(EXIT_CODE.usage, "--rule requires --map");
+    if (rule !== undefined) throw new OperationError("INVALID", "--rule requires --map");
     if (racks * hosts * osds > MAX_DEVICES) {
       const message = `too many OSDs: the benchmark supports at most ${MAX_DEVICES}`;
-      throw new CommandError(EXIT_CODE.usage, message);
+      throw new OperationError("INVALID", message);
     }
     const sizes = [plural(racks, "rack"), plural(hosts, "host"), plural(osds, "OSD")];
     const name = `${sizes.join(" x ")}, ${weights} weights`;
@@ -182,10 +182,10 @@ function unsupportedMapError(
   file: string,
   map: CrushMap,
   cause: CrushError | undefined,
-): CommandError {
+): OperationError {
   const reason = cause?.message ?? "the map has no rules";
   const advice = map.ruleNames.size > 1 ? `; the map's rules are ${ruleNames(map)}` : "";
-  return new CommandError(EXIT_CODE.failure, `${file}: ${reason}${advice}`, { cause });
+  return new OperationError("FAILED", `${file}: ${reason}${advice}`, { cause });
 }
 
 function listRuleIds({ rules }: CrushMap): number[] {
@@ -196,7 +196,7 @@ function resolveRuleId(map: CrushMap, rule: string): number {
   const id = findIdByName(map.ruleNames, rule) ?? Number(rule);
   if (map.rules[id] !== undefined) return id;
   const message = `the map has no rule "${rule}"; rules: ${ruleNames(map) || "none"}`;
-  throw new CommandError(EXIT_CODE.usage, message);
+  throw new OperationError("INVALID", message);
 }
 
 function ruleNames({ ruleNames: names }: CrushMap): string {

@@ -6,31 +6,31 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Cluster } from "../../../cluster/placement-bench/cluster.ts";
+import type { Cluster } from "../../../bench/placement/cluster.ts";
 import {
   type PeerComparison,
   type PeerRound,
   summarizeRounds,
-} from "../../../cluster/placement-bench/report.ts";
+} from "../../../bench/placement/report.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
 import { compile } from "../../../crush/mapper/compiled.ts";
 import { simdMapper } from "../../../crush/simd/simd.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 
 export interface PeerRun {
   readonly mappingCount: number;
   readonly roundCount: number;
 }
 
-/** Throws CommandError if crushtool cannot be executed. */
+/** Throws OperationError if crushtool cannot be executed. */
 export function requireCrushtool(): void {
   // Ignore the exit code: `crushtool --version` exits with 1.
   const { error } = spawnSync("crushtool", ["--version"], { stdio: "ignore" });
   if (error !== undefined) throw crushtoolError(error);
 }
 
-/** Throws CommandError if crushtool fails. */
+/** Throws OperationError if crushtool fails. */
 export function compareWithCrushtool(
   cluster: Cluster,
   { mappingCount, roundCount }: PeerRun,
@@ -86,9 +86,9 @@ function measureUserSeconds(args: readonly string[]): number {
   }
 }
 
-function crushtoolError(cause: unknown): CommandError {
+function crushtoolError(cause: unknown): OperationError {
   const message = "cannot run crushtool; install it (Debian: ceph-base) or omit --peer";
-  return new CommandError(EXIT_CODE.failure, message, { cause });
+  return new OperationError("FAILED", message, { cause });
 }
 
 /** Returns the children's user time in seconds: the first field on the second line of `times`. */

@@ -1,13 +1,7 @@
 /** `kelp bench s3`: measures the throughput and latency of an S3 server. */
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { figure } from "../../../cluster/placement-bench/figure.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
-import { integerParser, parseDuration, parseSize } from "../../args/parsers.ts";
-import { type OutputFlags, printJson } from "../../output/output.ts";
-import { Progress } from "../../output/progress.ts";
-import { type Column, formatTable, RIGHT } from "../../output/table.ts";
-import { S3RequestError } from "../../s3-bench/connection.ts";
+import { figure } from "../../../bench/placement/figure.ts";
+import { S3RequestError } from "../../../bench/s3-load/connection.ts";
 import {
   KEY_ORDERS,
   LoadGenerator,
@@ -15,7 +9,14 @@ import {
   type Workload,
   type WorkloadResult,
   workloadName,
-} from "../../s3-bench/load-generator.ts";
+} from "../../../bench/s3-load/load-generator.ts";
+import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
+import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
+import { EXIT_CODE } from "../../args/errors.ts";
+import { integerParser, parseDuration, parseSize } from "../../args/parsers.ts";
+import { type OutputFlags, printJson } from "../../output/output.ts";
+import { Progress } from "../../output/progress.ts";
+import { type Column, formatTable, RIGHT } from "../../output/table.ts";
 import {
   addEndpointOptions,
   type EndpointFlags,
@@ -97,14 +98,14 @@ function parseSizes(text: string): number[] {
 function planWorkloads({ workloads, sizes, concurrency, duration, warmUp }: Flags): Workload[] {
   if (duration === 0 || Math.max(duration, warmUp) > MAX_DURATION_MS) {
     const message = "--duration must be between 1ms and 10m, and --warm-up at most 10m";
-    throw new CommandError(EXIT_CODE.usage, message);
+    throw new OperationError("INVALID", message);
   }
   return sizes.flatMap((size, index) => {
     const count = concurrency ?? (size < LARGE_OBJECT_BYTES ? 16 : 4);
     if (size * count > MAX_BYTES_IN_FLIGHT) {
       const limit = formatBytes(MAX_BYTES_IN_FLIGHT);
       const problem = `${count} concurrent requests of ${formatBytes(size)} exceed ${limit}`;
-      throw errorWithHint(EXIT_CODE.usage, problem, "Reduce --sizes or --concurrency.");
+      throw errorWithHint("INVALID", problem, "Reduce --sizes or --concurrency.");
     }
     return workloads
       .filter((operation) => index === 0 || operation === "put" || operation === "get")
@@ -150,12 +151,12 @@ async function benchS3(flags: Flags): Promise<void> {
       });
     }
   } catch (error) {
-    throw error instanceof S3RequestError ? toCommandError(error) : error;
+    throw error instanceof S3RequestError ? toOperationError(error) : error;
   } finally {
     display.close();
     for (const name of SIGNALS) process.off(name, onSignal);
   }
-  if (signal.aborted) throw new CommandError(EXIT_CODE.interrupted, "interrupted");
+  if (signal.aborted) throw new OperationError("INTERRUPTED", "interrupted");
 }
 
 async function runWorkloads(
@@ -190,10 +191,10 @@ function formatResult(workload: Workload, result: WorkloadResult, omitHeader: bo
   return formatTable(COLUMNS, [row], { omitHeader }).join("");
 }
 
-function toCommandError(error: S3RequestError): CommandError {
-  if (error.status !== 403) return new CommandError(EXIT_CODE.failure, error.message);
+function toOperationError(error: S3RequestError): OperationError {
+  if (error.status !== 403) return new OperationError("FAILED", error.message);
   const hint = "Check the keys and the region. The user must be allowed to create buckets.";
-  return errorWithHint(EXIT_CODE.failure, error.message, hint);
+  return errorWithHint("FAILED", error.message, hint);
 }
 
 /** Shows the current step and its request rate on stderr. */

@@ -9,14 +9,18 @@ import {
 } from "../../../admin/check/check.ts";
 import { CheckConnection } from "../../../admin/check/checkers.ts";
 import { repairCluster } from "../../../admin/check/repair.ts";
+import { formatSubject, type Subject } from "../../../client/damage.ts";
 import { formatCount } from "../../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { plural } from "../../../cluster/base/plural.ts";
-import { formatSubject, type Subject } from "../../../cluster/client/damage.ts";
 import { withControllerClient } from "../../../cluster/coordination/client-messenger.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { APPLICATION_BY_ROLE } from "../../../cluster/map/pool-info.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { parsePg } from "../../args/parsers.ts";
 import {
   addConfirmOption,
@@ -129,10 +133,7 @@ async function repairAndPrint(
     onPlanned: (finding) => printer.print({ ...finding, state: "planned" }),
   });
   if (result.type === "busy") {
-    throw new CommandError(
-      EXIT_CODE.rejected,
-      `another repair is running on ${sanitize(result.holder)}`,
-    );
+    throw new OperationError("REJECTED", `another repair is running on ${sanitize(result.holder)}`);
   }
   const { summary } = result;
   const repaired = summary.repaired.map((subject) => `Repaired ${formatSubject(subject)}.`);
@@ -159,14 +160,14 @@ function throwUnlessIntact(
   const found = `found ${plural(damaged, "damaged item")}`;
   if (!isComplete) {
     const hint = "Run kelp health --detail, and check again once all PGs are active.";
-    throw errorWithHint(EXIT_CODE.failure, `the check is incomplete; it ${found}`, hint);
+    throw errorWithHint("FAILED", `the check is incomplete; it ${found}`, hint);
   }
   if (damaged === 0) return;
   const hint =
     repairable > 0
       ? "Run kelp check --repair to salvage what survived."
       : "Restore or delete them, then run kelp check again.";
-  throw errorWithHint(EXIT_CODE.failure, found, hint);
+  throw errorWithHint("FAILED", found, hint);
 }
 
 function requireServicePg(map: OsdMap, pg: PgId): void {
@@ -174,9 +175,5 @@ function requireServicePg(map: OsdMap, pg: PgId): void {
   const { name, application = "" } = map.poolSettings.get(pg.pool) ?? {};
   if (Object.values(APPLICATION_BY_ROLE).includes(application)) return;
   const problem = `PG ${formatPgId(pg)} is in pool ${name}, which holds no buckets, volumes or file systems`;
-  throw errorWithHint(
-    EXIT_CODE.rejected,
-    problem,
-    `Run kelp object ls ${name} to list its objects.`,
-  );
+  throw errorWithHint("REJECTED", problem, `Run kelp object ls ${name} to list its objects.`);
 }

@@ -9,6 +9,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { CONFIG_TABLES } from "../../../admin/view/settings.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
 import { checkEntry, setCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { type InitResult, initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import type { CentralEntry } from "../../../cluster/coordination/config-scopes.ts";
@@ -16,7 +17,6 @@ import { readEpochNode } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import {
   type ClusterLocation,
@@ -155,9 +155,9 @@ async function readOrCreateKey(
   return { isNew: true, keyring: await openKeyring(keyFile) };
 }
 
-function clusterExistsError({ coordinator }: ClusterLocation): CommandError {
-  return new CommandError(
-    EXIT_CODE.failure,
+function clusterExistsError({ coordinator }: ClusterLocation): OperationError {
+  return new OperationError(
+    "FAILED",
     `a cluster already exists at ${coordinator}; nothing was changed\n` +
       "  To identify it, run kelp cluster info with its --key-file.\n" +
       "  To create a second cluster on these servers, create a znode for it and use " +

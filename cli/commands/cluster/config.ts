@@ -7,6 +7,7 @@ import {
   resolveSettings,
   type SettingHelp,
 } from "../../../admin/view/settings.ts";
+import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
 import type { ConfigTable } from "../../../cluster/config/config-value.ts";
 import {
   hasSetting,
@@ -22,7 +23,6 @@ import {
   GLOBAL,
 } from "../../../cluster/coordination/config-scopes.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
@@ -186,13 +186,13 @@ function requireTable(who: string): ConfigTable {
   const table = findTable(who);
   if (table !== undefined) return table;
   const known = [GLOBAL, ...Object.keys(CONFIG_TABLES)];
-  throw new CommandError(
-    EXIT_CODE.usage,
+  throw new OperationError(
+    "INVALID",
     formatUnknownName({ kind: "daemon type", plural: "types" }, who, known),
   );
 }
 
-function unknownSettingError(name: string): CommandError {
+function unknownSettingError(name: string): OperationError {
   const known = describeSettings(CONFIG_TABLES).map((help: SettingHelp) => help.name);
-  return new CommandError(EXIT_CODE.usage, formatUnknownName({ kind: "setting" }, name, known));
+  return new OperationError("INVALID", formatUnknownName({ kind: "setting" }, name, known));
 }

@@ -4,6 +4,7 @@ import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { HttpPort } from "../../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
@@ -19,7 +20,6 @@ import {
   type CertificateFlags,
   readCertificatePaths,
 } from "../../args/certificate-options.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
   addClusterOptions,
   type CoordinatorFlags,
@@ -71,14 +71,14 @@ export function registerController(program: Command): void {
 async function run(flags: Flags): Promise<void> {
   const { name, listen, advertise, sessionTimeout, logLevel } = flags;
   if (!/^[a-z0-9][a-z0-9._-]{0,40}$/.test(name)) {
-    throw new CommandError(
-      EXIT_CODE.usage,
+    throw new OperationError(
+      "INVALID",
       `--name: invalid controller name "${name}"; use lower-case letters, digits, ".", "_" and "-"`,
     );
   }
   const https = readCertificatePaths(flags);
   if (https !== undefined && flags.dashboard === undefined) {
-    throw new CommandError(EXIT_CODE.usage, "--tls-cert applies to the dashboard; add --dashboard");
+    throw new OperationError("INVALID", "--tls-cert applies to the dashboard; add --dashboard");
   }
   const location = resolveCluster(flags);
   if (advertise === undefined)
@@ -134,7 +134,7 @@ function parseUrl(text: string): string {
   const origin = parseOrigin(text);
   if (origin !== undefined) return origin;
   const expected = "a URL without a path, such as https://kelp.example.com";
-  throw new CommandError(EXIT_CODE.usage, `--dashboard-url must be ${expected}, got "${text}"`);
+  throw new OperationError("INVALID", `--dashboard-url must be ${expected}, got "${text}"`);
 }
 
 function defaultName(): string {

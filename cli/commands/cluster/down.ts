@@ -1,7 +1,7 @@
 /** `kelp down`: stops the cluster that `kelp up` started, or the daemons of a joined host. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import {
   DEFAULT_DIRECTORY,
   DIRECTORY_VARIABLE,
@@ -53,7 +53,7 @@ async function stopHost(directory: string, name: string): Promise<void> {
 async function waitForExit(pid: number): Promise<void> {
   for (let leftMs = STOP_TIMEOUT_MS; isAlive(pid); leftMs -= POLL_INTERVAL_MS) {
     if (leftMs <= 0)
-      throw new CommandError(EXIT_CODE.failure, `timed out waiting for process ${pid} to exit`);
+      throw new OperationError("FAILED", `timed out waiting for process ${pid} to exit`);
     await delay(POLL_INTERVAL_MS);
   }
 }

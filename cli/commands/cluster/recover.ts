@@ -8,19 +8,18 @@ import { type SnapshotSelection, selectSnapshot } from "../../../admin/backup/se
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
+import {
+  errorWithHint,
+  type OperationError,
+  toUsageError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { restoreTree } from "../../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { restoreStore } from "../../../monitor/daemon/store-backup.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
-import {
-  type CommandError,
-  EXIT_CODE,
-  errorWithHint,
-  toUsageError,
-  usageError,
-} from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
 import { openKeyring } from "../../connect/keyring.ts";
@@ -176,7 +175,7 @@ async function repairMap(sources: readonly string[], flags: RecoverFlags): Promi
   });
   if (report.unavailable.length === 0) return;
   throw errorWithHint(
-    EXIT_CODE.failure,
+    "FAILED",
     `no OSD provided the incremental of epoch ${report.unavailable.join(", ")}`,
     "A running OSD offers only the epochs since its start. Stop an OSD and pass its directory.",
   );
@@ -208,6 +207,6 @@ async function withExtracts<T>(
   }
 }
 
-function refusal(problem: string, hint: string): CommandError {
-  return errorWithHint(EXIT_CODE.rejected, `${problem}; nothing was changed`, hint);
+function refusal(problem: string, hint: string): OperationError {
+  return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);
 }

@@ -2,9 +2,9 @@
 import { findSnapshotPool, SnapshotPool } from "../../../admin/backup/snapshot-pool.ts";
 import { resolveSettings } from "../../../admin/view/settings.ts";
 import { formatBytes, formatTime } from "../../../cluster/base/format.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { withOsds } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
@@ -25,7 +25,7 @@ export async function listSnapshots(flags: MapFlags): Promise<void> {
     const pool = settings.find(({ name }) => name === "snapshot-pool")?.value;
     if (!pool) {
       const hint = "Turn them on with kelp config set controller snapshot-pool POOL.";
-      throw errorWithHint(EXIT_CODE.failure, "scheduled snapshots are off", hint);
+      throw errorWithHint("FAILED", "scheduled snapshots are off", hint);
     }
     await client.ready();
     return await new SnapshotPool(client, findSnapshotPool(map, pool)).list();

@@ -6,10 +6,11 @@ import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
-import { CommandError, describeFailure, EXIT_CODE } from "../../args/errors.ts";
+import { describeFailure } from "../../args/errors.ts";
 import { parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
 import { onParentExit } from "../../connect/foreground.ts";
 import { openKeyring } from "../../connect/keyring.ts";
@@ -144,7 +145,7 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
   });
   onDirectoryRemoved(directory, () => {
     const message = `${layoutPath(directory)} was deleted; stopped the cluster`;
-    fail(new CommandError(EXIT_CODE.failure, message));
+    fail(new OperationError("FAILED", message));
   });
   notify(`starting ${describeLayout(layout)} in ${displayPath(directory)}`);
   try {
@@ -214,11 +215,11 @@ function displayPath(directory: string): string {
 function parsePort(text: string): number {
   const port = parseCount(text);
   if (port <= MAX_S3_PORT) return port;
-  throw new CommandError(EXIT_CODE.usage, `--port must be at most ${MAX_S3_PORT}, got ${text}`);
+  throw new OperationError("INVALID", `--port must be at most ${MAX_S3_PORT}, got ${text}`);
 }
 
 function parseMonitorCount(text: string): number {
   const count = parsePositive(text);
   if (count % 2 === 1 && count <= 5) return count;
-  throw new CommandError(EXIT_CODE.usage, "--monitors must be 1, 3 or 5");
+  throw new OperationError("INVALID", "--monitors must be 1, 3 or 5");
 }

@@ -1,5 +1,6 @@
 /** `kelp versions`: shows the builds that the daemons run, and enables cluster features. */
 import { Argument, type Command } from "commander";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { surveyBuilds } from "../../../cluster/coordination/build-survey.ts";
 import {
   type Build,
@@ -14,7 +15,6 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../../monitor/controller/commands/format.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import {
   addConfirmOption,
   CONFIRM_FLAG,
@@ -137,11 +137,11 @@ async function enable(feature: Feature, flags: ControllerFlags & ConfirmFlags): 
     if (blockers.length > 0) {
       const problem = `not every daemon is known to support ${feature}`;
       const hint = `Upgrade, start or remove ${formatList(blockers)}.`;
-      throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+      throw errorWithHint("REJECTED", problem, hint);
     }
     if (flags.yesIReallyMeanIt !== true) {
       const problem = `once ${feature} is enabled, builds without it cannot run in this cluster`;
-      throw errorWithHint(EXIT_CODE.rejected, problem, `Add ${CONFIRM_FLAG} to proceed.`);
+      throw errorWithHint("REJECTED", problem, `Add ${CONFIRM_FLAG} to proceed.`);
     }
     await executeOrPreview(controller, flags, { type: "featureEnable", feature });
   });

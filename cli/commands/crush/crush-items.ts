@@ -1,6 +1,7 @@
 /** Lists and formats the buckets, rules, tunables and hierarchy of a CRUSH map. */
 
 import { formatDecimalWeight } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ruleLines } from "../../../crush/format/text-printer.ts";
 import { findRoots, shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
@@ -14,7 +15,6 @@ import {
 } from "../../../crush/map/types.ts";
 import { formatWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { type Column, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
 import { truncate } from "../../output/text.ts";
 
@@ -39,10 +39,7 @@ export function listCrushItems(crush: CrushMap, bucketName?: string): CrushItem[
   const bucket = buckets.find(({ id }) => crush.itemNames.get(id) === bucketName);
   if (bucket === undefined) {
     const names = buckets.map(({ id }) => itemNameOf(crush, id));
-    throw new CommandError(
-      EXIT_CODE.rejected,
-      formatUnknownName({ kind: "bucket" }, bucketName, names),
-    );
+    throw new OperationError("REJECTED", formatUnknownName({ kind: "bucket" }, bucketName, names));
   }
   const weights = itemWeightsOf(bucket);
   return bucket.items.map((id, at) => describeItem(crush, id, weights[at] ?? 0));
@@ -122,7 +119,7 @@ export function listCrushRules(crush: CrushMap, name?: string): CrushRule[] {
   const found = rules.filter((rule) => rule.name === name);
   if (found.length > 0) return found;
   const names = rules.map((rule) => rule.name);
-  throw new CommandError(EXIT_CODE.rejected, formatUnknownName({ kind: "rule" }, name, names));
+  throw new OperationError("REJECTED", formatUnknownName({ kind: "rule" }, name, names));
 }
 
 export function formatRules(rules: readonly CrushRule[]): string[] {

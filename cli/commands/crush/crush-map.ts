@@ -3,13 +3,13 @@
 import type { Command } from "commander";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { encodeCephOsdMap } from "../../../cluster/map/ceph/ceph-osdmap.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { MESSAGE_LIMITS } from "../../../cluster/net/transport.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { TUNABLES_PROFILES } from "../../../crush/map/tunables.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { readInput, writeOutput } from "../../args/map-file.ts";
 import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -260,5 +260,5 @@ function readMapBytes(file: string): Uint8Array {
   if (bytes.byteLength <= MAX_MAP_SIZE) return bytes;
   const size = `${formatBytes(bytes.byteLength)}, limit ${formatBytes(MAX_MAP_SIZE)}`;
   const hint = "convert it to the smaller binary format with kelp crush compile";
-  throw new CommandError(EXIT_CODE.failure, `${file} is too large (${size}); ${hint}`);
+  throw new OperationError("FAILED", `${file} is too large (${size}); ${hint}`);
 }

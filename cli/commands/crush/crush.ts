@@ -5,10 +5,10 @@
 
 import { createInterface } from "node:readline";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { readInput, readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { writeOut } from "../../output/output.ts";
 import { registerAddHost } from "./add-host.ts";
@@ -147,7 +147,7 @@ function testOptions(flags: TestFlags): TestOptions {
     showUtilizationAll: flags.showUtilizationAll ?? false,
   };
   if (!Object.values(show).includes(true)) {
-    throw new CommandError(EXIT_CODE.usage, "nothing to print: pass at least one --show-* option");
+    throw new OperationError("INVALID", "nothing to print: pass at least one --show-* option");
   }
   return {
     ...show,
@@ -231,8 +231,8 @@ function collectNumbers(text: string, previous: readonly number[] = []): number[
 
 function toWeightPairs(list: readonly number[]): [device: number, weight: number][] {
   if (list.length % 2 !== 0) {
-    throw new CommandError(
-      EXIT_CODE.usage,
+    throw new OperationError(
+      "INVALID",
       "--weight requires a device and a weight, e.g. --weight 3 0.5",
     );
   }

@@ -1,9 +1,9 @@
 /** `kelp fs`: creates, changes and removes file systems. */
 import { type Command, InvalidArgumentError } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import type { Changes } from "../../../fs/catalog/file-systems.ts";
 import type { Settings } from "../../../fs/catalog/record.ts";
-import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { parseBinarySize, parseCount } from "../../args/parsers.ts";
 import {
   addConfirmOption,
@@ -126,7 +126,7 @@ async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<voi
         });
       } catch (error) {
         const hint = "To continue, run the same command again.";
-        throw signal.aborted ? errorWithHint(EXIT_CODE.interrupted, "interrupted", hint) : error;
+        throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
       }
     });
   });

@@ -7,10 +7,10 @@ import {
   type Platform,
   splitServerAddress,
 } from "../../../admin/view/mount-command.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { checkNotRemoving, DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { shellQuote } from "../../local-cluster/banner.ts";
@@ -57,7 +57,7 @@ function findServer({ servers, group }: FileSystemEntry) {
   const server = splitServerAddress(servers[0]?.address ?? "");
   if (server !== undefined) return server;
   const hint = `Start one with kelp nfs run --group ${group}, or name one with --server.`;
-  throw errorWithHint(EXIT_CODE.rejected, `no NFS server of group ${group} is running`, hint);
+  throw errorWithHint("REJECTED", `no NFS server of group ${group} is running`, hint);
 }
 
 function parseServer(text: string) {

@@ -11,6 +11,7 @@ import {
   type CertificateChoice,
   toCertificateHosts,
 } from "../../../cluster/auth/https-certificate.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
@@ -21,7 +22,6 @@ import {
   type CertificateFlags,
   readCertificatePaths,
 } from "../../args/certificate-options.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -190,7 +190,7 @@ function addPublicUrl(text: string, urls: readonly PublicUrl[]): readonly Public
   const url = parsePublicUrl(text);
   if (url !== undefined) return [...urls, url];
   const message = `invalid public URL "${text}"; expected a URL such as https://s3.example.com`;
-  throw new CommandError(EXIT_CODE.usage, message);
+  throw new OperationError("INVALID", message);
 }
 
 /** Returns the names for the certificate that a gateway with the cluster key issues to itself. */
@@ -210,7 +210,7 @@ async function run(flags: Flags, version: string): Promise<void> {
     const message =
       "--http cannot be used with --workers because metrics are per process; run " +
       "several gateways instead";
-    throw new CommandError(EXIT_CODE.usage, message);
+    throw new OperationError("INVALID", message);
   }
   const https: CertificateChoice | undefined =
     readCertificatePaths(flags) ?? (flags.tls && "cluster");
@@ -219,7 +219,7 @@ async function run(flags: Flags, version: string): Promise<void> {
   const keyring = await openKeyring(location.keyFile, listHostNames(flags, host));
   if (admin !== undefined && !keyring.hasClusterKey) {
     const message = "--admin needs the cluster key; use the admin API of a monitor or controller";
-    throw new CommandError(EXIT_CODE.usage, message);
+    throw new OperationError("INVALID", message);
   }
   const { keystoneConfig } = flags;
   const keystone = keystoneConfig ? await readKeystoneConfig(keystoneConfig) : undefined;

@@ -1,6 +1,7 @@
 /** `kelp gateway gc`: runs garbage collection in the CLI, concurrently with the gateways. */
 import { randomUUID } from "node:crypto";
 import { formatBytes } from "../../../cluster/base/format.ts";
+import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { surveyReads } from "../../../gateway/jobs/read-survey.ts";
 import {
@@ -11,7 +12,6 @@ import {
 } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { readRecordedPools } from "../../../gateway/store/pools.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import type { OsdAccess } from "../../connect/osd-access.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
@@ -38,7 +38,7 @@ export async function runGc(access: OsdAccess, flags: GcFlags): Promise<void> {
   const collector = await openCollector(access);
   if (collector === undefined) {
     const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
-    throw new CommandError(EXIT_CODE.rejected, message);
+    throw new OperationError("REJECTED", message);
   }
   const { errors, ...result } = await collectWithProgress(access, collector, flags);
   const { collectedBytes, pendingBytes, silentGateways } = result;
@@ -51,13 +51,13 @@ export async function runGc(access: OsdAccess, flags: GcFlags): Promise<void> {
   ]);
   if (errors.length > 0) {
     const lines = ["garbage collection failed on some shards:", ...errors.map(sanitize)];
-    throw new CommandError(EXIT_CODE.failure, lines.join("\n  "));
+    throw new OperationError("FAILED", lines.join("\n  "));
   }
   if (silentGateways.length > 0) {
     const names = silentGateways.map((name) => `gateway.${sanitize(name)}`).join(", ");
     const hint = "A gateway that crashed is forgotten after 10 minutes.";
     const message = `did not skip the grace period: no response from ${names}\n  ${hint}`;
-    throw new CommandError(EXIT_CODE.noResponse, message);
+    throw new OperationError("TIMEOUT", message);
   }
 }
 
@@ -70,7 +70,7 @@ async function collectWithProgress(
   if (client.mayHaveReverted(collector.pool)) {
     const problem =
       "garbage collection is paused, because a PG of the index pool was declared lost";
-    throw errorWithHint(EXIT_CODE.rejected, problem, "Run kelp check.");
+    throw errorWithHint("REJECTED", problem, "Run kelp check.");
   }
   const alerts = new JobAlerts();
   const measure = async () => (await measureUsage({ ...collector, alerts })).garbageBytes;

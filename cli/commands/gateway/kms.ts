@@ -2,13 +2,13 @@
 import { randomBytes } from "node:crypto";
 import type { Command } from "commander";
 import { formatTime } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { KeyStore, KeyStoreError, type KeySummary } from "../../../gateway/store/key-store.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { requireFeature } from "../../connect/latest-map.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
@@ -60,7 +60,7 @@ function withKeyStore(flags: OsdFlags, body: (store: KeyStore) => Promise<void>)
     const pools = await readRecordedPools(zookeeper);
     if (pools === undefined || !map.pools.has(pools.index)) {
       const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
-      throw new CommandError(EXIT_CODE.rejected, message);
+      throw new OperationError("REJECTED", message);
     }
     const timed: OsdClient = { operate: (at, steps) => client.operate(at, steps, { timeoutMs }) };
     const options = { client: timed, pool: pools.index, clock: realClock, keyring, randomBytes };
@@ -75,8 +75,8 @@ async function explain(cause: unknown, store: KeyStore, key: string): Promise<ne
     const names = (await store.list()).map(({ name }) => name);
     message = formatUnknownName({ kind: "key" }, key, names);
   }
-  const exitCode = cause.code === "INVALID" ? EXIT_CODE.usage : EXIT_CODE.rejected;
-  throw new CommandError(exitCode, message, { cause });
+  const code = cause.code === "INVALID" ? "INVALID" : "REJECTED";
+  throw new OperationError(code, message, { cause });
 }
 
 function formatKeys(keys: readonly KeySummary[], options: TableOptions): string[] {

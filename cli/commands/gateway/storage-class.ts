@@ -1,6 +1,7 @@
 /** `kelp gateway class`: edits the gateways' storage-classes setting, and prepares the pools. */
 import type { Command } from "commander";
 import { CONFIG_TABLES } from "../../../admin/view/settings.ts";
+import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import {
   listCentralConfig,
   removeCentral,
@@ -12,7 +13,6 @@ import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.t
 import { gatewayConfig } from "../../../gateway/daemon/gateway-config.ts";
 import { readRecordedPools } from "../../../gateway/store/pools.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
@@ -54,7 +54,7 @@ export function registerStorageClass(gateway: Command): void {
           const message = formatUnknownName({ kind: "class", plural: "classes" }, name, [
             ...classes.keys(),
           ]);
-          throw new CommandError(EXIT_CODE.usage, message);
+          throw new OperationError("INVALID", message);
         }
         await writeClasses(client, classes);
         await print(flags, { name }, () => [`removed storage class ${name}\n`]);
@@ -70,17 +70,17 @@ function setClass(name: string, pool: string, flags: ControllerFlags): Promise<v
     const [id, settings] = [...map.poolSettings].find(([, each]) => each.name === pool) ?? [];
     if (settings === undefined) {
       const hint = "Create it first with kelp pool create.";
-      throw errorWithHint(EXIT_CODE.rejected, `pool "${pool}" does not exist`, hint);
+      throw errorWithHint("REJECTED", `pool "${pool}" does not exist`, hint);
     }
     const isFree = settings.application === "" || settings.application === GATEWAY_APPLICATION;
     if (!isFree || id === (await readRecordedPools(client))?.index) {
       const problem = `pool "${pool}" holds ${isFree ? "the bucket index" : `${settings.application} data`}`;
-      throw errorWithHint(EXIT_CODE.rejected, problem, "Use another pool.");
+      throw errorWithHint("REJECTED", problem, "Use another pool.");
     }
     const classes = (await readClasses(client)).set(name, pool);
     if (SETTING.parse(SETTING.format(classes))?.get(name) !== pool) {
       const message = `cannot define storage class "${name}": expected ${SETTING.expects}`;
-      throw new CommandError(EXIT_CODE.usage, message);
+      throw new OperationError("INVALID", message);
     }
     // The application tag lets gateways use the pool. Renaming or deleting it then needs --force.
     await controller.execute(

@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { Command } from "commander";
 import { formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { compactIdentityPolicy } from "../../../gateway/s3/access/identity-policy.ts";
 import { S3Error } from "../../../gateway/s3/s3-error.ts";
@@ -21,7 +22,6 @@ import { readUserNames } from "../../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import {
   addConfirmOption,
@@ -136,7 +136,7 @@ function orDash(text: string): string {
 }
 
 /**
- * Runs `body` with the user store and converts UserError to CommandError. `name` is the user that
+ * Runs `body` with the user store and converts UserError to OperationError. `name` is the user that
  * must exist, if any; it is used for suggestions. `flags.policy` is set if `body` stores a policy.
  */
 async function withUsers(
@@ -153,16 +153,16 @@ async function withUsers(
     } catch (error) {
       if (!(error instanceof UserError)) throw error;
       if (error.code !== "NOT_FOUND" || name === undefined)
-        throw toCommandError(error, error.message);
+        throw toOperationError(error, error.message);
       const names = await readUserNames({ client });
-      throw toCommandError(error, formatUnknownName({ kind: "user" }, name, names));
+      throw toOperationError(error, formatUnknownName({ kind: "user" }, name, names));
     }
   });
 }
 
-function toCommandError(cause: UserError, message: string): CommandError {
-  const exitCode = cause.code === "INVALID" ? EXIT_CODE.usage : EXIT_CODE.rejected;
-  return new CommandError(exitCode, message, { cause });
+function toOperationError(cause: UserError, message: string): OperationError {
+  const code = cause.code === "INVALID" ? "INVALID" : "REJECTED";
+  return new OperationError(code, message, { cause });
 }
 
 /** "-" reads the secret from standard input, because other local users can see command lines. */
@@ -180,9 +180,9 @@ function readPolicy(file: string | undefined, maxBytes: number): string | undefi
   }
 }
 
-function policyError(file: string, cause: Error): CommandError {
+function policyError(file: string, cause: Error): OperationError {
   const problem = cause instanceof S3Error ? "invalid policy in" : "cannot read";
-  return new CommandError(EXIT_CODE.usage, `${problem} ${file}: ${cause.message}`, { cause });
+  return new OperationError("INVALID", `${problem} ${file}: ${cause.message}`, { cause });
 }
 
 export function registerUser(program: Command): void {
@@ -331,7 +331,7 @@ function registerKeys(user: Command): void {
 function throwNoSuchKey(user: User, accessKey: string | undefined): never {
   const keys = user.keys.map((each) => each.accessKey).join(", ") || "none";
   const message = `${user.name} has no access key ${accessKey}; keys: ${keys}`;
-  throw new CommandError(EXIT_CODE.rejected, message);
+  throw new OperationError("REJECTED", message);
 }
 
 interface PolicyFlags extends MapFlags {
@@ -372,7 +372,7 @@ function printPolicy(name: string, { accessKey, ...flags }: PolicyFlags): Promis
         : (user.keys.find((key) => key.accessKey === accessKey) ?? throwNoSuchKey(user, accessKey));
     if (policy === undefined) {
       const owner = accessKey === undefined ? `user ${user.name}` : `access key ${accessKey}`;
-      throw new CommandError(EXIT_CODE.rejected, `${owner} has no policy`);
+      throw new OperationError("REJECTED", `${owner} has no policy`);
     }
     const document: object = JSON.parse(policy);
     await print(flags, document, () => [`${JSON.stringify(document, undefined, 2)}\n`]);
@@ -420,7 +420,7 @@ function registerChanges(user: Command): void {
     .option("--objects <n>", "maximum number of objects; 0 for no limit", parseCount)
     .action((name: string, { bytes, objects, ...flags }: QuotaFlags) => {
       if (bytes === undefined && objects === undefined) {
-        throw new CommandError(EXIT_CODE.usage, "specify a limit with --bytes or --objects");
+        throw new OperationError("INVALID", "specify a limit with --bytes or --objects");
       }
       return updateUser(flags, name, ({ quota, ...current }) => {
         const bytesMax = bytes ?? quota.bytesMax;
@@ -453,7 +453,7 @@ async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<voi
       const message =
         `this permanently removes ${user.name} and its keys and orphans its buckets; add ` +
         `${CONFIRM_FLAG} to proceed, or use kelp user suspend instead`;
-      throw new CommandError(EXIT_CODE.rejected, message);
+      throw new OperationError("REJECTED", message);
     }
     await users.remove(name);
     await print(flags, { name: user.name, removed: true }, () => []);

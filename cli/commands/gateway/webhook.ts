@@ -3,6 +3,11 @@ import { randomBytes, randomUUID } from "node:crypto";
 import type { Command } from "commander";
 import { deriveGatewaySecret } from "../../../cluster/auth/secrets.ts";
 import { formatCount, formatDuration } from "../../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -17,7 +22,6 @@ import {
 import { WebhookClient } from "../../../gateway/webhooks/webhook-client.ts";
 import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { readInput } from "../../args/map-file.ts";
 import {
   addConfirmOption,
@@ -95,7 +99,7 @@ async function addWebhook(name: string, url: string, flags: AddFlags): Promise<v
     if (added === undefined) {
       if (flags.replace) throw await unknownWebhook(store, name);
       const hint = "Pass --replace to change its settings.";
-      throw errorWithHint(EXIT_CODE.rejected, `webhook ${name} already exists`, hint);
+      throw errorWithHint("REJECTED", `webhook ${name} already exists`, hint);
     }
     const summary = summarizeWebhook(added, (await store.get(name))?.backlog);
     await print(flags, summary, ({ arn }) => [`${arn}\n`]);
@@ -112,7 +116,7 @@ function testWebhook(name: string, flags: MapFlags): Promise<void> {
       .post(found.webhook, { id: randomUUID(), body: JSON.stringify(event) })
       .catch((cause: Error) => {
         const message = `webhook ${name} did not accept the test event: ${sanitize(cause.message)}`;
-        throw new CommandError(EXIT_CODE.failure, message, { cause });
+        throw new OperationError("FAILED", message, { cause });
       })
       .finally(() => client.close());
     await print(flags, { name }, () => [`webhook ${name} accepted the test event\n`]);
@@ -122,7 +126,7 @@ function testWebhook(name: string, flags: MapFlags): Promise<void> {
 async function removeWebhook(name: string, flags: MapFlags & ConfirmFlags): Promise<void> {
   if (flags.yesIReallyMeanIt !== true) {
     const message = `this discards the undelivered events of ${name}; add ${CONFIRM_FLAG} to proceed`;
-    throw new CommandError(EXIT_CODE.rejected, message);
+    throw new OperationError("REJECTED", message);
   }
   await withWebhooks(flags, async (store) => {
     if (!(await store.remove(name))) throw await unknownWebhook(store, name);
@@ -152,9 +156,9 @@ function formatWebhooks(summaries: readonly WebhookSummary[], options: TableOpti
   return [...formatTable(COLUMNS, rows, options), ...errors];
 }
 
-async function unknownWebhook(store: WebhookStore, name: string): Promise<CommandError> {
+async function unknownWebhook(store: WebhookStore, name: string): Promise<OperationError> {
   const names = ((await store.list()) ?? []).map(({ webhook }) => webhook.name);
-  return new CommandError(EXIT_CODE.rejected, formatUnknownName({ kind: "webhook" }, name, names));
+  return new OperationError("REJECTED", formatUnknownName({ kind: "webhook" }, name, names));
 }
 
 function withWebhooks(flags: MapFlags, body: (store: WebhookStore) => Promise<void>) {
@@ -164,7 +168,7 @@ function withWebhooks(flags: MapFlags, body: (store: WebhookStore) => Promise<vo
     const pools = await readRecordedPools(session.client);
     if (pools === undefined) {
       const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
-      throw new CommandError(EXIT_CODE.rejected, message);
+      throw new OperationError("REJECTED", message);
     }
     await withClusterClient(session, (client) => {
       const marker = createRootMarker(session.client, pools.index);

@@ -1,6 +1,6 @@
 /** `kelp agent`: runs the daemons of a host that `kelp bootstrap` or `kelp join` has set up. */
 import { type Command, Option } from "commander";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { withDirectoryErrors } from "../../data-directory/data-directory.ts";
 import {
   agentKeyPath,
@@ -40,7 +40,7 @@ async function run(flags: Flags, version: string): Promise<void> {
   const layout = readHostLayout(directory);
   if (layout === undefined) {
     const hint = `Set up a new host with kelp bootstrap or kelp join. Otherwise host.json was lost. ${RESTORE_ADVICE}`;
-    throw errorWithHint(EXIT_CODE.usage, `${directory} does not belong to a cluster`, hint);
+    throw errorWithHint("INVALID", `${directory} does not belong to a cluster`, hint);
   }
   if (flags.supervised) return await runAgent(directory, layout, version);
   if (flags.systemd) {

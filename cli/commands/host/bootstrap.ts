@@ -7,6 +7,11 @@ import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { readCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { HOST_ROLES } from "../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
@@ -14,7 +19,6 @@ import { formatAddress } from "../../../cluster/net/tcp.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { withCluster, withSession } from "../../connect/coordinator.ts";
 import {
   COORDINATOR_TLS_VARIABLE,
@@ -143,7 +147,7 @@ function requireUnusedCoordinator({ coordinator }: HostLayout, keyring: Keyring)
     }
     if ((await client.exists(PATHS.root)) === undefined) return;
     const hint = "Add this host with kelp join, or append another /path to --coordinator.";
-    throw errorWithHint(EXIT_CODE.rejected, `a cluster already exists at ${coordinator}`, hint);
+    throw errorWithHint("REJECTED", `a cluster already exists at ${coordinator}`, hint);
   });
 }
 
@@ -165,7 +169,7 @@ async function initialize(
     supervisor.run(daemon);
     const reason = await supervisor.waitForStartup(daemon.name);
     if (reason === undefined) return;
-    throw new CommandError(EXIT_CODE.failure, `${daemon.name} exited with ${reason}`);
+    throw new OperationError("FAILED", `${daemon.name} exited with ${reason}`);
   };
   try {
     if (externalTls === undefined) await start();
@@ -179,11 +183,7 @@ async function initialize(
       const context = { client, keyring, cluster, coordinator, externalTls };
       const result = await admitHost(context, applicant);
       if (result.type === "granted") return result;
-      throw errorWithHint(
-        EXIT_CODE.rejected,
-        result.message,
-        `To start over, delete ${directory}.`,
-      );
+      throw errorWithHint("REJECTED", result.message, `To start over, delete ${directory}.`);
     });
   } finally {
     await supervisor.close();

@@ -1,11 +1,11 @@
 /** Draining a host: marks its OSDs out, and waits until other hosts have all of their data. */
 import { formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
 import type { Impact } from "../../../cluster/message/command.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import type { ControllerSession } from "../../connect/controller.ts";
 import { waitUntilDrained } from "../osd/osd-remove.ts";
 import type { Host } from "./host-list.ts";
@@ -17,7 +17,7 @@ export async function previewDrain(
 ): Promise<Impact> {
   const { name, osds } = host;
   const refuse = (problem: string, hint: string) =>
-    errorWithHint(EXIT_CODE.rejected, `cannot drain host ${name}: ${problem}`, hint);
+    errorWithHint("REJECTED", `cannot drain host ${name}: ${problem}`, hint);
   const map = await controller.map();
   const undersizedCount = countUndersizedPgs(map, osds);
   if (undersizedCount > 0) {

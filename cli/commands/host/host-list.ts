@@ -6,6 +6,7 @@ import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
 import { formatBytes, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import {
   type AgentEndpoint,
   readAgents,
@@ -19,7 +20,6 @@ import type { OsdDfRow } from "../../../cluster/message/query.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../../monitor/controller/commands/format.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import type { ControllerSession } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
 import { type Cell, formatTable, RIGHT, sanitize, type TableOptions } from "../../output/table.ts";
@@ -76,13 +76,13 @@ export async function readHosts(session: ClusterSession, map: OsdMap): Promise<H
     .sort((left, right) => left.name.localeCompare(right.name, "en", { numeric: true }));
 }
 
-/** Throws a CommandError if there is no such host. */
+/** Throws an OperationError if there is no such host. */
 export function requireHost(hosts: readonly Host[], name: string): Host {
   const host = hosts.find((candidate) => candidate.name === name);
   if (host !== undefined) return host;
   const names = formatList(hosts.map((known) => sanitize(known.name)));
   const hint = hosts.length === 0 ? "The cluster has no hosts." : `Hosts: ${names}`;
-  throw errorWithHint(EXIT_CODE.rejected, `host ${sanitize(name)} does not exist`, hint);
+  throw errorWithHint("REJECTED", `host ${sanitize(name)} does not exist`, hint);
 }
 
 /**

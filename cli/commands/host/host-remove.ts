@@ -5,6 +5,7 @@
 import type { Command } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import {
   AGENT_TIMEOUT_MS,
   type AgentEndpoint,
@@ -27,7 +28,6 @@ import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { isInState } from "../../../cluster/map/pg-state.ts";
 import { readEnsembleConfig } from "../../../cluster/zookeeper/client/ensemble-config.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { type ControllerSession, withController } from "../../connect/controller.ts";
@@ -108,7 +108,7 @@ async function removeHost(controller: ControllerSession, name: string, flags: Fl
   const added = [...remaining.keys()].find((osd) => !osds.includes(osd));
   if (added !== undefined) {
     const problem = `osd.${added} was added to ${name} during its removal, and may hold data`;
-    throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+    throw errorWithHint("REJECTED", problem, hint);
   }
   for (const [osd, info] of remaining) {
     const text = await destroyOsd(controller, osd, info, agent);
@@ -223,5 +223,5 @@ async function forgetHost(
 }
 
 function refusal(problem: string, hint: string): Error {
-  return errorWithHint(EXIT_CODE.rejected, `${problem}; nothing was changed`, hint);
+  return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);
 }

@@ -1,7 +1,7 @@
 /** `kelp host`: lists, drains and removes hosts, and puts them into maintenance. */
 import type { Command } from "commander";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
@@ -66,7 +66,7 @@ const drain: HostAction<ControllerFlags & { readonly cancel?: true }> = async (
   flags,
 ) => {
   const { name, osds } = host;
-  if (osds.length === 0) throw new CommandError(EXIT_CODE.rejected, `host ${name} has no OSDs`);
+  if (osds.length === 0) throw new OperationError("REJECTED", `host ${name} has no OSDs`);
   if (flags.cancel === true) await executeOrPreview(controller, flags, { type: "osdIn", osds });
   else if (flags.dryRun === true) await printDryRun(flags, await previewDrain(controller, host));
   else {
@@ -83,7 +83,7 @@ const enterMaintenance: HostAction<ControllerFlags> = async (controller, { map, 
     const risk = await whyMonitorsCannotStop(controller.session, map, host);
     if (risk !== undefined) {
       const message = `host ${host.name} is not ok to stop: ${risk}; add --force to override`;
-      throw new CommandError(EXIT_CODE.rejected, message);
+      throw new OperationError("REJECTED", message);
     }
   }
   await executeOrPreview(controller, flags, { type: "maintenanceEnter", host: host.name });

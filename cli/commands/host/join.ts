@@ -5,7 +5,11 @@ import type { Command } from "commander";
 import { keyIdOf } from "../../../cluster/auth/certificate.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
+import {
+  errorWithHint,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { withDirectoryErrors } from "../../data-directory/data-directory.ts";
 import {
   type HostLayout,
@@ -101,7 +105,7 @@ async function requireSameCluster(directory: string, { authority }: JoinToken): 
   const pem = await withDirectoryErrors(directory, () => readFile(caPath(directory)));
   if (keyIdOf(new X509Certificate(pem).publicKey) === toHex(authority)) return;
   const hint = "Remove the host from that cluster with kelp host rm first.";
-  throw errorWithHint(EXIT_CODE.usage, `${directory} belongs to another cluster`, hint);
+  throw errorWithHint("INVALID", `${directory} belongs to another cluster`, hint);
 }
 
 async function joinCluster(directory: string, token: JoinToken, flags: Flags): Promise<HostLayout> {
@@ -120,9 +124,9 @@ async function joinCluster(directory: string, token: JoinToken, flags: Flags): P
     const reason = sanitize(result.message);
     if (result.type === "failed") {
       const hint = "Run the same command again to complete it.";
-      throw errorWithHint(EXIT_CODE.noResponse, `the join did not finish: ${reason}`, hint);
+      throw errorWithHint("TIMEOUT", `the join did not finish: ${reason}`, hint);
     }
     await undo();
-    throw new CommandError(EXIT_CODE.rejected, `cannot join: ${reason}`);
+    throw new OperationError("REJECTED", `cannot join: ${reason}`);
   });
 }

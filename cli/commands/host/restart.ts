@@ -7,6 +7,7 @@
 import type { Command } from "commander";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import {
   type AgentEndpoint,
   readAgents,
@@ -17,7 +18,6 @@ import { readRegistrations } from "../../../cluster/coordination/registration.ts
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { readEnsembleConfig } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { type ControllerSession, withController } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
@@ -70,7 +70,7 @@ async function restartAll(controller: ControllerSession, flags: Flags): Promise<
   if (host !== undefined) {
     // Its OSDs may stop at any moment, so ok-to-stop would prove nothing about the others.
     const hint = `Run kelp host maintenance exit ${host} first.`;
-    throw errorWithHint(EXIT_CODE.rejected, `host ${host} is in maintenance`, hint);
+    throw errorWithHint("REJECTED", `host ${host} is in maintenance`, hint);
   }
   const steps = await listSteps(controller);
   if (flags.force !== true) await requireRedundancy(controller);
@@ -97,7 +97,7 @@ async function listSteps({ session: { client, keyring } }: ControllerSession): P
   const agents = new Map([...(await readAgents(client)).values()].map((each) => [each.uuid, each]));
   if (agents.size === 0) {
     const hint = "This command needs kelp bootstrap or kelp up. Restart the daemons yourself.";
-    throw errorWithHint(EXIT_CODE.rejected, "the cluster has no agents", hint);
+    throw errorWithHint("REJECTED", "the cluster has no agents", hint);
   }
   const steps: Step[] = [];
   for (const location of agents.values()) {
@@ -106,7 +106,7 @@ async function listSteps({ session: { client, keyring } }: ControllerSession): P
     if (response?.type !== "daemons") {
       const problem = `no response from the agent of ${agent.uuid}; nothing was restarted`;
       const hint = "Start it with kelp agent, or remove the host with kelp host rm.";
-      throw errorWithHint(EXIT_CODE.noResponse, problem, hint);
+      throw errorWithHint("TIMEOUT", problem, hint);
     }
     steps.push(...response.daemons.map(({ name }) => ({ name, agent })));
   }
@@ -120,7 +120,7 @@ async function requireRedundancy(controller: ControllerSession): Promise<void> {
     if (size > minSize) continue;
     const problem = `pool ${name} has size ${size} and min_size ${minSize}, so no OSD is ok to stop`;
     const hint = "Add hosts, or use --force to accept that requests wait during each restart.";
-    throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+    throw errorWithHint("REJECTED", problem, hint);
   }
 }
 

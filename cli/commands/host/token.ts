@@ -1,9 +1,9 @@
 /** `kelp token`: creates, lists and revokes the tokens with which hosts join. */
 import { type Command, InvalidArgumentError } from "commander";
 import { formatTime } from "../../../cluster/base/format.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { HOST_ROLES, type HostRole } from "../../../cluster/coordination/host-store.ts";
 import { listTokens, revokeToken, tokenIdOf } from "../../../cluster/coordination/join-tokens.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
@@ -70,7 +70,7 @@ function revoke(text: string, flags: MapFlags): Promise<void> {
   const id = secret === undefined ? text : tokenIdOf(secret);
   return withCluster(flags, async ({ client }) => {
     if (!(await listTokens(client)).has(id)) {
-      throw errorWithHint(EXIT_CODE.rejected, `token ${id} does not exist`, "See kelp token ls.");
+      throw errorWithHint("REJECTED", `token ${id} does not exist`, "See kelp token ls.");
     }
     await revokeToken(client, id);
     await print(flags, { id }, () => [`revoked token ${id}\n`]);

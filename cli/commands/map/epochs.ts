@@ -3,12 +3,12 @@ import type { Command } from "commander";
 import { buildEpochReport, toEpochJson } from "../../../admin/view/epochs.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { readEpochNode, readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseCount, parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
@@ -103,10 +103,10 @@ export async function readEpoch(
   return undefined;
 }
 
-function unknownEpochError(epochNumber: number, newest: Epoch): CommandError {
+function unknownEpochError(epochNumber: number, newest: Epoch): OperationError {
   const why =
     epochNumber > newest
       ? `the latest is ${newest}`
       : "it was trimmed; kelp epochs --from 1 lists the oldest retained epochs";
-  return new CommandError(EXIT_CODE.rejected, `cannot show epoch ${epochNumber}: ${why}`);
+  return new OperationError("REJECTED", `cannot show epoch ${epochNumber}: ${why}`);
 }

@@ -1,11 +1,11 @@
 /** `kelp undo`: reverts a change to the cluster map (invariant C8). */
 import type { Command } from "commander";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";
 import { type EpochRecord, isConfigurationCommand } from "../../../cluster/map/epoch-record.ts";
 import { isReversible, parseUndoneEpoch } from "../../../cluster/map/undo.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addForceOptions, type ControllerFlags, withController } from "../../connect/controller.ts";
@@ -72,5 +72,5 @@ async function findLastChange(client: ZooKeeperClient, newest: Epoch): Promise<E
     if (isReversible((await readUndo(client, candidate))?.undoRows ?? [])) return candidate;
   }
   const hint = "To revert an automatic change, find it with kelp epochs and run kelp undo EPOCH.";
-  throw errorWithHint(EXIT_CODE.rejected, "no recent command can be undone", hint);
+  throw errorWithHint("REJECTED", "no recent command can be undone", hint);
 }

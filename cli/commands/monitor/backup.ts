@@ -10,6 +10,12 @@ import {
   formatQuantity,
   formatTime,
 } from "../../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  isSystemError,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
@@ -25,13 +31,6 @@ import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { readStoppedTree, restoreStore } from "../../../monitor/daemon/store-backup.ts";
 import { readAdminEscrows } from "../../../monitor/daemon/stored-credentials.ts";
 import { lastZxid } from "../../../monitor/tree/state.ts";
-import {
-  CommandError,
-  EXIT_CODE,
-  errorWithHint,
-  isSystemError,
-  usageError,
-} from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseSize } from "../../args/parsers.ts";
 import { resolveCluster, withSession } from "../../connect/coordinator.ts";
@@ -160,7 +159,7 @@ async function restoreOffline(file: string, config: string, flags: RestoreFlags)
   const snapshot = await readSnapshotFile(file, await openStoreKeyring(cfg, flags.keyFile));
   if (!snapshot.isRecovered && flags.force !== true && findClusterRoots(snapshot.tree).length > 0) {
     throw errorWithHint(
-      EXIT_CODE.rejected,
+      "REJECTED",
       `${file} contains a cluster map, which may be older than the OSDs' maps; nothing was changed`,
       `Run kelp cluster recover --snapshot ${file} instead. Use --force only if no OSD has run ` +
         "since the backup: an OSD that has seen a newer map will not start.",
@@ -194,7 +193,7 @@ export async function readSnapshotFile(path: string, keyring: Keyring): Promise<
   const file = createReadStream(path);
   return await decodeSnapshot(file, keyring).catch((cause: unknown) => {
     if (!isSystemError(cause) && !isClusterError(cause, "SNAPSHOT_INVALID")) throw cause;
-    throw new CommandError(EXIT_CODE.failure, `cannot read ${path}: ${cause.message}`, { cause });
+    throw new OperationError("FAILED", `cannot read ${path}: ${cause.message}`, { cause });
   });
 }
 

@@ -4,6 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
 import { decodeUtf8Lossy } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
@@ -16,7 +17,6 @@ import {
   type ServerEdits,
 } from "../../../monitor/config/ensemble-config.ts";
 import { parseServerId, type ServerLine } from "../../../monitor/config/zoo-cfg-server.ts";
-import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -92,12 +92,12 @@ async function changeMembers(edits: ServerEdits, waitMs: number, flags: Flags): 
   const location = resolveCluster(flags);
   if (location.host !== undefined) {
     const hint = "Use kelp join and kelp host rm; the agents keep three monitors running.";
-    throw errorWithHint(EXIT_CODE.usage, "the agents manage this cluster's monitors", hint);
+    throw errorWithHint("INVALID", "the agents manage this cluster's monitors", hint);
   }
   // `kelp up` regenerates the server lines, possibly with other ports, on every start.
   if (location.remedy !== undefined) {
     const hint = "Pass --coordinator and --key-file to change an ensemble that you run yourself.";
-    throw errorWithHint(EXIT_CODE.usage, "cannot change the monitors of a kelp up cluster", hint);
+    throw errorWithHint("INVALID", "cannot change the monitors of a kelp up cluster", hint);
   }
   const keyring = await openKeyring(location.keyFile);
   const result = await withSession({ ...location, keyring }, (client) => {
@@ -148,7 +148,7 @@ async function reconfigure(
     if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
     const problem = "the change is committed, but the new members are not responding";
     const hint = "Keep the removed monitors running until kelp quorum status shows a leader.";
-    throw errorWithHint(EXIT_CODE.noResponse, problem, hint, error);
+    throw errorWithHint("TIMEOUT", problem, hint, error);
   });
   return { config, isChanged: wasSent };
 }
@@ -156,7 +156,7 @@ async function reconfigure(
 function checkMembers(current: readonly ServerLine[], { leavingServers }: ServerEdits): void {
   if (current.length === 0) {
     const hint = "Add its own server line to zoo.cfg, create myid, and restart it.";
-    throw errorWithHint(EXIT_CODE.rejected, "the running monitor has no server line", hint);
+    throw errorWithHint("REJECTED", "the running monitor has no server line", hint);
   }
   const ids = current.map(({ id }) => id);
   const unknown = leavingServers?.split(",").find((id) => !ids.includes(Number(id)));
@@ -186,18 +186,18 @@ function explainFailure(
     if (joining.length === 0) {
       const problem = "too few of the remaining voters are responsive to form a quorum";
       const hint = "Nothing was changed. Check the members with kelp quorum status.";
-      return errorWithHint(EXIT_CODE.rejected, problem, hint, error);
+      return errorWithHint("REJECTED", problem, hint, error);
     }
     const problem = `${joining.map(describeServer).join(" or ")} is not running or has not caught up`;
     const hint =
       "Nothing was changed. Start the monitor with the same id, server line and cluster key, " +
       "or increase --wait. The leader's log has the details.";
-    return errorWithHint(EXIT_CODE.rejected, problem, hint, error);
+    return errorWithHint("REJECTED", problem, hint, error);
   }
   if (!mayBeApplied || (!isClusterError(error) && !isZooKeeperError(error))) return error;
   const problem = "lost contact with the monitors; the change may or may not take effect";
   const hint = "Keep all monitors running, and check the members with kelp quorum status.";
-  return errorWithHint(EXIT_CODE.noResponse, problem, hint, error);
+  return errorWithHint("TIMEOUT", problem, hint, error);
 }
 
 async function retry<T>(attempt: () => Promise<T>, waitMs: number): Promise<T> {

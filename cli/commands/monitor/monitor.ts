@@ -3,6 +3,7 @@
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import type { LogLevel } from "../../../cluster/runtime/pino-log.ts";
@@ -29,7 +30,6 @@ import {
   STORE_MARKER_FILE,
 } from "../../../monitor/daemon/monitor-process.ts";
 import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
 import { registerMonitorBackup } from "./backup.ts";
@@ -87,7 +87,7 @@ export function registerMonitor(program: Command): void {
           action === "form"
             ? 'the "form" action requires --without'
             : `--without is only valid with the "form" action, not "${action}"`;
-        throw new CommandError(EXIT_CODE.usage, `${problem}; for example: ${example}`);
+        throw new OperationError("INVALID", `${problem}; for example: ${example}`);
       }
       if (action === "rejoin") await rejoin(options);
       else await run(program.version() ?? "", options);
@@ -175,8 +175,8 @@ function runController(
 async function rejoin({ config: path, id: ownId }: Options): Promise<void> {
   const { cfg, member } = await readMonitorConfig(path, ownId);
   if (cfg.servers.every(({ id }) => id === member.id)) {
-    throw new CommandError(
-      EXIT_CODE.failure,
+    throw new OperationError(
+      "FAILED",
       `mon.${member.id} is the only member, so it has no peer to sync from. Restore ` +
         `${cfg.storeDir} from a backup. To start empty, move it away and delete ` +
         `${cfg.dataDir}/${STORE_MARKER_FILE}`,
@@ -209,8 +209,8 @@ function checkAbsent({ cfg, member }: MonitorConfig, absent: readonly number[]):
   }
 }
 
-function invalidWithoutOption(problem: string): CommandError {
-  return new CommandError(EXIT_CODE.usage, `--without: ${problem}`);
+function invalidWithoutOption(problem: string): OperationError {
+  return new OperationError("INVALID", `--without: ${problem}`);
 }
 
 function parseId(text: string): number {

@@ -1,6 +1,7 @@
 /** `kelp quorum status`: probes each member of an ensemble and checks for a leader and a quorum. */
 
 import type { Command } from "commander";
+import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
 import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
@@ -12,7 +13,6 @@ import {
 } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { defaultClientAddress, listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { openMonitorKeyring, readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
-import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import {
   describeQuorumLoss,
   isRunning,
@@ -76,7 +76,7 @@ async function status(flags: Flags): Promise<void> {
   const problem = findQuorumProblem(members);
   const output = flags.json === true ? [formatJson(members, problem)] : formatMembers(members);
   await writeOut(process.stdout, output);
-  if (problem !== undefined) throw new CommandError(EXIT_CODE.failure, problem);
+  if (problem !== undefined) throw new OperationError("FAILED", problem);
 }
 
 /** Returns undefined if the members have never changed, or the server does not give a session. */
@@ -118,7 +118,7 @@ async function resolveMembers({
     return { addresses, network: await openServerNetwork(flags, keyFile) };
   }
   if (flags.server !== undefined || flags.dir !== undefined) {
-    throw new CommandError(EXIT_CODE.usage, "--config cannot be used with --server or --dir");
+    throw new OperationError("INVALID", "--config cannot be used with --server or --dir");
   }
   const cfg = await readZooCfg(config);
   return {
@@ -173,9 +173,9 @@ export function membersFromConfig(cfg: ZooCfg, path: string): MemberAddress[] {
   return members;
 }
 
-function ambiguousConfigError(path: string): CommandError {
-  return new CommandError(
-    EXIT_CODE.usage,
+function ambiguousConfigError(path: string): OperationError {
+  return new OperationError(
+    "INVALID",
     `${path} does not give each member a distinct client address; list them with ` +
       "--server host:port,host:port, or append ;port to each server line",
   );

@@ -5,6 +5,7 @@
  * keep increasing, watches fire, and the monitors enforce their ACLs and quotas.
  */
 import { randomBytes } from "node:crypto";
+import { errorWithHint, type OperationError } from "../../../cluster/base/operation-error.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { Chroot } from "../../../cluster/zookeeper/client/connect-string.ts";
@@ -22,7 +23,6 @@ import {
   unpackBytes,
   type ZnodeId,
 } from "../../../monitor/tree/znode.ts";
-import { type CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { findMinCounter } from "../znode/export.ts";
 import { type ExportedZnode, encodeExport, verifyExport } from "../znode/export-file.ts";
 import { type ImportCounts, importTree } from "../znode/import.ts";
@@ -138,12 +138,12 @@ async function isClusterRoot(client: ZooKeeperClient, path: string): Promise<boo
 }
 
 /** Daemons rely on map epochs and user revisions that only increase (invariant C9). */
-function clusterRefusal(path: string, cluster: string): CommandError {
+function clusterRefusal(path: string, cluster: string): OperationError {
   const advice = "To restore a cluster, use kelp cluster recover.";
   return refusal(path, `it overlaps the Kelp cluster at ${cluster}`, advice);
 }
 
-function refusal(path: string, reason: string, advice: string): CommandError {
+function refusal(path: string, reason: string, advice: string): OperationError {
   const hint = `Nothing was changed. ${advice}`;
-  return errorWithHint(EXIT_CODE.rejected, `cannot restore ${path}: ${reason}`, hint);
+  return errorWithHint("REJECTED", `cannot restore ${path}: ${reason}`, hint);
 }

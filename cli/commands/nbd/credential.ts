@@ -8,6 +8,7 @@ import { formatPrivateKey, parseCredential } from "../../../cluster/auth/credent
 import { assert } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import { describePrincipal } from "../../../cluster/base/principal.ts";
 import {
   CredentialStore,
@@ -15,7 +16,6 @@ import {
   readCredential,
 } from "../../../cluster/coordination/credential-store.ts";
 import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
-import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -69,7 +69,7 @@ async function issue(name: string, flags: Flags): Promise<void> {
     // A commit that fails may still take effect, so the files must then remain.
     const isCommitted = await store.commit(prepared, graceMs).catch((error: Error) => {
       const hint = `Unless kelp auth ls --json shows the key ID ${keyId}, delete the files in ${out}.`;
-      throw errorWithHint(EXIT_CODE.failure, error.message, hint, error);
+      throw errorWithHint("FAILED", error.message, hint, error);
     });
     if (!isCommitted) {
       await Promise.all(paths.map((path) => rm(path)));

@@ -1,10 +1,10 @@
 /** Points a Kubernetes Service at the active NFS server. */
 import { isIP } from "node:net";
 import { InvalidArgumentError } from "commander";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { Poller } from "../../../cluster/base/poller.ts";
 import { isLoopbackHost, parseAddress } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { usageError } from "../../args/errors.ts";
 import type { Foreground } from "../../connect/foreground.ts";
 import { type ObjectName, requireApiServer, setEndpoint } from "../../connect/kubernetes.ts";
 

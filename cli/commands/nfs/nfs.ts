@@ -2,6 +2,7 @@
 import { hostname } from "node:os";
 import type { Command } from "commander";
 import { splitServerAddress } from "../../../admin/view/mount-command.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { DEFAULT_GROUP } from "../../../fs/catalog/record.ts";
@@ -11,7 +12,6 @@ import {
   runNfsServer,
 } from "../../../fs/daemon/nfs-process.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
-import { usageError } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addClusterOptions,

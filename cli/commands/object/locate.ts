@@ -1,8 +1,8 @@
 /** `kelp object locate`: explains step by step how an object maps to its OSDs. */
 
+import type { ObjectLocation } from "../../../client/routing.ts";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
-import type { ObjectLocation } from "../../../cluster/client/routing.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { type Cell, formatTable, type TableOptions } from "../../output/table.ts";
 import { buildPgMapping, type MappingStage, type PgMapping } from "../pg/pg-mapping.ts";

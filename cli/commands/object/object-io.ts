@@ -6,11 +6,11 @@
 import { once } from "node:events";
 import { type FileHandle, open } from "node:fs/promises";
 import type { Writable } from "node:stream";
+import type { ObjectChunk } from "../../../client/whole-object.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
-import type { ObjectChunk } from "../../../cluster/client/whole-object.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { MAX_OBJECT_SIZE, MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { toFileError } from "../../args/map-file.ts";
 import { writeOut } from "../../output/output.ts";
 import { formatBytesForTerminal } from "../../output/printable.ts";
@@ -75,7 +75,7 @@ async function* readChunks(
       );
       if (bytesRead === 0) {
         const text = `${path} was truncated while it was being read; retry the upload`;
-        throw new CommandError(EXIT_CODE.failure, text);
+        throw new OperationError("FAILED", text);
       }
       filled += bytesRead;
     }
@@ -87,7 +87,7 @@ function checkSize(name: string, size: number): void {
   if (size <= MAX_OBJECT_SIZE) return;
   const max = `${formatBytes(MAX_OBJECT_SIZE)}, ${MAX_OBJECT_SIZE} bytes`;
   const text = `${name} exceeds the maximum object size (${max}); nothing was sent`;
-  throw new CommandError(EXIT_CODE.usage, text);
+  throw new OperationError("INVALID", text);
 }
 
 async function withFileErrors<T>(name: string, attempt: () => Promise<T>): Promise<T> {
@@ -147,7 +147,7 @@ export function terminalTarget(output: Writable): ObjectTarget {
         const text =
           `the object is too large to print (${formatBytes(size)}); specify a file, or - ` +
           "to print it anyway";
-        throw new CommandError(EXIT_CODE.usage, text);
+        throw new OperationError("INVALID", text);
       }
       await writeOut(output, [formatBytesForTerminal(data)]);
     },

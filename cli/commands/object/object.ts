@@ -1,17 +1,17 @@
 /** `kelp object`: reads and writes raw objects in a pool, like Ceph's `rados` tool. */
 
 import type { Command } from "commander";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
+import type { ListCursor, ListedObject, ListedPage } from "../../../client/list-page.ts";
+import type { OperationResult } from "../../../client/pg-queue.ts";
+import { locate } from "../../../client/routing.ts";
+import { readObject, writeObject } from "../../../client/whole-object.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import type { ListCursor, ListedObject, ListedPage } from "../../../cluster/client/list-page.ts";
-import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
-import { locate } from "../../../cluster/client/routing.ts";
-import { readObject, writeObject } from "../../../cluster/client/whole-object.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
 import { type ObjectStep, OPERATION_FAILURES } from "../../../cluster/message/osd-op.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
@@ -71,17 +71,17 @@ export class ObjectClient {
   }
 
   /**
-   * Throws CommandError if the operation failed. `mismatch` is the message for a version conflict.
+   * Throws OperationError if the operation failed. `mismatch` is the message for a version conflict.
    */
   requireSuccess(object: string, result: OperationResult, mismatch?: string): CompletedOperation {
     if (result.type === "done") return result;
     const { code, detail } = result.failure;
     if (code === "MISMATCH" && mismatch !== undefined) {
-      throw new CommandError(EXIT_CODE.rejected, `${this.#poolName}/${object}: ${mismatch}`);
+      throw new OperationError("REJECTED", `${this.#poolName}/${object}: ${mismatch}`);
     }
     const summary = OPERATION_FAILURES[code];
     const more = detail === "" || detail === summary ? "" : `: ${detail}`;
-    throw new CommandError(EXIT_CODE.rejected, `${this.#poolName}/${object}: ${summary}${more}`);
+    throw new OperationError("REJECTED", `${this.#poolName}/${object}: ${summary}${more}`);
   }
 }
 

@@ -5,6 +5,7 @@
 
 import type { Command } from "commander";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import {
   AGENT_TIMEOUT_MS,
   type AgentLocation,
@@ -15,7 +16,6 @@ import { addDisk } from "../../../cluster/coordination/host-osds.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
-import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -134,5 +134,5 @@ function findAgent(host: string | undefined, agents: Agents): AgentLocation {
     host === undefined ? "cannot choose a host; specify --host" : `no agent is running on ${host}`;
   const hint =
     "This command needs kelp up or kelp join. Otherwise, start and stop kelp osd run yourself.";
-  throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+  throw errorWithHint("REJECTED", problem, hint);
 }

@@ -2,6 +2,11 @@
 import type { Command } from "commander";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
+import {
+  isOperationError,
+  OperationError,
+  toUsageError,
+} from "../../../cluster/base/operation-error.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import {
   claimDirectory,
@@ -15,7 +20,6 @@ import type { FsckProgress } from "../../../osd/store/fsck.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import { fsckDirectory } from "../../../osd/store/offline-store.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
-import { CommandError, EXIT_CODE, toUsageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import {
@@ -120,7 +124,7 @@ async function runMkfs(flags: MkfsFlags): Promise<void> {
 function checkOsdId({ osd }: DataIdentity, { dir, osd: requestedId }: MkfsFlags): void {
   if (requestedId === undefined || requestedId === osd) return;
   const message = `${dir} belongs to osd.${osd}; use an empty directory for osd.${requestedId}`;
-  throw new CommandError(EXIT_CODE.rejected, message);
+  throw new OperationError("REJECTED", message);
 }
 
 async function createOsd(
@@ -143,7 +147,7 @@ async function createOsd(
   } catch (error) {
     // Roll back only if the controller rejected the request. After other errors the identity is
     // kept, so that a retry reuses the same UUID.
-    const isRejected = error instanceof CommandError && error.exitCode === EXIT_CODE.rejected;
+    const isRejected = isOperationError(error, "REJECTED");
     if (isRejected && isEmpty) await removeIdentity(dir);
     throw error;
   }
@@ -151,8 +155,7 @@ async function createOsd(
 
 async function runFsck({ dir, json, repair = false, trustMetadata }: FsckFlags): Promise<void> {
   const { osd, blobStore } = (await readIdentity(dir)) ?? {};
-  if (osd === undefined)
-    throw new CommandError(EXIT_CODE.failure, `${dir} is not an OSD data directory`);
+  if (osd === undefined) throw new OperationError("FAILED", `${dir} is not an OSD data directory`);
   const store = { directory: storeDirectory(dir), blobStore, trustMetadata };
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {
@@ -177,7 +180,7 @@ async function runFsck({ dir, json, repair = false, trustMetadata }: FsckFlags):
     if (json === true) await printJson({ osd, ...totals, findings: count });
     const summary = `osd.${osd}: ${formatQuantity(totals.objects, "object")}, ${formatBytes(totals.bytes)}`;
     const advice = trustMetadata && !repair ? TRUST_PREVIEW_ADVICE : CORRUPTION_ADVICE;
-    if (count > 0) throw new CommandError(EXIT_CODE.failure, `${summary}; ${advice}`);
+    if (count > 0) throw new OperationError("FAILED", `${summary}; ${advice}`);
     if (json !== true) await writeOut(process.stdout, [`${summary}; no errors found\n`]);
   } finally {
     progress.clear();

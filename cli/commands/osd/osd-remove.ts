@@ -8,6 +8,11 @@ import type { Command } from "commander";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+} from "../../../cluster/base/operation-error.ts";
+import {
   AGENT_TIMEOUT_MS,
   type AgentEndpoint,
   listAgentOsds,
@@ -26,7 +31,6 @@ import type {
   Command as ControllerCommand,
   Impact,
 } from "../../../cluster/message/command.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -111,14 +115,14 @@ function requireDrainable(map: OsdMap, osd: OsdId): void {
   if (undersizedCount === 0) return;
   const problem = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
   const hint = "Add an OSD first, on a new host if necessary: kelp osd add --host NAME";
-  throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+  throw errorWithHint("REJECTED", problem, hint);
 }
 
 async function requireSafeToDestroy(controller: ControllerSession, osd: OsdId): Promise<void> {
   const reason = await whyRejected(controller, { type: "osdSafeToDestroy", osds: [osd] });
   if (reason === undefined) return;
   const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
-  throw errorWithHint(EXIT_CODE.rejected, reason, hint);
+  throw errorWithHint("REJECTED", reason, hint);
 }
 
 async function remove(
@@ -181,8 +185,8 @@ async function killAndPurge(
   if (agent !== undefined) await runAgentCommand(agent, { type: "killOsd", osd }, AGENT_TIMEOUT_MS);
   else if (up) {
     const hint = "stop its process and run this command again";
-    throw new CommandError(
-      EXIT_CODE.rejected,
+    throw new OperationError(
+      "REJECTED",
       `osd.${osd} is running on ${host}, which has no agent; ${hint}`,
     );
   }
@@ -205,8 +209,7 @@ export async function whyRejected(
     await controller.execute(check);
     return undefined;
   } catch (error) {
-    if (error instanceof CommandError && error.exitCode === EXIT_CODE.rejected)
-      return error.message;
+    if (isOperationError(error, "REJECTED")) return error.message;
     throw error;
   }
 }
@@ -233,8 +236,8 @@ export async function waitUntilDrained(
     const osd = osds.find((id) => reweights.get(id)?.weight !== 0);
     if (osd !== undefined) {
       progress.clear();
-      throw new CommandError(
-        EXIT_CODE.rejected,
+      throw new OperationError(
+        "REJECTED",
         `osd.${osd} was marked in or removed by another command; drain cancelled`,
       );
     }

@@ -4,6 +4,7 @@ import { hostname } from "node:os";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { errorWithHint, toUsageError } from "../../../cluster/base/operation-error.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { keyToName } from "../../../cluster/config/config-reader.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
@@ -15,7 +16,6 @@ import { readIdentity } from "../../../osd/daemon/data-directory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
-import { EXIT_CODE, errorWithHint, toUsageError } from "../../args/errors.ts";
 import { parseOsd, parseSize } from "../../args/parsers.ts";
 import {
   addClusterOptions,
@@ -106,7 +106,7 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
   const { dir, listen, advertise, http, host, sessionTimeout, logLevel } = flags;
   if (flags.existing && (await readIdentity(dir)) === undefined) {
     const hint = "Mount its disk. To replace a lost disk, run kelp osd rm, then kelp osd add.";
-    throw errorWithHint(EXIT_CODE.failure, `${dir} holds no OSD`, hint);
+    throw errorWithHint("FAILED", `${dir} holds no OSD`, hint);
   }
   const location = resolveCluster({ ...flags, dir: undefined });
   const config = loadSettings(flags);

@@ -1,8 +1,8 @@
 /** OSD status names and the state filters of `kelp osd ls` and `kelp osd tree`. */
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import type { Style } from "../../output/text.ts";
 
 export const OSD_FILTERS = ["up", "down", "in", "out", "destroyed"] as const;
@@ -43,7 +43,7 @@ export function osdIds({ osds }: OsdMap): OsdId[] {
   return [...osds.keys()].sort((left, right) => left - right);
 }
 
-export function unknownOsdError(osd: OsdId): CommandError {
+export function unknownOsdError(osd: OsdId): OperationError {
   const hint = `osd.${osd} does not exist; see kelp osd ls`;
-  return new CommandError(EXIT_CODE.rejected, hint);
+  return new OperationError("REJECTED", hint);
 }

@@ -2,6 +2,7 @@
 
 import { formatBytes, formatCount, formatDuration } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import {
@@ -15,7 +16,6 @@ import {
 import type { PgFilter, PgRow, StuckState } from "../../../cluster/message/query.ts";
 import { NONE } from "../../../crush/map/types.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
   type Cell,
   type Column,
@@ -109,10 +109,7 @@ export async function buildPgFilter(
   map: () => Promise<OsdMap>,
 ): Promise<PgFilter> {
   if (stuck === undefined && sinceMs > 0) {
-    throw new CommandError(
-      EXIT_CODE.usage,
-      "--for requires --stuck, e.g. --stuck inactive --for 5m",
-    );
+    throw new OperationError("INVALID", "--for requires --stuck, e.g. --stuck inactive --for 5m");
   }
   const stateNames = state
     .flatMap((text) => text.split(/[+,]/))
@@ -134,5 +131,5 @@ function parseState(stateName: string): PgState {
   const name = PG_STATES.find((known): known is PgStateName => known === stateName);
   if (name !== undefined) return pgState(name);
   const known = [...PG_STATES, UNKNOWN];
-  throw new CommandError(EXIT_CODE.usage, formatUnknownName({ kind: "state" }, stateName, known));
+  throw new OperationError("INVALID", formatUnknownName({ kind: "state" }, stateName, known));
 }

@@ -3,6 +3,7 @@
  * map.
  */
 import { osdId } from "../../../cluster/base/ids.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
@@ -11,7 +12,6 @@ import type { OsdOrNone } from "../../../cluster/map/placement.ts";
 import { isOsd, type OsdSet } from "../../../cluster/map/placement.ts";
 import { HASH_COUNT, type ObjectLocator, objectToPg } from "../../../cluster/map/pool.ts";
 import { placementPool } from "../../../cluster/map/pool-info.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { type Cell, formatFields, type TableOptions } from "../../output/table.ts";
 import { requirePool } from "../pool/pool-list.ts";
 
@@ -48,7 +48,7 @@ export interface FoundObject {
   readonly pg: PgId;
 }
 
-/** Throws CommandError if the pool does not exist. */
+/** Throws OperationError if the pool does not exist. */
 export function findObject(map: OsdMap, { pool, name, ...locator }: NamedObject): FoundObject {
   const { pool: id } = requirePool(map, pool);
   const info = map.pools.get(id);
@@ -180,12 +180,12 @@ function formatRawSet(osds: readonly OsdOrNone[]): string {
   return formatOsdSet(osds.map((osd) => (isOsd(osd) ? osdId(osd) : null)));
 }
 
-/** Throws CommandError if the PG does not exist. */
+/** Throws OperationError if the PG does not exist. */
 export function checkPg(map: OsdMap, pg: PgId): void {
   if (pg.seed >= (map.pools.get(pg.pool)?.pgNum ?? 0)) throw unknownPgError(map, pg);
 }
 
-function unknownPgError({ pools, poolSettings }: OsdMap, { pool, seed }: PgId): CommandError {
+function unknownPgError({ pools, poolSettings }: OsdMap, { pool, seed }: PgId): OperationError {
   const pgNum = pools.get(pool)?.pgNum;
   const name = formatPgId({ pool, seed });
   const known = [...poolSettings].map(([id, settings]) => `${id} (${settings.name})`);
@@ -193,5 +193,5 @@ function unknownPgError({ pools, poolSettings }: OsdMap, { pool, seed }: PgId): 
     pgNum === undefined
       ? `pool ${pool} does not exist; pools: ${known.length === 0 ? "none" : known.join(", ")}`
       : `the pool's last PG is ${formatPgId({ pool, seed: pgNum - 1 })}`;
-  return new CommandError(EXIT_CODE.rejected, `no such PG ${name}: ${why}`);
+  return new OperationError("REJECTED", `no such PG ${name}: ${why}`);
 }

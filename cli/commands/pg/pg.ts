@@ -1,6 +1,7 @@
 /** `kelp pg`: inspects, scrubs and repairs placement groups. */
 
 import { type Command, Option } from "commander";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import {
   MAX_PG_PAGE_SIZE,
@@ -9,7 +10,6 @@ import {
   STUCK_STATES,
   type StuckState,
 } from "../../../cluster/message/query.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseDuration, parseOsd, parsePg } from "../../args/parsers.ts";
 import type { ConfirmFlags } from "../../args/subcommand.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
@@ -78,7 +78,7 @@ function registerMap(pg: Command): void {
         (id === undefined) === (object === undefined) ||
         (object !== undefined && pool === undefined)
       ) {
-        throw new CommandError(EXIT_CODE.usage, "specify either a PG, or --pool and --object");
+        throw new OperationError("INVALID", "specify either a PG, or --pool and --object");
       }
       return withMap(flags, async (map) => {
         const found =

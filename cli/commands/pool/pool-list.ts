@@ -8,10 +8,10 @@ import {
   formatQuantity,
   formatQuota,
 } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import {
   type Cell,
   type Column,
@@ -20,13 +20,13 @@ import {
   type TableOptions,
 } from "../../output/table.ts";
 
-/** Throws CommandError with a suggestion if the pool does not exist. */
+/** Throws OperationError with a suggestion if the pool does not exist. */
 export function requirePool(map: OsdMap, name: string): PoolEntry {
   const pools = listPools(map);
   const found = pools.find((pool) => pool.name === name);
   if (found !== undefined) return found;
   const names = pools.map((pool) => pool.name);
-  throw new CommandError(EXIT_CODE.rejected, formatUnknownName({ kind: "pool" }, name, names));
+  throw new OperationError("REJECTED", formatUnknownName({ kind: "pool" }, name, names));
 }
 
 const COLUMNS: readonly Column[] = [

@@ -1,10 +1,10 @@
 /** `kelp pool`: creates, configures and deletes pools. */
 import type { Command } from "commander";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseBoolean, parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
 import {
@@ -107,7 +107,7 @@ export function requirePoolSetting(text: string): PoolSetting {
   const setting = Object.hasOwn(POOL_SETTINGS, name) ? POOL_SETTINGS[name] : undefined;
   if (setting !== undefined) return setting;
   const known = Object.keys(POOL_SETTINGS);
-  throw new CommandError(EXIT_CODE.usage, formatUnknownName({ kind: "setting" }, text, known));
+  throw new OperationError("INVALID", formatUnknownName({ kind: "setting" }, text, known));
 }
 
 export function formatSettingsHelp(): string {
@@ -240,7 +240,7 @@ function registerSettings(pool: Command): void {
       (name: string, setting: string, text: string, flags: ControllerFlags & ConfirmFlags) => {
         const change = requirePoolSetting(setting).parse?.(text);
         if (change === undefined) {
-          throw new CommandError(EXIT_CODE.usage, `${setting} is read-only; it follows pg_num`);
+          throw new OperationError("INVALID", `${setting} is read-only; it follows pg_num`);
         }
         if ("scaling" in change) {
           return withController(flags, async (controller) => {
@@ -263,7 +263,7 @@ function registerSettings(pool: Command): void {
     .action((name: string, flags: QuotaFlags) => {
       const { bytes: quotaBytes, objects: quotaObjects } = flags;
       if (quotaBytes === undefined && quotaObjects === undefined) {
-        throw new CommandError(EXIT_CODE.usage, "specify a limit with --bytes or --objects");
+        throw new OperationError("INVALID", "specify a limit with --bytes or --objects");
       }
       const change = { quotaBytes, quotaObjects, name, confirm: false };
       return runControllerCommand(flags, { type: "poolSet", ...change });

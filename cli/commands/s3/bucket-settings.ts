@@ -1,6 +1,11 @@
 /** `kelp s3 encrypt`, `website` and `notify`. Each enables a bucket feature; --off disables it. */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { gatewayConfig } from "../../../gateway/daemon/gateway-config.ts";
 import type { RequestedRule } from "../../../gateway/s3/protocol/notification-xml.ts";
@@ -12,7 +17,6 @@ import {
 } from "../../../gateway/s3/xml/xml-reader.ts";
 import { coversEventType, EVENT_TYPES } from "../../../gateway/store/notification-rules.ts";
 import { formatWebhookArn } from "../../../gateway/webhooks/webhook.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { print } from "../../output/output.ts";
 import { ignoreStatus } from "../../s3-client/client-error.ts";
 import type { S3Client } from "../../s3-client/s3-client.ts";
@@ -105,7 +109,7 @@ async function setWebsite(client: S3Client, url: S3Url, flags: WebsiteFlags): Pr
   const current = await bucketWebsite.get(client, url);
   if (current?.redirectAll !== undefined) {
     const problem = `${name} redirects all requests to ${current.redirectAll.host}`;
-    throw errorWithHint(EXIT_CODE.rejected, problem, "Remove the redirect with --off first.");
+    throw errorWithHint("REJECTED", problem, "Remove the redirect with --off first.");
   }
   const website = {
     indexSuffix: flags.index ?? current?.indexSuffix ?? "index.html",
@@ -161,7 +165,7 @@ async function setNotifications(
   const removedCount = current.length - rules.length;
   if (added !== undefined) rules.push({ ...added, id: current.find(isSelected)?.id ?? "" });
   else if (removedCount === 0) {
-    throw new CommandError(EXIT_CODE.rejected, `${name} has no matching notification rule`);
+    throw new OperationError("REJECTED", `${name} has no matching notification rule`);
   }
   await bucketNotification.put(client, url, rules);
   await print(flags, { bucket: url.bucket, notifications: rules.map(describeRule) }, () => [

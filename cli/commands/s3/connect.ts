@@ -1,6 +1,6 @@
 /** The options and the client that the `kelp s3` subcommands share. */
 import type { Command } from "commander";
-import { usageError } from "../../args/errors.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import type { OutputFlags } from "../../output/output.ts";
 import {

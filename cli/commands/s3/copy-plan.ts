@@ -4,7 +4,7 @@ import { realpath, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { addAbortSignal } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import { sanitize } from "../../output/table.ts";
 import { ignoreStatus } from "../../s3-client/client-error.ts";
 import { guessContentType } from "../../s3-client/content-type.ts";
@@ -90,7 +90,7 @@ async function* planUploads(
   }
   if (!recursive) {
     const problem = `${formatPlace(path)} is a directory`;
-    throw errorWithHint(EXIT_CODE.usage, problem, "Use -r to copy its contents.");
+    throw errorWithHint("INVALID", problem, "Use -r to copy its contents.");
   }
   for await (const entry of walkFiles(path)) {
     const source = join(path, entry.name);
@@ -104,7 +104,7 @@ async function planObject(client: S3Client, url: S3Url, target: Place): Promise<
   const head = await ignoreStatus(headObject(client, url), 404);
   if (head === undefined) {
     const problem = `${formatS3Url(url)} does not exist`;
-    throw errorWithHint(EXIT_CODE.rejected, problem, "To copy a directory, use -r.");
+    throw errorWithHint("REJECTED", problem, "To copy a directory, use -r.");
   }
   const source = { ...url, size: Number(head["content-length"]) };
   const name = url.key.slice(url.key.lastIndexOf("/") + 1);
@@ -140,7 +140,7 @@ async function* planPrefix(
     }
   }
   if (isEmpty && prefix.key !== "") {
-    throw new CommandError(EXIT_CODE.rejected, `no keys start with ${formatS3Url(prefix)}`);
+    throw new OperationError("REJECTED", `no keys start with ${formatS3Url(prefix)}`);
   }
 }
 
@@ -177,7 +177,7 @@ function copy(source: SourceObject, target: S3Url): CopyStep {
 function downloadInto(source: SourceObject, directory: string, name: string): CopyStep {
   if (!isSafePath(name)) {
     const message = `${formatS3Url(source)}: not downloaded, because the key is not a safe file name`;
-    return { type: "failed", source, error: new CommandError(EXIT_CODE.failure, message) };
+    return { type: "failed", source, error: new OperationError("FAILED", message) };
   }
   const path = join(directory, name);
   return download(source, path, async (chunks, modifiedAt) => {

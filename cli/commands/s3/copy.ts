@@ -2,8 +2,12 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  isSystemError,
+  OperationError,
+} from "../../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
-import { CommandError, EXIT_CODE, errorWithHint, isSystemError } from "../../args/errors.ts";
 import { integerParser, parseSize } from "../../args/parsers.ts";
 import { printJson, writeOutAsync } from "../../output/output.ts";
 import { sanitize } from "../../output/table.ts";
@@ -139,7 +143,7 @@ function toCopyRequest(places: readonly Place[], flags: CopyFlags): CopyRequest 
   const [sources, target = ""] = [places.slice(0, -1), places.at(-1)];
   const isDirectory = (url: S3Url) => asDirectory(url).key === url.key;
   const reject = (problem: string): never => {
-    throw new CommandError(EXIT_CODE.usage, problem);
+    throw new OperationError("INVALID", problem);
   };
   if (sources.length === 0) reject("specify a source and a target");
   if (recursive && sources.length > 1) reject("-r takes exactly one source");
@@ -181,7 +185,7 @@ async function withInterrupt(client: S3Client, body: () => Promise<void>): Promi
     await body();
   } catch (cause) {
     const isInterrupted = client.signal.aborted;
-    throw isInterrupted ? new CommandError(EXIT_CODE.interrupted, "interrupted", { cause }) : cause;
+    throw isInterrupted ? new OperationError("INTERRUPTED", "interrupted", { cause }) : cause;
   } finally {
     for (const name of SIGNALS) process.off(name, interrupt);
   }
@@ -221,15 +225,15 @@ async function copyAll(client: S3Client, request: CopyRequest, flags: CopyFlags)
       } catch (cause) {
         const error = isSystemError(cause) ? fileError(source, cause) : cause;
         const canContinue = isBatch && !client.signal.aborted && !isFatal(cause);
-        if (!canContinue || !(error instanceof CommandError)) throw error;
+        if (!canContinue || !(error instanceof OperationError)) throw error;
         failed += 1;
         warn(error.message);
       }
     });
   } catch (error) {
-    if (progress.files === 0 || !(error instanceof CommandError)) throw error;
+    if (progress.files === 0 || !(error instanceof OperationError)) throw error;
     const note = `Stopped after copying ${formatQuantity(progress.files, "file")}.`;
-    throw errorWithHint(EXIT_CODE.failure, error.message, note, error);
+    throw errorWithHint("FAILED", error.message, note, error);
   } finally {
     progress.stop();
   }
@@ -240,19 +244,20 @@ async function copyAll(client: S3Client, request: CopyRequest, flags: CopyFlags)
     progress.print(`copied ${amount} in ${formatDuration(elapsedMs)} (${rate})`);
   }
   if (failed > 0) {
-    throw new CommandError(EXIT_CODE.failure, `failed to copy ${formatQuantity(failed, "file")}`);
+    throw new OperationError("FAILED", `failed to copy ${formatQuantity(failed, "file")}`);
   }
 }
 
 function isFatal(error: unknown): boolean {
-  if (error instanceof S3ClientError) return error.isTransient || FATAL_CODES.includes(error.code);
+  if (error instanceof S3ClientError)
+    return error.isTransient || FATAL_CODES.includes(error.s3Code);
   return isSystemError(error) && FATAL_CODES.includes(error.code ?? "");
 }
 
 /** The system's message can quote a path that was derived from an object key. */
-function fileError(source: string, cause: Error): CommandError {
+function fileError(source: string, cause: Error): OperationError {
   const message = `cannot copy ${source}: ${sanitize(cause.message)}`;
-  return new CommandError(EXIT_CODE.failure, message, { cause });
+  return new OperationError("FAILED", message, { cause });
 }
 
 async function printObjects(client: S3Client, urls: readonly S3Url[]): Promise<void> {

@@ -1,9 +1,13 @@
 /** `kelp s3 mb`, `rb` and `rm`. */
 import { type Command, Option } from "commander";
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { DEFAULT_REGION } from "../../../gateway/s3/auth/presign.ts";
 import { encodeXml } from "../../../gateway/s3/xml/xml-writer.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { print } from "../../output/output.ts";
 import { ignoreStatus } from "../../s3-client/client-error.ts";
 import { BYPASS_HEADERS, deleteObjects, emptyBucket } from "../../s3-client/deletion.ts";
@@ -91,7 +95,7 @@ async function createBucket(client: S3Client, url: S3Url, flags: CreateFlags): P
     await client.send({ method: "PUT", ...url, headers, body });
   } else if (flags.objectLock && (await bucketLock.get(client, url)) === undefined) {
     const problem = `${formatS3Url(url)} already exists, without object lock`;
-    throw errorWithHint(EXIT_CODE.rejected, problem, "Enable it with kelp s3 lock.");
+    throw errorWithHint("REJECTED", problem, "Enable it with kelp s3 lock.");
   }
   await print(flags, { bucket: url.bucket, created: !exists }, () => [
     exists ? `${formatS3Url(url)} already exists\n` : `created ${formatS3Url(url)}\n`,
@@ -102,7 +106,7 @@ async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Prom
   const name = formatS3Url(url);
   if (url.key === "") {
     const hint = "Use -r to delete all its objects, or kelp s3 rb to delete the bucket.";
-    throw errorWithHint(EXIT_CODE.usage, `${name} is a bucket`, hint);
+    throw errorWithHint("INVALID", `${name} is a bucket`, hint);
   }
   const request = { ...url, query: versionQuery(flags) };
   const subject = flags.versionId === undefined ? name : `version ${flags.versionId} of ${name}`;
@@ -116,7 +120,7 @@ async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Prom
     ))
   ) {
     const hint = "To delete a directory, use -r.";
-    throw errorWithHint(EXIT_CODE.rejected, `${subject} does not exist`, hint);
+    throw errorWithHint("REJECTED", `${subject} does not exist`, hint);
   }
   const headers = flags.bypassGovernance ? BYPASS_HEADERS : {};
   const response = await client.send({ method: "DELETE", ...request, headers });
@@ -133,7 +137,7 @@ async function removeAll(client: S3Client, url: S3Url, flags: S3Flags): Promise<
     deleteObjects(client, url.bucket, listObjects(client, directory), { headers: {}, onDeleted }),
   );
   if (deleted === 0 && url.key !== "") {
-    throw new CommandError(EXIT_CODE.rejected, `no keys start with ${name}`);
+    throw new OperationError("REJECTED", `no keys start with ${name}`);
   }
   await print(flags, { deleted }, () => [
     `deleted ${formatQuantity(deleted, "object")} from ${name}\n`,
@@ -153,9 +157,9 @@ async function countDeletions(
     });
     return deleted;
   } catch (error) {
-    if (deleted === 0 || !(error instanceof CommandError)) throw error;
+    if (deleted === 0 || !(error instanceof OperationError)) throw error;
     const note = `Stopped after deleting ${formatQuantity(deleted, "object")}.`;
-    throw errorWithHint(EXIT_CODE.failure, error.message, note, error);
+    throw errorWithHint("FAILED", error.message, note, error);
   } finally {
     show("");
   }

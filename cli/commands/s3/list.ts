@@ -1,7 +1,7 @@
 /** `kelp s3 ls` and `kelp s3 du`. Both hold only one page of a listing in memory. */
 import type { Command } from "commander";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -63,7 +63,7 @@ async function list(client: S3Client, url: S3Url | undefined, flags: ListFlags):
   const pages = listEntries(client, url, flags.recursive ? undefined : "/");
   const count = await printPages(flags, pages, ENTRY_COLUMNS, formatEntry);
   if (count === 0 && url.key !== "" && !flags.json) {
-    throw new CommandError(EXIT_CODE.failure, `no keys start with ${formatS3Url(url)}`);
+    throw new OperationError("FAILED", `no keys start with ${formatS3Url(url)}`);
   }
 }
 
@@ -117,7 +117,7 @@ async function printUsage(client: S3Client, url: S3Url | undefined, flags: S3Fla
 }
 
 function ignoreInvalidName(error: unknown): undefined {
-  if (error instanceof S3ClientError && error.code === "InvalidBucketName") return undefined;
+  if (error instanceof S3ClientError && error.s3Code === "InvalidBucketName") return undefined;
   throw error;
 }
 

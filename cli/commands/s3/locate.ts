@@ -3,12 +3,12 @@ import { randomUUID } from "node:crypto";
 import type { Command } from "commander";
 import { locateObject, type ObjectLocation } from "../../../admin/view/object-location.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { parseCount } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -53,7 +53,7 @@ export function registerLocate(s3: Command): void {
         const location = await findLocation(access, url, flags).catch((cause: unknown) => {
           if (!(cause instanceof ServiceError)) throw cause;
           const message = `${formatS3Url(url)}: ${cause.message}`;
-          throw new CommandError(EXIT_CODE.rejected, message, { cause });
+          throw new OperationError("REJECTED", message, { cause });
         });
         await print(flags, location, () => formatLocation(url, location));
       }),
@@ -68,7 +68,7 @@ async function findLocation(
   const pools = await readRecordedPools(zookeeper);
   if (pools === undefined || !map.pools.has(pools.index) || !map.pools.has(pools.data)) {
     const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
-    throw new CommandError(EXIT_CODE.rejected, message);
+    throw new OperationError("REJECTED", message);
   }
   const timed: OsdClient = { operate: (at, steps) => client.operate(at, steps, { timeoutMs }) };
   const options = { client: timed, pool: pools.index, clock: realClock, newId: randomUUID };

@@ -1,11 +1,11 @@
 /** `kelp s3 lock` and `kelp s3 hold`: object lock on buckets and object versions. */
 import { type Command, InvalidArgumentError, Option } from "commander";
+import type { Retention } from "../../../client/class/bucket-index/index-rows.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
-import type { Retention } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import { legalHoldXml, retentionXml } from "../../../gateway/s3/protocol/object-lock.ts";
 import { parseTime } from "../../../gateway/s3/protocol/timestamp.ts";
 import type { LockConfiguration } from "../../../gateway/service/object-lock.ts";
-import { EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { integerParser } from "../../args/parsers.ts";
 import { addConfirmOption, CONFIRM_FLAG, type ConfirmFlags } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
@@ -116,7 +116,7 @@ function checkLockFlags(url: S3Url, flags: LockFlags): void {
 
 function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, problem: string): void {
   if (yesIReallyMeanIt) return;
-  throw errorWithHint(EXIT_CODE.rejected, problem, `Add ${CONFIRM_FLAG} to proceed.`);
+  throw errorWithHint("REJECTED", problem, `Add ${CONFIRM_FLAG} to proceed.`);
 }
 
 async function lockBucket(client: S3Client, url: S3Url, flags: LockFlags): Promise<void> {
@@ -132,7 +132,7 @@ async function lockBucket(client: S3Client, url: S3Url, flags: LockFlags): Promi
     mode && days ? { defaultRetention: { mode: MODES[mode], unit: "Days", count: days } } : kept;
   // Versioning is enabled only after the server has accepted everything else about the request.
   await bucketLock.put(client, url, objectLock).catch(async (error: unknown) => {
-    if (!(error instanceof S3ClientError && error.code === "InvalidBucketState")) throw error;
+    if (!(error instanceof S3ClientError && error.s3Code === "InvalidBucketState")) throw error;
     await bucketVersioning.put(client, url, "Enabled");
     await bucketLock.put(client, url, objectLock);
   });

@@ -2,11 +2,11 @@
 import { randomBytes } from "node:crypto";
 import type { Command } from "commander";
 import { formatSignInLink, SignIns } from "../../../admin/api/sign-ins.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { httpUrlOf, readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { findUnscopedKey, type User } from "../../../gateway/users/user.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
@@ -29,7 +29,7 @@ function printLink(flags: Flags): Promise<void> {
     const [url] = dashboards.map((daemon) => httpUrlOf(daemon)).toSorted();
     if (url === undefined) {
       const hint = "Set kelp.dashboardPort on a monitor, or pass --dashboard to kelp controller.";
-      throw errorWithHint(EXIT_CODE.rejected, "no dashboard is running", hint);
+      throw errorWithHint("REJECTED", "no dashboard is running", hint);
     }
     const users = await new UserStore({ client, seal: new UserSeal(keyring), randomBytes }).list(
       () => {},
@@ -56,5 +56,5 @@ function selectUser(users: readonly User[], name: string | undefined) {
           `user ${name} does not exist, is suspended or has no key that can sign in`,
           "A key or user with a policy cannot sign in. See kelp user info.",
         ];
-  throw errorWithHint(EXIT_CODE.rejected, problem, hint);
+  throw errorWithHint("REJECTED", problem, hint);
 }

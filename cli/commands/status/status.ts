@@ -2,6 +2,7 @@
 import type { Command } from "commander";
 import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
+import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import {
   ClusterLogFollower,
   MAX_EVENTS,
@@ -13,7 +14,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { HealthReport } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES } from "../../../monitor/controller/health/health-codes.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { EXIT_CODE } from "../../args/errors.ts";
 import { parseDuration, parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
@@ -125,7 +126,7 @@ async function status(controller: ControllerSession, flags: ControllerFlags): Pr
     const { paint } = terminalOptions();
     await writeOut(process.stdout, formatStatus(snapshot, { ...size, paint, topRight }));
   } catch (error) {
-    if (!(error instanceof CommandError) || error.exitCode !== EXIT_CODE.noResponse) throw error;
+    if (!isOperationError(error, "TIMEOUT")) throw error;
     const partial = buildPartialStatus(await controller.map(), controller.session.cluster.id);
     await print(flags, partial, () => formatPartialStatus(partial));
     throw error;
@@ -190,7 +191,7 @@ function parseHealthCode(text: string): string {
   const code = text.toUpperCase();
   const known = Object.keys(HEALTH_CODES);
   if (known.includes(code)) return code;
-  throw new CommandError(EXIT_CODE.usage, formatUnknownName({ kind: "health code" }, code, known));
+  throw new OperationError("INVALID", formatUnknownName({ kind: "health code" }, code, known));
 }
 
 async function printHealth(

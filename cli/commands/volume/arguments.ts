@@ -6,7 +6,7 @@ import {
   SECTOR_SIZE,
   type VolumeSpec,
 } from "../../../block/volume/record.ts";
-import { usageError } from "../../args/errors.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { parseBinarySize } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";

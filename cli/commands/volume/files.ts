@@ -9,9 +9,13 @@ import { promisify } from "node:util";
 import type { ExportSource } from "../../../block/transfer/export.ts";
 import type { Input } from "../../../block/transfer/transfer.ts";
 import { MAX_VOLUME_SIZE, SECTOR_SIZE } from "../../../block/volume/record.ts";
+import {
+  isSystemError,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { renameDurably } from "../../../cluster/kv/durable-file.ts";
 import { ByteReader } from "../../../monitor/backup/byte-source.ts";
-import { CommandError, EXIT_CODE, isSystemError, usageError } from "../../args/errors.ts";
 
 export const STANDARD_STREAM = "-";
 const OWNER_ONLY = 0o600;
@@ -204,7 +208,7 @@ async function findCheckpoint(prefix: string): Promise<number | undefined> {
 function explain(verb: "read" | "write", path: string): (cause: unknown) => never {
   return (cause) => {
     if (!isSystemError(cause)) throw cause;
-    throw new CommandError(EXIT_CODE.failure, `cannot ${verb} ${path}: ${cause.message}`, {
+    throw new OperationError("FAILED", `cannot ${verb} ${path}: ${cause.message}`, {
       cause,
     });
   };

@@ -9,12 +9,12 @@ import {
   requireSnapshot,
   type VolumeSpec,
 } from "../../../block/volume/record.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import {
   type RegisteredDaemon,
   readRegistrations,
 } from "../../../cluster/coordination/registration.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { volumeCommand } from "./arguments.ts";
@@ -76,7 +76,7 @@ export function chooseServer(
     listAddresses(daemons).find(({ host }) => !isLoopbackHost(host));
   if (server !== undefined) return server;
   throw errorWithHint(
-    EXIT_CODE.rejected,
+    "REJECTED",
     "no running NBD server can be reached from this host",
     "Start one with kelp nbd run, or name one with --server.",
   );

@@ -3,7 +3,7 @@ import { BlockConnection } from "../../../block/connect/connect.ts";
 import type { VolumeRef } from "../../../block/volume/record.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { author } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
@@ -60,6 +60,6 @@ export async function finishWork(
       onProgress: ({ task, fraction }) => progress.showFraction(TASK_TITLES[task], fraction),
     });
   } catch (error) {
-    throw signal.aborted ? errorWithHint(EXIT_CODE.interrupted, "interrupted", hint) : error;
+    throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
   }
 }

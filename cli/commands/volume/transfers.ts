@@ -15,8 +15,12 @@ import {
 } from "../../../block/volume/record.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { CommandError, EXIT_CODE, errorWithHint, usageError } from "../../args/errors.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
@@ -176,7 +180,7 @@ async function exportTo(
 
 /** Adds advice to an expected failure. Its exit code no longer promises that nothing changed. */
 function withHint(error: unknown, hint: string): unknown {
-  if (error instanceof CommandError) return errorWithHint(error.exitCode, error.message, hint);
+  if (error instanceof OperationError) return errorWithHint(error.code, error.message, hint);
   if (!isVolumeError(error) && !isClusterError(error)) return error;
-  return errorWithHint(EXIT_CODE.failure, error.message, hint, error);
+  return errorWithHint("FAILED", error.message, hint, error);
 }

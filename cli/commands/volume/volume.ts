@@ -12,7 +12,7 @@ import {
   type VolumeSpec,
 } from "../../../block/volume/record.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
-import { EXIT_CODE, errorWithHint } from "../../args/errors.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { parseBinarySize } from "../../args/parsers.ts";
 import { addConfirmOption, type ConfirmFlags, requireConfirmation } from "../../args/subcommand.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
@@ -211,11 +211,7 @@ async function setGrant(
     // A misspelled name must not look like a successful revocation.
     if (access === undefined && !(await volumes.catalog.require({ name })).grants.has(client)) {
       const problem = `client ${client} has no grant for volume ${name}`;
-      throw errorWithHint(
-        EXIT_CODE.rejected,
-        problem,
-        `Run kelp volume info ${name} to list its grants.`,
-      );
+      throw errorWithHint("REJECTED", problem, `Run kelp volume info ${name} to list its grants.`);
     }
     await volumes.setGrant(name, client, access);
   });

@@ -8,13 +8,13 @@
  */
 import { createHash } from "node:crypto";
 import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { bytes, decode, encode, record, type TypeOf, union } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { aclList } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { buffer, int, ustring } from "../../../cluster/zookeeper/protocol/jute.ts";
 import { PacketDecoder, PacketEncoder } from "../../../cluster/zookeeper/protocol/packets.ts";
 import { validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { isInSubtree, MAX_BATCH_ZNODES } from "./transfer.ts";
 
 const SIGNATURE = utf8("kelp znode export, format 1");
@@ -80,7 +80,7 @@ export interface ExportFile extends ExportHeader {
   readonly batches: () => AsyncIterable<readonly ExportedZnode[]>;
 }
 
-/** Reads the whole file. Throws CommandError if it is truncated, corrupt or not an export. */
+/** Reads the whole file. Throws OperationError if it is truncated, corrupt or not an export. */
 export async function verifyExport(source: ExportSource): Promise<ExportFile> {
   const batches = decodeExport(source);
   for (let znodeCount = 0; ; ) {
@@ -183,11 +183,11 @@ class ExportParser {
     return parsed;
   }
 
-  #corrupt(detail: string): CommandError {
+  #corrupt(detail: string): OperationError {
     return this.#fail(`is corrupt (${detail}); export the tree again`);
   }
 
-  #fail(problem: string): CommandError {
-    return new CommandError(EXIT_CODE.failure, `${this.#name} ${problem}`);
+  #fail(problem: string): OperationError {
+    return new OperationError("FAILED", `${this.#name} ${problem}`);
   }
 }

@@ -1,10 +1,11 @@
 /** Reads a subtree for `kelp znode export`, with pipelined requests and parents before children. */
+
+import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { Acl } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { isZooKeeperError, ZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { childPath, sequenceOf } from "../../../cluster/zookeeper/protocol/path.ts";
 import { type Stat, sequenceCounter } from "../../../cluster/zookeeper/protocol/records.ts";
-import { CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import type { ExportedZnode } from "./export-file.ts";
 import { MAX_BATCH_ZNODES, retry, settleAll, type TransferOptions } from "./transfer.ts";
 
@@ -59,7 +60,7 @@ export async function* readTree(
 
 function rootError(path: string, type: "ephemeral" | "missing"): Error {
   if (type === "missing") return new ZooKeeperError("NONODE", { operation: "export", path });
-  return new CommandError(EXIT_CODE.failure, `cannot export ${path}: it is an ephemeral znode`);
+  return new OperationError("FAILED", `cannot export ${path}: it is an ephemeral znode`);
 }
 
 async function readZnode(options: ExportOptions, path: string): Promise<ReadResult> {
@@ -111,7 +112,7 @@ export function findMinCounter(children: readonly string[], counter: number): nu
   }, 0);
 }
 
-function accessError(path: string, reason: string): CommandError {
+function accessError(path: string, reason: string): OperationError {
   const hint = `Pass credentials with --auth, or leave it out with --exclude ${path}.`;
-  return errorWithHint(EXIT_CODE.failure, `cannot export ${path}: ${reason}`, hint);
+  return errorWithHint("FAILED", `cannot export ${path}: ${reason}`, hint);
 }

@@ -1,4 +1,6 @@
 /** Formats and parses znode stats, data and ACLs. */
+
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import {
   type Acl,
   digestId,
@@ -6,7 +8,6 @@ import {
   parsePerms,
 } from "../../../cluster/zookeeper/protocol/acl.ts";
 import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
 import { printableText } from "../../output/printable.ts";
 
 export function formatAcl({ perms, id }: Acl): string {
@@ -22,8 +23,8 @@ export function parseAcl(text: string): Acl[] {
     const match = /^([^:,]+):(.*):([a-z]*)$/.exec(entry.trim());
     const perms = parsePerms(match?.[3] ?? "?");
     if (match === null || perms === undefined || perms === 0) {
-      throw new CommandError(
-        EXIT_CODE.usage,
+      throw new OperationError(
+        "INVALID",
         `invalid ACL entry "${entry}"; expected scheme:id:cdrwa, e.g. world:anyone:r`,
       );
     }

@@ -12,6 +12,7 @@
 import { randomUUID } from "node:crypto";
 import { equalBytes, utf8Size } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
+import { errorWithHint, type OperationError } from "../../../cluster/base/operation-error.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { Chroot } from "../../../cluster/zookeeper/client/connect-string.ts";
@@ -32,7 +33,6 @@ import {
 } from "../../../cluster/zookeeper/protocol/records.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { ignoreError } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { type CommandError, EXIT_CODE, errorWithHint } from "../../args/errors.ts";
 import { sanitize } from "../../output/table.ts";
 import { isMasked } from "./export.ts";
 import type { ExportedZnode, ExportFile } from "./export-file.ts";
@@ -100,7 +100,7 @@ export async function importTree(options: ImportOptions): Promise<ImportCounts> 
     if (!isZooKeeperError(error) && !isClusterError(error)) throw error;
     const repeat = options.overwrite ? "repeat the command" : "repeat it with --overwrite";
     const hint = `The import is incomplete. Fix the cause, then ${repeat}.`;
-    throw errorWithHint(EXIT_CODE.failure, error.message, hint, error);
+    throw errorWithHint("FAILED", error.message, hint, error);
   }
 }
 
@@ -201,9 +201,9 @@ async function checkAcl(client: ZooKeeperClient, { path, acl }: ExportedZnode): 
   });
 }
 
-function refusal(path: string, reason: string, advice: string): CommandError {
+function refusal(path: string, reason: string, advice: string): OperationError {
   const hint = `Nothing was changed. ${advice}`;
-  return errorWithHint(EXIT_CODE.rejected, `cannot import ${path}: ${reason}`, hint);
+  return errorWithHint("REJECTED", `cannot import ${path}: ${reason}`, hint);
 }
 
 // Pass 2: znodes.

@@ -4,9 +4,9 @@ import { type FileHandle, open, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { Chroot, parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { JUTE_MAXBUFFER } from "../../../cluster/zookeeper/protocol/packets.ts";
-import { CommandError, EXIT_CODE, usageError } from "../../args/errors.ts";
 import { toFileError } from "../../args/map-file.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { type ConnectionFlags, resolveServer, withClient } from "../../connect/zookeeper.ts";
@@ -60,7 +60,7 @@ async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   }
   await writeOutAsync(process.stdout, trackCompletion());
   if (isComplete) return;
-  throw new CommandError(EXIT_CODE.failure, "standard output was closed during the export");
+  throw new OperationError("FAILED", "standard output was closed during the export");
 }
 
 export interface ImportFlags extends ConnectionFlags, OutputFlags {

@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { ClientStatus } from "../../../cluster/zookeeper/client/status-feed.ts";
@@ -16,7 +17,7 @@ import {
 } from "../../../cluster/zookeeper/protocol/path.ts";
 import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
-import { CommandError, EXIT_CODE } from "../../args/errors.ts";
+import { EXIT_CODE } from "../../args/errors.ts";
 import { withFile } from "../../args/map-file.ts";
 import { parseSize } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -241,8 +242,8 @@ function registerWriting(znode: Command): void {
       async (path: string, text: string | undefined, flags: DataFlags & { ifVersion?: number }) => {
         const data = readData(text, flags.file);
         if (data === undefined) {
-          throw new CommandError(
-            EXIT_CODE.usage,
+          throw new OperationError(
+            "INVALID",
             "no data given; pass it as an argument, with --file, or - for standard input",
           );
         }
@@ -301,7 +302,7 @@ async function create(path: string, text: string | undefined, flags: CreateFlags
 function createModeOf({ sequential, container, ttl }: CreateFlags): CreateMode {
   if (container) {
     if (!sequential && ttl === undefined) return "CONTAINER";
-    throw new CommandError(EXIT_CODE.usage, "container znodes cannot be sequential or have a TTL");
+    throw new OperationError("INVALID", "container znodes cannot be sequential or have a TTL");
   }
   if (ttl !== undefined) {
     return sequential ? "PERSISTENT_SEQUENTIAL_WITH_TTL" : "PERSISTENT_WITH_TTL";
@@ -322,10 +323,7 @@ function registerDeleting(znode: Command): void {
     .option("--dry-run", "print the paths without deleting them")
     .action(async (path: string, flags: Flags & { dryRun?: true }) => {
       if (path === ROOT_PATH || path === "/zookeeper") {
-        throw new CommandError(
-          EXIT_CODE.usage,
-          `${path} cannot be deleted; specify a path below it`,
-        );
+        throw new OperationError("INVALID", `${path} cannot be deleted; specify a path below it`);
       }
       await withClient(flags, async (client) => {
         if (flags.dryRun) {
@@ -385,7 +383,7 @@ function registerMigration(znode: Command): void {
 /** Returns undefined if neither an argument nor a file was given. */
 function readData(text: string | undefined, file: string | undefined): Uint8Array | undefined {
   if (text !== undefined && file !== undefined) {
-    throw new CommandError(EXIT_CODE.usage, "the data argument cannot be used with --file");
+    throw new OperationError("INVALID", "the data argument cannot be used with --file");
   }
   if (text === "-" || file === "-") return withFile("standard input", () => readFileSync(0));
   if (file !== undefined) return withFile(file, () => readFileSync(file));

@@ -1,9 +1,9 @@
 /** The controls that add and remove simulated changes. */
 import { CircleOff, CopyPlus, Scale, Trash2, X } from "lucide";
 import { useMemo } from "preact/hooks";
+import type { ChangeKind } from "../../../bench/placement/change.ts";
+import type { ItemChange, TopologyItem } from "../../../bench/placement/what-if.ts";
 import { formatCount } from "../../../cluster/base/format.ts";
-import type { ChangeKind } from "../../../cluster/placement-bench/change.ts";
-import type { ItemChange, TopologyItem } from "../../../cluster/placement-bench/what-if.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 

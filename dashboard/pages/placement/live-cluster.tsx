@@ -2,14 +2,10 @@
 import { Shuffle } from "lucide";
 import { useMemo } from "preact/hooks";
 import type { PlacementView } from "../../../admin/view/schemas.ts";
+import { type Cluster, createCluster, requireDevices } from "../../../bench/placement/cluster.ts";
+import { catchCrushError } from "../../../bench/placement/scheme.ts";
+import { requireSupportedSize } from "../../../bench/placement/what-if.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import {
-  type Cluster,
-  createCluster,
-  requireDevices,
-} from "../../../cluster/placement-bench/cluster.ts";
-import { catchCrushError } from "../../../cluster/placement-bench/scheme.ts";
-import { requireSupportedSize } from "../../../cluster/placement-bench/what-if.ts";
 import { decodeBinary } from "../../../crush/format/binary.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";

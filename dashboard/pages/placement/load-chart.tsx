@@ -1,5 +1,5 @@
+import type { OsdLoad } from "../../../bench/placement/compare.ts";
 import { formatPercent } from "../../../cluster/base/format.ts";
-import type { OsdLoad } from "../../../cluster/placement-bench/compare.ts";
 import type { Tone } from "../../ui/layout.tsx";
 
 export const LOAD_BANDS: readonly { max: number; tone: Tone; label: string }[] = [

@@ -1,15 +1,10 @@
 /** Simulates a generated cluster, with the options of `kelp bench placement`. */
 import { useState } from "preact/hooks";
+import { createCluster } from "../../../bench/placement/cluster.ts";
+import { catchCrushError } from "../../../bench/placement/scheme.ts";
+import { buildMap, DOMAINS, RULE_ID, type Topology } from "../../../bench/placement/topology.ts";
+import { MAX_OSDS, requireOsdCount } from "../../../bench/placement/what-if.ts";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
-import { createCluster } from "../../../cluster/placement-bench/cluster.ts";
-import { catchCrushError } from "../../../cluster/placement-bench/scheme.ts";
-import {
-  buildMap,
-  DOMAINS,
-  RULE_ID,
-  type Topology,
-} from "../../../cluster/placement-bench/topology.ts";
-import { MAX_OSDS, requireOsdCount } from "../../../cluster/placement-bench/what-if.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { describeError } from "../../client/api.ts";
 import { Button, Field } from "../../ui/controls.tsx";

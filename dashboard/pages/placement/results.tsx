@@ -1,16 +1,13 @@
 /** The table of all schemes, and the details of the selected one. */
 import { CircleSlash } from "lucide";
 import type { ComponentChildren } from "preact";
+import { chooseHistogramSpan, computeRandomBaseline } from "../../../bench/placement/balance.ts";
+import { hasSimpleRule } from "../../../bench/placement/cluster.ts";
+import type { Outcome, SchemeRow } from "../../../bench/placement/compare.ts";
+import { figure, movementRatio } from "../../../bench/placement/figure.ts";
+import { optimalMovement, placeableReplicas } from "../../../bench/placement/shares.ts";
+import { idealShares, type WhatIf } from "../../../bench/placement/what-if.ts";
 import { formatCount, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
-import {
-  chooseHistogramSpan,
-  computeRandomBaseline,
-} from "../../../cluster/placement-bench/balance.ts";
-import { hasSimpleRule } from "../../../cluster/placement-bench/cluster.ts";
-import type { Outcome, SchemeRow } from "../../../cluster/placement-bench/compare.ts";
-import { figure, movementRatio } from "../../../cluster/placement-bench/figure.ts";
-import { optimalMovement, placeableReplicas } from "../../../cluster/placement-bench/shares.ts";
-import { idealShares, type WhatIf } from "../../../cluster/placement-bench/what-if.ts";
 import { describeError } from "../../client/api.ts";
 import {
   Badge,

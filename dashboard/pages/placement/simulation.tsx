@@ -1,17 +1,13 @@
 /** Applies the user's changes to a cluster, and shows the results of the schemes. */
 import { useMemo, useState } from "preact/hooks";
-import { formatQuantity } from "../../../cluster/base/format.ts";
-import {
-  analyzeRule,
-  type Cluster,
-  hasSimpleRule,
-} from "../../../cluster/placement-bench/cluster.ts";
+import { analyzeRule, type Cluster, hasSimpleRule } from "../../../bench/placement/cluster.ts";
 import {
   applyChanges,
   describeTopology,
   type ItemChange,
   listItems,
-} from "../../../cluster/placement-bench/what-if.ts";
+} from "../../../bench/placement/what-if.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import { Button } from "../../ui/controls.tsx";
 import { Card, Notice } from "../../ui/layout.tsx";
 import { showError } from "../../ui/overlays.tsx";

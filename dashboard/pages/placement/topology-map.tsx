@@ -1,9 +1,9 @@
 /** Draws the hierarchy as nested boxes, with each OSD colored by its load. */
 import { useMemo } from "preact/hooks";
+import type { OsdLoad } from "../../../bench/placement/compare.ts";
+import { figure } from "../../../bench/placement/figure.ts";
+import type { TopologyItem, WhatIf } from "../../../bench/placement/what-if.ts";
 import { formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
-import type { OsdLoad } from "../../../cluster/placement-bench/compare.ts";
-import { figure } from "../../../cluster/placement-bench/figure.ts";
-import type { TopologyItem, WhatIf } from "../../../cluster/placement-bench/what-if.ts";
 import { LOAD_BANDS, toneOfLoad } from "./load-chart.tsx";
 
 /** In larger clusters, OSDs are drawn as small cells without their IDs. */

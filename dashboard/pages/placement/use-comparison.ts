@@ -1,6 +1,6 @@
 import { useEffect, useState } from "preact/hooks";
-import type { ComparisonUpdate, SchemeRow } from "../../../cluster/placement-bench/compare.ts";
-import type { WhatIf } from "../../../cluster/placement-bench/what-if.ts";
+import type { ComparisonUpdate, SchemeRow } from "../../../bench/placement/compare.ts";
+import type { WhatIf } from "../../../bench/placement/what-if.ts";
 
 export interface Comparison extends ComparisonUpdate {
   readonly error?: string;

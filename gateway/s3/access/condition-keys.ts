@@ -3,7 +3,7 @@
  * not apply, and possibly several for a multivalued key.
  */
 
-import type { ObjectLock } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import type { ObjectLock } from "../../../client/class/bucket-index/index-rows.ts";
 import type { User } from "../../users/user.ts";
 import { readCopySource } from "../protocol/names.ts";
 import { lockHeaders } from "../protocol/object-lock.ts";

@@ -1,6 +1,6 @@
 /** Looks up an object version and checks the requester's permission on it. */
 
-import type { IndexedVersion } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import type { IndexedVersion } from "../../../client/class/bucket-index/index-rows.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { VersionContent } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";

@@ -1,6 +1,6 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
-import type { Segment } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import type { ByteRange } from "../../../cluster/client/striping.ts";
+import type { Segment } from "../../../client/class/bucket-index/index-rows.ts";
+import type { ByteRange } from "../../../client/striping.ts";
 import type { ReadableContent } from "../../service/object-service.ts";
 import { STANDARD } from "../../service/storage-classes.ts";
 import { checksumHeaders, wantsChecksum } from "../body/checksums.ts";

@@ -1,6 +1,6 @@
 /** ListObjects, ListObjectsV2 and ListObjectVersions. */
 
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   positionAfterKey,
@@ -8,9 +8,9 @@ import {
   positionAfterVersion,
   positionOfKey,
   positionOfPrefix,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
-import type { IndexedVersion } from "../../../cluster/client/class/bucket-index/index-rows.ts";
-import { decodeListedItems } from "../../../cluster/client/class/bucket-index/listed-items.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
+import type { IndexedVersion } from "../../../client/class/bucket-index/index-rows.ts";
+import { decodeListedItems } from "../../../client/class/bucket-index/listed-items.ts";
 import { CHECKSUM_ALGORITHMS, CHECKSUM_TYPES } from "../../service/object-metadata.ts";
 import { collectPages } from "../../store/bucket-index.ts";
 import type { Bucket } from "../../store/buckets.ts";

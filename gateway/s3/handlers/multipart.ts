@@ -1,19 +1,19 @@
 /** Multipart upload handlers. */
 
 import { createHash } from "node:crypto";
-import { utf8Size } from "../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   positionAfterKey,
   positionAfterPrefix,
   positionAfterUpload,
   positionOfPrefix,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
 import {
   MAX_ID_SIZE,
   type StartedUpload,
   type UploadedPart,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
+import { utf8Size } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
   type Envelope,

@@ -1,9 +1,6 @@
 /** S3 Object Lock. The handlers check permissions; the index enforces locks (invariant G12). */
-import {
-  indexClass,
-  type LockChange,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
-import type { ObjectLock } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { indexClass, type LockChange } from "../../../client/class/bucket-index/index-class.ts";
+import type { ObjectLock } from "../../../client/class/bucket-index/index-rows.ts";
 import { hasObjectLock } from "../../service/object-lock.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import {

@@ -1,6 +1,6 @@
 /** Handlers for an object's ACL and tags, which can change without rewriting the object. */
 
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { aclXml } from "../access/acl.ts";
 import { effectiveAcl } from "../access/authorize.ts";

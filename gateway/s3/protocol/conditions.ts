@@ -6,10 +6,7 @@
  * transaction that changes the entry.
  */
 
-import {
-  type IndexCondition,
-  MAX_ETAGS,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { type IndexCondition, MAX_ETAGS } from "../../../client/class/bucket-index/index-class.ts";
 import { invalidArgument, S3Error } from "../s3-error.ts";
 import type { HttpRequest } from "./request.ts";
 import { formatHttpDate, parseTime } from "./timestamp.ts";

@@ -3,7 +3,7 @@
  * operations are all converted to a Cursor. Keys are ordered by their UTF-8 bytes.
  */
 
-import { MAX_PARTS } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { MAX_PARTS } from "../../../client/class/bucket-index/index-rows.ts";
 import { invalidArgument, S3Error } from "../s3-error.ts";
 import { checkKeySize } from "./names.ts";
 import type { Query } from "./request.ts";

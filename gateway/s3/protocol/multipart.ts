@@ -1,6 +1,6 @@
 /** Part numbers, and the XML of multipart uploads, copies and their checksums. */
 
-import { MAX_PARTS } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { MAX_PARTS } from "../../../client/class/bucket-index/index-rows.ts";
 import {
   CHECKSUM_ALGORITHMS,
   type ChecksumAlgorithm,

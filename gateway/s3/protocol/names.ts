@@ -6,11 +6,11 @@
  * harmless.
  */
 
-import { utf8Size } from "../../../cluster/base/bytes.ts";
 import type {
   VersionRef,
   VersionSelector,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+} from "../../../client/class/bucket-index/index-class.ts";
+import { utf8Size } from "../../../cluster/base/bytes.ts";
 import { invalidArgument, S3Error } from "../s3-error.ts";
 import { decodeForm, decodeUri, invalidUri } from "./request.ts";
 

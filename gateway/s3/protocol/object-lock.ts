@@ -3,7 +3,7 @@ import {
   type ObjectLock,
   RETENTION_MODES,
   type Retention,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
 import type { LockConfiguration } from "../../service/object-lock.ts";
 import { invalidArgument, S3Error } from "../s3-error.ts";
 import {

@@ -1,12 +1,12 @@
 /**
  * The bucket index object class, the counterpart of Ceph's cls_rgw. Each shard is one object: its
  * header is an xattr, and its omap entries ("rows") are laid out as in index-keys.ts in
- * cluster/client/class. Every method is one transaction on one shard, which makes the shard the
+ * client/class. Every method is one transaction on one shard, which makes the shard the
  * commit point of an S3 write.
  */
 
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { implement, type MethodsOf } from "../object-class.ts";
 import { eventMethods } from "./events.ts";

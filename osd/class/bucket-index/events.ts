@@ -2,22 +2,20 @@
  * The bucket notifications that await delivery. Each event is a row (omap entry) of its key, and is
  * written in the transaction of the mutation that it describes (invariant G17).
  */
-import { prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
-import type {
-  indexClass,
-  KeyMutation,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+
+import type { indexClass, KeyMutation } from "../../../client/class/bucket-index/index-class.ts";
 import {
   keyOfRow,
   positionOfKey,
   sequenceSuffix,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
   MAX_PAGE_ITEMS,
   type NewEvent,
   storedEvent,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
+import { prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";

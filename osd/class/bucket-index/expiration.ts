@@ -3,17 +3,15 @@
  * verifies, in the deleting transaction, that every input of that evaluation still holds
  * (invariant G6).
  */
-import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
+
 import type {
   indexClass,
   KeyMutation,
   VersionRole,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { keyOfRow, suffixOfRow } from "../../../cluster/client/class/bucket-index/index-keys.ts";
-import {
-  type IndexedVersion,
-  isExpired,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-class.ts";
+import { keyOfRow, suffixOfRow } from "../../../client/class/bucket-index/index-keys.ts";
+import { type IndexedVersion, isExpired } from "../../../client/class/bucket-index/index-rows.ts";
+import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { checkGatewayClock } from "./clocks.ts";

@@ -5,15 +5,16 @@
  * yet. A deferred delete is an entry in the GC queue, and lists unreferenced stripes. Both are rows
  * (omap entries) of the shard.
  */
-import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
-import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
-import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+
+import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   keyOfRow,
   positionOfKey,
   positionOfRow,
   suffixOfRow,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
+import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { deferDelete, deferredRow } from "./key-versions.ts";

@@ -3,7 +3,7 @@
  * prefixes. The scan seeks past a large group of keys but reads through small ones, which is
  * cheaper than a seek for each.
  */
-import { compareBytes, decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
+
 import {
   afterRow,
   type IndexPosition,
@@ -13,7 +13,8 @@ import {
   positionOfRow,
   type RowKind,
   rangeOfKind,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
+import { compareBytes, decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import type { OmapEntry } from "../../../cluster/message/osd-op.ts";
 import { compareEnds } from "../../store/position.ts";
 import type { Shard } from "./shard.ts";

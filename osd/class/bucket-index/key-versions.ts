@@ -4,16 +4,12 @@
  * `KeyVersions`, which keeps the entry, the shard's counters and the GC queue consistent (invariant
  * G2).
  */
-import { assertDefined } from "../../../cluster/base/assert.ts";
-import { prefixEnd } from "../../../cluster/base/bytes.ts";
+
 import type {
   KeyMutation,
   VersionSelector,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
-import {
-  noncurrentSuffix,
-  sequenceSuffix,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-class.ts";
+import { noncurrentSuffix, sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import {
   deferredDelete,
   deferredDeleteV1,
@@ -31,7 +27,9 @@ import {
   type Stripes,
   stripeCount,
   type VersionSummary,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { prefixEnd } from "../../../cluster/base/bytes.ts";
 import { decode, encode, record, u53 } from "../../../cluster/wire/codec.ts";
 import { extended, versioned } from "../../../cluster/wire/versioned.ts";
 import { checkGatewayClock } from "./clocks.ts";

@@ -3,9 +3,7 @@
  * index-keys.ts for the layout of the rows (omap entries) that they scan.
  */
 
-import { assert } from "../../../cluster/base/assert.ts";
-import { compareBytes, decodeUtf8 } from "../../../cluster/base/bytes.ts";
-import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   afterRow,
   type IndexPosition,
@@ -19,17 +17,19 @@ import {
   positionOfKey,
   rangeOfKind,
   suffixOfRow,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
   MAX_PAGE_ITEMS,
   type StartedUpload,
   startedUpload,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
 import {
   type EncodedObject,
   encodeListedItems,
-} from "../../../cluster/client/class/bucket-index/listed-items.ts";
+} from "../../../client/class/bucket-index/listed-items.ts";
+import { assert } from "../../../cluster/base/assert.ts";
+import { compareBytes, decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";

@@ -5,20 +5,21 @@
  * it, and gateways may have written to both since. A repair detaches the unlinked shard, adds each
  * of its versions to the linked one, and retires it. No stripe is queued for deletion.
  */
-import { decodeUtf8, equalBytes } from "../../../cluster/base/bytes.ts";
-import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+
+import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   keyOfRow,
   noncurrentSuffix,
   positionOfKey,
   suffixOfRow,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
 import type {
   IndexedVersion,
   ObjectLock,
   Segment,
   StoredDetails,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
+import { decodeUtf8, equalBytes } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { deferredRow, entryRow, KeyVersions, noncurrentRow } from "./key-versions.ts";

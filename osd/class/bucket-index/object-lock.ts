@@ -1,13 +1,10 @@
 /** The rules of S3 Object Lock (invariant G12). They run inside the mutation's transaction. */
-import type {
-  KeyMutation,
-  LockChange,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+import type { KeyMutation, LockChange } from "../../../client/class/bucket-index/index-class.ts";
 import type {
   IndexedVersion,
   ObjectLock,
   Retention,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
 import type { MethodContext } from "../object-class.ts";
 import { confirmedTimeMs } from "./clocks.ts";
 import { failWith } from "./shard.ts";

@@ -1,17 +1,17 @@
 /** The index methods that read, write and delete one S3 object. Rows are omap entries. */
 
-import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import type {
   IndexCondition,
   indexClass,
   KeyMutation,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+} from "../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
   intent,
   isExpired,
   type Segment,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
+import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { checkGatewayClock, confirmedTimeMs } from "./clocks.ts";

@@ -5,13 +5,12 @@
  * must end with `save`.
  */
 
-import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import {
   INDEX_ERRORS,
   type IndexErrorCode,
   type KeyMutation,
   type SplitNeed,
-} from "../../../cluster/client/class/bucket-index/index-class.ts";
+} from "../../../client/class/bucket-index/index-class.ts";
 import {
   afterRow,
   type IndexPosition,
@@ -22,13 +21,14 @@ import {
   rowKey,
   SPLIT_LOG_PREFIX,
   sequenceSuffix,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
 import {
   MAX_PAGE_ITEMS,
   type ShardCounts,
   type ShardHeader,
   shardHeader,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
+import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import { type Codec, decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext } from "../object-class.ts";

@@ -11,9 +11,8 @@
  *
  * A split can be aborted before `closeSplit`. After that it can only be completed.
  */
-import { assertDefined } from "../../../cluster/base/assert.ts";
-import { compareBytes, concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
-import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+
+import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   afterRow,
   type IndexPosition,
@@ -24,8 +23,10 @@ import {
   rangeOfKind,
   SPLIT_LOG_PREFIX,
   sequenceSuffix,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
-import type { ShardCounts } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
+import type { ShardCounts } from "../../../client/class/bucket-index/index-rows.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { compareBytes, concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { entryRow, noncurrentRow } from "./key-versions.ts";

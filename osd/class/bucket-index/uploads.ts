@@ -3,15 +3,15 @@
  * Completing an upload turns the listed parts into a version and queues the others for garbage
  * collection. Until then, all parts count towards quotas.
  */
-import { decodeUtf8, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
-import type { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+
+import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   afterRow,
   keyOfRow,
   positionOfKey,
   rangeOfKind,
   suffixOfRow,
-} from "../../../cluster/client/class/bucket-index/index-keys.ts";
+} from "../../../client/class/bucket-index/index-keys.ts";
 import {
   MAX_PAGE_ITEMS,
   MAX_PARTS,
@@ -19,7 +19,8 @@ import {
   type StoredPart,
   storedPart,
   uploadedPart,
-} from "../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-rows.ts";
+import { decodeUtf8, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";

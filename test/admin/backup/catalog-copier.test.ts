@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { decodeBackup, loadBackup, storeBackup } from "../../../admin/backup/catalog-backup.ts";
 import { CatalogCopier } from "../../../admin/backup/catalog-copier.ts";
+import type { Subject } from "../../../client/damage.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
-import type { Subject } from "../../../cluster/client/damage.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { encode } from "../../../cluster/wire/codec.ts";

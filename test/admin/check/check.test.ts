@@ -2,12 +2,12 @@
 import { expect, test, vi } from "vitest";
 import { type CheckAccess, checkCluster } from "../../../admin/check/check.ts";
 import { repairCluster } from "../../../admin/check/repair.ts";
+import { CheckClient, type PgStatus } from "../../../client/check-client.ts";
+import type { CheckContext, Checker } from "../../../client/damage.ts";
+import { createDamageReporter } from "../../../client/damage-reports.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
-import { CheckClient, type PgStatus } from "../../../cluster/client/check-client.ts";
-import type { CheckContext, Checker } from "../../../cluster/client/damage.ts";
-import { createDamageReporter } from "../../../cluster/client/damage-reports.ts";
 import { MAX_DAMAGE_ENTRIES } from "../../../cluster/coordination/damage-list.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";

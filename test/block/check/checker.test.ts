@@ -1,9 +1,9 @@
 import { describe, expect, test, vi } from "vitest";
 import { withExport } from "../../../block/transfer/export.ts";
 import { encodeKey, INTENT_TAG } from "../../../block/volume/object-map.ts";
+import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
+import type { CheckContext } from "../../../client/damage.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { ALLOW_WHEN_FULL } from "../../../cluster/client/class/space.ts";
-import type { CheckContext } from "../../../cluster/client/damage.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { createCheckContext } from "../../support/check-context.ts";
 import { DamageFixture, OBJECT, SIZE, summarize } from "./fixture.ts";

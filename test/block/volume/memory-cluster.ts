@@ -2,13 +2,13 @@
 import type { BlockEnvironment, ObjectClient } from "../../../block/volume/environment.ts";
 import type { ReadPart } from "../../../block/volume/reader.ts";
 import { Volumes } from "../../../block/volume/volumes.ts";
+import type { Subject } from "../../../client/damage.ts";
+import { createCatalog } from "../../../client/record-catalog.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { epoch, fenceableName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import type { Subject } from "../../../cluster/client/damage.ts";
-import { createCatalog } from "../../../cluster/client/record-catalog.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
 

@@ -2,8 +2,9 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { InvalidArgumentError } from "commander";
 import { beforeAll, describe, expect, test } from "vitest";
+import { buildMap } from "../../../bench/placement/topology.ts";
 import { formatUnknownName, suggestNames } from "../../../cli/args/did-you-mean.ts";
-import { CommandError, describeFailure } from "../../../cli/args/errors.ts";
+import { describeFailure } from "../../../cli/args/errors.ts";
 import { readMapFile, toFileError } from "../../../cli/args/map-file.ts";
 import {
   parseBoolean,
@@ -17,8 +18,8 @@ import {
   parsePositive,
   parseSize,
 } from "../../../cli/args/parsers.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { Command } from "../../../cluster/message/command.ts";
-import { buildMap } from "../../../cluster/placement-bench/topology.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
@@ -163,12 +164,12 @@ describe("readMapFile", () => {
     ["a truncated binary map", encodeBinary(MAP).subarray(0, 100), "at byte"],
   ])("reports the file and position for %s", (_, content, position) => {
     const file = fileWith(content);
-    expect(() => readMapFile(file)).toThrow(CommandError);
+    expect(() => readMapFile(file)).toThrow(OperationError);
     expect(() => readMapFile(file)).toThrow(`${file}: ${position}`);
   });
 
   test("reports a missing or unreadable file", () => {
-    expect(() => readMapFile(join(directory, "none"))).toThrow(CommandError);
+    expect(() => readMapFile(join(directory, "none"))).toThrow(OperationError);
     expect(() => readMapFile(directory)).toThrow(`${directory}: EISDIR`);
   });
 

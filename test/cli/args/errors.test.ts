@@ -1,15 +1,16 @@
 import { CommanderError, InvalidArgumentError } from "commander";
 import { describe, expect, test } from "vitest";
-import { CommandError, describeFailure, EXIT_CODE } from "../../../cli/args/errors.ts";
+import { describeFailure, EXIT_CODE } from "../../../cli/args/errors.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 
 describe("describeFailure", () => {
   test.each<[what: string, error: unknown, exitCode: number]>([
     ["--help", new CommanderError(0, "commander.helpDisplayed", ""), 0],
     ["usage error", new CommanderError(1, "commander.unknownCommand", "x"), 2],
-    ["CommandError", new CommandError(EXIT_CODE.unavailable, "not here"), 69],
+    ["OperationError", new OperationError("TIMEOUT", "no response"), 75],
     ["ClusterError", new ClusterError("TIMEOUT", "osd.3 did not respond"), 1],
     ["ZooKeeperError", new ZooKeeperError("NOAUTH", { operation: "getData", path: "/a" }), 1],
     ["interruption", new ClusterError("INTERRUPTED", "ending"), 130],
@@ -58,7 +59,7 @@ describe("describeFailure", () => {
   test("wraps at the terminal width without splitting long words", () => {
     const path = `/var/lib/${"x".repeat(90)}`;
     const lines = `cannot open ${path}: one two\n  Try ${"again ".repeat(20)}and again.`;
-    const { text } = describeFailure(new CommandError(EXIT_CODE.failure, lines), 40);
+    const { text } = describeFailure(new OperationError("FAILED", lines), 40);
     expect(text.split("\n")).toEqual([
       "kelp: cannot open",
       `  ${path}:`,

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { createJsonPrinter, createTextPrinter } from "../../../cli/output/findings.ts";
-import type { Finding } from "../../../cluster/client/damage.ts";
+import type { Finding } from "../../../client/damage.ts";
 
 const SUMMARY = {
   damaged: 0,

@@ -4,13 +4,13 @@ import { mkdtempSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { ClusterClient } from "../../../client/cluster-client.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring, type TlsSettings } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import type { Role } from "../../../cluster/base/principal.ts";
-import { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import {
   type ControllerAccess,

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import type { ObjectAddress } from "../../../cluster/client/cluster-client.ts";
-import { createCatalog } from "../../../cluster/client/record-catalog.ts";
+import type { ObjectAddress } from "../../../client/cluster-client.ts";
+import { createCatalog } from "../../../client/record-catalog.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";

@@ -1,11 +1,11 @@
 /** Checks and repairs file systems that a server is serving (invariants F7 and F8). */
 import { describe, expect, test, vi } from "vitest";
+import type { ObjectAddress } from "../../../client/cluster-client.ts";
+import type { CheckContext, Subject } from "../../../client/damage.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
-import type { ObjectAddress } from "../../../cluster/client/cluster-client.ts";
-import type { CheckContext, Subject } from "../../../cluster/client/damage.ts";
 import { type FileSystemRecord, REPAIR_TIMEOUT_MS } from "../../../fs/catalog/record.ts";
 import { createFileSystemChecker } from "../../../fs/check/checker.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";

@@ -1,7 +1,7 @@
 /** NFS server processes with a credential of the role nfs, on a cluster in this process. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { processIo } from "../../../client/service-connection.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { processIo } from "../../../cluster/client/service-connection.ts";
 import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { MAX_FILE_SYSTEMS } from "../../../cluster/map/pool-info.ts";
 import { FileSystemConnection } from "../../../fs/connect/connect.ts";

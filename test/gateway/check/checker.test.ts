@@ -1,8 +1,8 @@
 import { createHash, randomBytes } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
+import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
+import { RESTORING } from "../../../client/required-object.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import type { CheckContext, Finding, ObjectBackup } from "../../../cluster/client/damage.ts";
-import { RESTORING } from "../../../cluster/client/required-object.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
 import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
 import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";

@@ -2,11 +2,11 @@
 
 import { randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
+import type { ReportDamage } from "../../../client/damage.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { createPrng, randomBytes as seededBytes } from "../../../cluster/base/prng.ts";
-import type { ReportDamage } from "../../../cluster/client/damage.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";

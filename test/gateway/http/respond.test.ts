@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
+import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { addGatewayMetrics } from "../../../gateway/daemon/gateway-metrics.ts";
 import { errorXml } from "../../../gateway/http/respond.ts";

@@ -1,8 +1,8 @@
 /** Bucket notifications, from the write to the webhook (invariant G17). */
 import { expect, test } from "vitest";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   DELAYED_MS,
   OVERDUE_MS,

@@ -1,10 +1,10 @@
 /** An attacker who can change what OSDs return causes errors, and never wrong bytes. */
 import { randomBytes } from "node:crypto";
 import { expect, test } from "vitest";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import type { Segment } from "../../../client/class/bucket-index/index-rows.ts";
 import { TAG_SIZE } from "../../../cluster/auth/gcm.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import type { Segment } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { type Codec, decode, encode, type TypeOf } from "../../../cluster/wire/codec.ts";
 import { BLOCK_BYTES, DataKey } from "../../../gateway/service/data-key.ts";
 import { objectMetadata } from "../../../gateway/service/object-metadata.ts";

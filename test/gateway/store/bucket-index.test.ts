@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { collectPages, ShardRanges } from "../../../gateway/store/bucket-index.ts";
 import { callIndex, failureToError, isIndexError } from "../../../gateway/store/operation.ts";
 import { runUntilDone, startBucket, startShardedBucket } from "../s3/handlers/gateway-fixture.ts";

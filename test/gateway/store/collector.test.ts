@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
 import { collectUnpinned, measureUsage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import {

@@ -2,11 +2,12 @@
  * An in-memory cluster for gateway tests. It runs the real OSD operation planner and serializes the
  * operations on each object, so it has the same races as a real cluster.
  */
+
+import type { ClusterClient, ObjectAddress } from "../../../client/cluster-client.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
-import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { RootMarker } from "../../../gateway/store/roots.ts";
 import {

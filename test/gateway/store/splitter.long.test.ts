@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { callIndex, type OsdClient } from "../../../gateway/store/operation.ts";
 import { splitShard } from "../../../gateway/store/splitter.ts";
 import {

@@ -124,10 +124,10 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   {
     name: "admin/store-error-reaches-client",
     invariant: "One OSD's corrupt store does not fail a client's operation.",
-    file: "cluster/client/objecter.ts",
+    file: "client/objecter.ts",
     find: '  "STORE_CORRUPT",\n',
     replace: "",
-    killedBy: { test: "test/cluster/client/objecter.test.ts", title: "is resent after an OSD's" },
+    killedBy: { test: "test/client/objecter.test.ts", title: "is resent after an OSD's" },
   },
   {
     name: "admin/merge-restores-grant",

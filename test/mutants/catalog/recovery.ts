@@ -48,9 +48,9 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
   {
     name: "disaster/lock-holder-survives",
     invariant: "A recovery fences lock holders, because their blocklist entries may be lost.",
-    file: "cluster/client/cluster-client.ts",
+    file: "client/cluster-client.ts",
     find: " && record.controller !== RECOVERY_AUTHOR",
     replace: "",
-    killedBy: { test: "test/cluster/client/cluster-client.test.ts", title: "disaster recovery" },
+    killedBy: { test: "test/client/cluster-client.test.ts", title: "disaster recovery" },
   },
 ];

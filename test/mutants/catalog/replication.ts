@@ -203,18 +203,18 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/overtakes-waiting-operation",
     invariant: "A client's operations on one object execute in the order in which they arrive.",
-    file: "cluster/client/pg-queue.ts",
+    file: "client/pg-queue.ts",
     find: "if (this.#unconfirmed.has(next.request.object)) return undefined;",
     replace: "",
-    killedBy: { test: "test/cluster/client/objecter.test.ts", title: "by activating between them" },
+    killedBy: { test: "test/client/objecter.test.ts", title: "by activating between them" },
   },
   {
     name: "replication/fails-fast-after-lost-response",
     invariant: "O4: A write is reported as not executed only if every attempt got a backoff.",
-    file: "cluster/client/objecter.ts",
+    file: "client/objecter.ts",
     find: "attempt === backoffCount",
     replace: "attempt >= backoffCount",
-    killedBy: { test: "test/cluster/client/objecter.test.ts", title: "may have executed" },
+    killedBy: { test: "test/client/objecter.test.ts", title: "may have executed" },
   },
   {
     name: "replication/unconfirmed-prior-version",

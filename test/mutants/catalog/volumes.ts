@@ -47,7 +47,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "volumes/released-after-timeout",
     invariant: "B2: A holder abandons the lock if an operation has an unknown outcome.",
-    file: "cluster/client/fencing.ts",
+    file: "client/fencing.ts",
     find: "return abandon(error);",
     replace: "throw error;",
     killedBy: inMemory("a write that timed out"),
@@ -79,10 +79,10 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "volumes/client-outlives-its-entry",
     invariant: "B2: A client that has seen its blocklist entry stays fenced.",
-    file: "cluster/client/cluster-client.ts",
+    file: "client/cluster-client.ts",
     find: "if (!hasSkipped && !map.blocklist.has(name)) return;",
     replace: "if (!hasSkipped && map.epoch > 0) return;",
-    killedBy: { test: "test/cluster/client/cluster-client.test.ts", title: "stays closed after" },
+    killedBy: { test: "test/client/cluster-client.test.ts", title: "stays closed after" },
   },
   {
     name: "volumes/lineage-not-rechecked",
@@ -135,10 +135,10 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "volumes/lost-catalog-recreated",
     invariant: "B8: No write recreates a catalog or a page.",
-    file: "cluster/client/required-object.ts",
+    file: "client/required-object.ts",
     find: '{ type: "assertExists" },',
     replace: "",
-    killedBy: { test: "test/cluster/client/record-catalog.test.ts", title: "a lost catalog" },
+    killedBy: { test: "test/client/record-catalog.test.ts", title: "a lost catalog" },
   },
   {
     name: "volumes/lost-page-read-as-empty",

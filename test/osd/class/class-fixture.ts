@@ -1,11 +1,12 @@
 /** One object on which tests call class methods sequentially. */
-import { peerName } from "../../../cluster/base/ids.ts";
+
 import {
   type ClassMethod,
   call,
   classErrorCode,
   decodeOutput,
-} from "../../../cluster/client/class/class-method.ts";
+} from "../../../client/class/class-method.ts";
+import { peerName } from "../../../cluster/base/ids.ts";
 import type { Failure, ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { applyChange, type FakeObject, planFake } from "../op/fake-object.ts";
 

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { call, declareClass } from "../../../cluster/client/class/class-method.ts";
-import { lockClass, MAX_LOCK_HOLDERS } from "../../../cluster/client/class/lock.ts";
+import { call, declareClass } from "../../../client/class/class-method.ts";
+import { lockClass, MAX_LOCK_HOLDERS } from "../../../client/class/lock.ts";
 import { decode, encode, record, u32 } from "../../../cluster/wire/codec.ts";
 import { implement, type MethodContext } from "../../../osd/class/object-class.ts";
 import { ClassFixture } from "./class-fixture.ts";

@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from "vitest";
+import { call } from "../../../client/class/class-method.ts";
+import { lockClass } from "../../../client/class/lock.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, fenceableName, type OsdId, peerName } from "../../../cluster/base/ids.ts";
-import { call } from "../../../cluster/client/class/class-method.ts";
-import { lockClass } from "../../../cluster/client/class/lock.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { APPEND, CREATE, PgCluster, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";
 

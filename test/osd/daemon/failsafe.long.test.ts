@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from "vitest";
+import { locate } from "../../../client/routing.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { locate } from "../../../cluster/client/routing.ts";
 import { OsdFixture } from "./osd-fixture.ts";
 
 const POLL = { timeout: 30_000 };

@@ -1,10 +1,10 @@
 /** In-process OSDs and clients over loopback TCP, with a real controller and a fake coordinator. */
 
 import { randomBytes } from "node:crypto";
+import { ClusterClient } from "../../../client/cluster-client.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { type PoolId, peerName, poolId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { isInState } from "../../../cluster/map/pg-state.ts";

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
+import { locate } from "../../../client/routing.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { osdId, type PoolId } from "../../../cluster/base/ids.ts";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import { locate } from "../../../cluster/client/routing.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { OsdFixture } from "./osd-fixture.ts";
 

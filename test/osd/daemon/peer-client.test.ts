@@ -18,7 +18,7 @@ import { checkPeers, peersToCheck } from "../../../osd/daemon/boot-check.ts";
 import { ControllerRequests } from "../../../osd/daemon/controller-requests.ts";
 import { MapTracker, PeerClient } from "../../../osd/daemon/peer-client.ts";
 import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
-import { MAP, withOsdUp } from "../../cluster/client/fake-osds.ts";
+import { MAP, withOsdUp } from "../../client/fake-osds.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { osdIds } from "../../cluster/map/placement-fixture.ts";
 import { ControllerFixture } from "../../monitor/controller/daemon/controller-fixture.ts";

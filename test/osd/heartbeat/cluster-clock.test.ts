@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { call } from "../../../client/class/class-method.ts";
+import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { call } from "../../../cluster/client/class/class-method.ts";
-import { ALLOW_WHEN_FULL } from "../../../cluster/client/class/space.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { removalChange } from "../../../osd/pg/backend/pg-writer.ts";

@@ -4,10 +4,10 @@
  */
 
 import { expect } from "vitest";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
+import { locate } from "../../../client/routing.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import { locate } from "../../../cluster/client/routing.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import { readIdentity, storeDirectory } from "../../../osd/daemon/data-directory.ts";

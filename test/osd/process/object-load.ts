@@ -6,6 +6,7 @@
  * succeed: faults may add latency but must not cause errors.
  */
 import { setTimeout as delay } from "node:timers/promises";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
@@ -17,7 +18,6 @@ import {
   randomChance,
   randomInt,
 } from "../../../cluster/base/prng.ts";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { MAX_OBJECT_SIZE, MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
 import { type Mutation, randomMutation } from "./object-mutation.ts";
 import { type Content, describeContent, ObjectRecord } from "./object-record.ts";

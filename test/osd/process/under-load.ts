@@ -1,6 +1,6 @@
 /** Runs a fault scenario under load, then verifies that no data was lost. */
 
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { BLOB_STORE_KINDS } from "../../../osd/blob/blob-store.ts";
 import { TestCluster, type TestClusterOptions } from "../../support/cluster/test-cluster.ts";
 import { expectNothingLost } from "./object-audit.ts";

@@ -3,6 +3,7 @@
  * sometimes in pipelined bursts.
  */
 
+import { ClusterClient, type ObjectAddress } from "../../../client/cluster-client.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import {
@@ -12,7 +13,6 @@ import {
   randomFloat,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { ClusterClient, type ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import { clientRegistry } from "../../../cluster/message/osd-op.ts";
 import { connectZooKeeper, createMessenger, randomNonce } from "../controller/daemons.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";

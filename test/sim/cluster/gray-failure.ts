@@ -8,9 +8,10 @@
  * Afterwards they must come back by themselves. The `cluster` scenario checks safety under the same
  * faults, mixed with all others.
  */
+
+import type { ClusterClient, ObjectAddress } from "../../../client/cluster-client.ts";
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { randomBetween, randomPick } from "../../../cluster/base/prng.ts";
-import type { ClusterClient, ObjectAddress } from "../../../cluster/client/cluster-client.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";

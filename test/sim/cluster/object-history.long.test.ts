@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import type { OperationResult } from "../../../client/pg-queue.ts";
 import { concatBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { epoch, peerName, poolId } from "../../../cluster/base/ids.ts";
@@ -9,7 +10,6 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { isMutation, plan } from "../../../osd/op/plan.ts";

@@ -6,8 +6,9 @@
  * exempt: a read or failed write leaves no log entry, so it runs again if its response is lost,
  * possibly after later operations.
  */
+
+import type { OperationResult } from "../../../client/pg-queue.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
 import { checkLinearizable, History } from "../checker/linearizability.ts";
 import {
   formatResults,

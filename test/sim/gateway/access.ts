@@ -8,6 +8,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
@@ -18,7 +19,6 @@ import {
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { runLifecycle } from "../../../gateway/jobs/lifecycle-run.ts";

@@ -3,7 +3,7 @@
  * usage counters must be exact, and garbage collection must leave exactly the referenced stripes.
  * After everything is deleted, no stripes or shards may remain.
  */
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { parseVersionId } from "../../../gateway/s3/protocol/names.ts";
 import type { ClientResponse } from "../../gateway/s3/handlers/s3-caller.ts";
 import { listNames } from "../cluster/client.ts";

@@ -2,9 +2,10 @@
  * The object store under the simulated gateways: either a full simulated cluster, or a fault-free
  * one in memory. The latter is much faster and isolates bugs in the gateway.
  */
+
+import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { randomChance } from "../../../cluster/base/prng.ts";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import {

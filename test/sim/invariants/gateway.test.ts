@@ -4,9 +4,9 @@
  * covered by property tests in test/osd/class/bucket-index.
  */
 import { describe, expect, test } from "vitest";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../cluster/client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES } from "../../../cluster/client/class/bucket-index/index-rows.ts";
 import { BucketIndex, firstShardName } from "../../../gateway/store/bucket-index.ts";
 import { callIndex, type OsdClient } from "../../../gateway/store/operation.ts";
 import {

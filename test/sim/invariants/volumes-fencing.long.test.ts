@@ -1,9 +1,9 @@
 /** Directed tests of the volume invariants B1 and B2, on a full simulated cluster. */
 import { describe, expect, test } from "vitest";
+import { locate } from "../../../client/routing.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
-import { locate } from "../../../cluster/client/routing.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import type { Operate } from "../../../cluster/message/osd-op.ts";

@@ -7,9 +7,9 @@ import {
   SECTOR_SIZE,
   type VolumeRecord,
 } from "../../../block/volume/record.ts";
+import type { ByteRange } from "../../../client/striping.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import type { ByteRange } from "../../../cluster/client/striping.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { joinParts } from "../../block/volume/memory-cluster.ts";
 import type { SimEnv } from "../engine/process.ts";

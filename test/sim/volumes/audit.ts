@@ -2,7 +2,7 @@
 
 import { listWhiteouts, ObjectMap } from "../../../block/volume/object-map.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
-import { CATALOG_OBJECT } from "../../../cluster/client/record-catalog.ts";
+import { CATALOG_OBJECT } from "../../../client/record-catalog.ts";
 import type { Actor } from "./actor.ts";
 
 /** Takes each volume's lock, which evicts a dead holder, and finishes the pending work. */

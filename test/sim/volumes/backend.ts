@@ -2,15 +2,15 @@
 import { BlockConnection } from "../../../block/connect/connect.ts";
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
 import type { Volumes } from "../../../block/volume/volumes.ts";
-import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
-import type { Log } from "../../../cluster/base/log.ts";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
-import type { Service } from "../../../cluster/client/service.ts";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
+import type { Service } from "../../../client/service.ts";
 import {
   ServiceConnection,
   type ConnectionOptions as ServiceOptions,
-} from "../../../cluster/client/service-connection.ts";
-import { findPool } from "../../../cluster/client/service-pools.ts";
+} from "../../../client/service-connection.ts";
+import { findPool } from "../../../client/service-pools.ts";
+import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
+import type { Log } from "../../../cluster/base/log.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import {

@@ -7,14 +7,14 @@
  */
 import type { LockClient, Wakeups } from "../../../block/volume/environment.ts";
 import { Volumes } from "../../../block/volume/volumes.ts";
+import type { ObjectAddress } from "../../../client/cluster-client.ts";
+import type { FencingEnvironment } from "../../../client/fencing.ts";
+import type { OperationResult } from "../../../client/pg-queue.ts";
+import { createCatalog } from "../../../client/record-catalog.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type Epoch, epoch, fenceableName, type PeerName } from "../../../cluster/base/ids.ts";
 import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
-import type { ObjectAddress } from "../../../cluster/client/cluster-client.ts";
-import type { FencingEnvironment } from "../../../cluster/client/fencing.ts";
-import type { OperationResult } from "../../../cluster/client/pg-queue.ts";
-import { createCatalog } from "../../../cluster/client/record-catalog.ts";
 import type { ObjectStep, OperationFailure } from "../../../cluster/message/osd-op.ts";
 import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";

@@ -1,6 +1,7 @@
 /** The random workloads of servers and operators. */
 
 import { SECTOR_SIZE, type VolumeRecord } from "../../../block/volume/record.ts";
+import type { ByteRange } from "../../../client/striping.ts";
 import {
   type Prng,
   randomBetween,
@@ -8,7 +9,6 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import type { ByteRange } from "../../../cluster/client/striping.ts";
 import { sleepRandom } from "../engine/process.ts";
 import { type Actor, type Disk, isExpected, MAX_SIZE, OBJECT_SIZE } from "./actor.ts";
 

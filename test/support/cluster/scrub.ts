@@ -1,7 +1,7 @@
 import { setTimeout as delay } from "node:timers/promises";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import type { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
 

@@ -18,6 +18,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { ClusterClient } from "../../../client/cluster-client.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -31,7 +32,6 @@ import {
   poolId,
 } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { ClusterClient } from "../../../cluster/client/cluster-client.ts";
 import { setCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../../cluster/coordination/controller-client.ts";

@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import { printText } from "../../../../crush/format/text-printer.ts";
-import { generateMap } from "../../../cluster/placement-bench/topology-fixture.ts";
+import { generateMap } from "../../../bench/placement/topology-fixture.ts";
 import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { unwrap } from "../../kelp-command.ts";

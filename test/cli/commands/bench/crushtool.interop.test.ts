@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { compareWithCrushtool, parseTimes } from "../../../../cli/commands/bench/crushtool.ts";
-import { generateCluster } from "../../../cluster/placement-bench/topology-fixture.ts";
+import { generateCluster } from "../../../bench/placement/topology-fixture.ts";
 import { interopTool } from "../../../support/interop.ts";
 
 describe("parseTimes", () => {

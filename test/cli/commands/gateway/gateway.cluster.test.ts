@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { startS3Cluster } from "../../../../bench/load/s3-cluster.ts";
+import { expectStatus, S3Connection } from "../../../../bench/s3-load/connection.ts";
 import { EXIT_CODE } from "../../../../cli/args/errors.ts";
-import { expectStatus, S3Connection } from "../../../../cli/s3-bench/connection.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { TestCluster } from "../../../support/cluster/test-cluster.ts";
 

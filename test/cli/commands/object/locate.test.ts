@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { buildLocationReport, formatLocation } from "../../../../cli/commands/object/locate.ts";
+import { locate } from "../../../../client/routing.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";
-import { locate } from "../../../../cluster/client/routing.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
-import { withOsdUp } from "../../../cluster/client/fake-osds.ts";
+import { withOsdUp } from "../../../client/fake-osds.ts";
 import { buildOsdMap, published } from "../../../cluster/map/osd-map-fixture.ts";
 
 const POOL = poolId(1);

@@ -2,15 +2,15 @@ import { readFile, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ObjectClient } from "../../../../cli/commands/object/object.ts";
+import type { ClusterClient, OperateOptions } from "../../../../client/cluster-client.ts";
 import { SILENT_LOG } from "../../../../cluster/base/log.ts";
-import type { ClusterClient, OperateOptions } from "../../../../cluster/client/cluster-client.ts";
 import { MapSubscription } from "../../../../cluster/coordination/map-subscription.ts";
 import {
   clientRegistry,
   MAX_OBJECT_SIZE,
   type OperationFailure,
 } from "../../../../cluster/message/osd-op.ts";
-import { FakeCluster, handlerOf, POOL } from "../../../cluster/client/fake-osds.ts";
+import { FakeCluster, handlerOf, POOL } from "../../../client/fake-osds.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { uuidOf } from "../../../support/uuid-of.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";

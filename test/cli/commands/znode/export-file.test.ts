@@ -23,7 +23,7 @@ async function encodeFile(znodes: readonly ExportedZnode[]): Promise<Buffer> {
 }
 
 const verify = (...chunks: Uint8Array[]) => verifyExport({ name: "f", read: () => chunks });
-const REJECTED = { name: "CommandError", exitCode: 1 };
+const REJECTED = { name: "OperationError", code: "FAILED" };
 
 test("a file is read back in batches of bounded count and size", async () => {
   const small = Array.from({ length: 130 }, (_, index) => znode(`/a/${index}`));

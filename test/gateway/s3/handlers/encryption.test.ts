@@ -1,8 +1,8 @@
 import { createHash, randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-rows.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import { parsePublicUrl } from "../../../../gateway/s3/protocol/request.ts";
 import { BLOCK_BYTES } from "../../../../gateway/service/data-key.ts";

@@ -1,12 +1,12 @@
 /** Gateways over an in-memory cluster, with S3 clients that call them without a socket. */
 
 import { Readable } from "node:stream";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { positionOfKey } from "../../../../client/class/bucket-index/index-keys.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { Clock } from "../../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../../cluster/base/ids.ts";
 import type { Log } from "../../../../cluster/base/log.ts";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import { positionOfKey } from "../../../../cluster/client/class/bucket-index/index-keys.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import { runLifecycle } from "../../../../gateway/jobs/lifecycle-run.ts";
 import type { NotifierOptions } from "../../../../gateway/jobs/notifier.ts";

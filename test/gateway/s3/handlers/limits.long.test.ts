@@ -3,15 +3,15 @@
 import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { expect, test } from "vitest";
-import { assertDefined } from "../../../../cluster/base/assert.ts";
-import { utf8 } from "../../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import { positionOfKey, rowKey } from "../../../../cluster/client/class/bucket-index/index-keys.ts";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { positionOfKey, rowKey } from "../../../../client/class/bucket-index/index-keys.ts";
 import {
   MAX_PARTS,
   NO_COUNTS,
   shardHeader,
-} from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../../client/class/bucket-index/index-rows.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import { versioned } from "../../../../cluster/wire/versioned.ts";

@@ -1,9 +1,9 @@
 import { beforeEach, expect, test } from "vitest";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import {
   deferredDeleteV1,
   STRIPE_BYTES,
-} from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../../client/class/bucket-index/index-rows.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import { versioned } from "../../../../cluster/wire/versioned.ts";
 import { deferredRow } from "../../../../osd/class/bucket-index/key-versions.ts";

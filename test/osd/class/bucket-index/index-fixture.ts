@@ -1,19 +1,20 @@
 /** A single bucket index shard, with helpers that call its methods. */
-import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
+
 import {
   type IndexCondition,
   indexClass,
   type VersionRef,
   type VersionSelector,
-} from "../../../../cluster/client/class/bucket-index/index-class.ts";
+} from "../../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexVersioning,
   NO_COUNTS,
   type ObjectData,
   type ShardHeader,
   type VersionSummary,
-} from "../../../../cluster/client/class/bucket-index/index-rows.ts";
-import { decodeListedItems } from "../../../../cluster/client/class/bucket-index/listed-items.ts";
+} from "../../../../client/class/bucket-index/index-rows.ts";
+import { decodeListedItems } from "../../../../client/class/bucket-index/listed-items.ts";
+import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
 import type { TypeOf } from "../../../../cluster/wire/codec.ts";
 import { ClassFixture } from "../class-fixture.ts";
 

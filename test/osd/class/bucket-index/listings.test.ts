@@ -1,14 +1,14 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { assertDefined } from "../../../../cluster/base/assert.ts";
-import { EMPTY_BYTES, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import {
   noncurrentSuffix,
   positionOfKey,
   rowKey,
-} from "../../../../cluster/client/class/bucket-index/index-keys.ts";
-import { versionSummary } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+} from "../../../../client/class/bucket-index/index-keys.ts";
+import { versionSummary } from "../../../../client/class/bucket-index/index-rows.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { EMPTY_BYTES, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
 import { encode, record, type TypeOf, u53 } from "../../../../cluster/wire/codec.ts";
 import { entryRow } from "../../../../osd/class/bucket-index/key-versions.ts";
 import { isDeleteMarker, sliceListedFields } from "../../../../osd/class/bucket-index/listings.ts";

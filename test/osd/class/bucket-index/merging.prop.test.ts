@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
 import { BUCKET, IndexFixture } from "./index-fixture.ts";
 
 /** Detaches a shard, and returns its current versions followed by the others. */

@@ -1,9 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
+import { indexClass, type VersionRole } from "../../../../client/class/bucket-index/index-class.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
-import {
-  indexClass,
-  type VersionRole,
-} from "../../../../cluster/client/class/bucket-index/index-class.ts";
 import {
   AUTHORIZED,
   BUCKET,

@@ -1,10 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import {
-  NO_COUNTS,
-  type ShardCounts,
-} from "../../../../cluster/client/class/bucket-index/index-rows.ts";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { NO_COUNTS, type ShardCounts } from "../../../../client/class/bucket-index/index-rows.ts";
 import { BUCKET, HEADER, IndexFixture } from "./index-fixture.ts";
 
 const SPLIT = { bucket: BUCKET, token: "t" };

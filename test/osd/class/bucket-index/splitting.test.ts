@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { positionOfKey } from "../../../../client/class/bucket-index/index-keys.ts";
+import { NO_COUNTS } from "../../../../client/class/bucket-index/index-rows.ts";
 import { EMPTY_BYTES, equalBytes } from "../../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import { positionOfKey } from "../../../../cluster/client/class/bucket-index/index-keys.ts";
-import { NO_COUNTS } from "../../../../cluster/client/class/bucket-index/index-rows.ts";
 import { EMPTY_OBJECT, omapBytesOf } from "../../op/fake-object.ts";
 import { BUCKET, IndexFixture } from "./index-fixture.ts";
 

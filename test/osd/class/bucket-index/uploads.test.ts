@@ -1,11 +1,8 @@
 import { beforeEach, expect, test } from "vitest";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { STRIPE_BYTES, uploadedPart } from "../../../../client/class/bucket-index/index-rows.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, fromHex, utf8 } from "../../../../cluster/base/bytes.ts";
-import { indexClass } from "../../../../cluster/client/class/bucket-index/index-class.ts";
-import {
-  STRIPE_BYTES,
-  uploadedPart,
-} from "../../../../cluster/client/class/bucket-index/index-rows.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
 import { versioned } from "../../../../cluster/wire/versioned.ts";
 import { MAX_SINGLE_REMOVALS } from "../../../../osd/class/bucket-index/shard.ts";

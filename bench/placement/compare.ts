@@ -1,0 +1,175 @@
+/** Measures every scheme on one what-if scenario, for the dashboard. */
+
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { CrushError } from "../../crush/map/error.ts";
+import { measureBalance } from "./balance.ts";
+import { type Cluster, hasSimpleRule } from "./cluster.ts";
+import { balancePool } from "./crush-scheme.ts";
+import {
+  countMissing,
+  countMoved,
+  countReplicas,
+  emptyMapping,
+  type Mapping,
+  mapRange,
+  pgInputs,
+} from "./mapping.ts";
+import { convertCluster, schemesFor } from "./measure.ts";
+import { catchCrushError, type Placement, type Scheme } from "./scheme.ts";
+import { median } from "./statistics.ts";
+import { idealShares, type WhatIf } from "./what-if.ts";
+
+export interface OsdLoad {
+  readonly osd: number;
+  readonly pgCount: number;
+  /** The PG count relative to the OSD's fair share. */
+  readonly load: number;
+}
+
+/** A scheme's placement after the changes. */
+export interface Outcome {
+  /** The OSDs that have a fair share, fullest first. */
+  readonly loads: readonly OsdLoad[];
+  /** RMS deviation from the fair shares, in PGs. */
+  readonly stddev: number;
+  readonly missingCount: number;
+  /** The number of replicas that the changes move. */
+  readonly movedCount: number;
+}
+
+/** In mappings per second. */
+export interface Speed {
+  readonly scalar: number;
+  readonly simd: number | undefined;
+}
+
+export interface SchemeRow {
+  readonly name: string;
+  readonly description: string;
+  /** The reason that the scheme cannot model the scenario. */
+  readonly unsupported?: string;
+  readonly outcome?: Outcome;
+  readonly speed?: Speed | undefined;
+}
+
+export interface ComparisonUpdate {
+  /** The first update lists all schemes, and later ones add results to rows of the same name. */
+  readonly rows: readonly SchemeRow[];
+  /** From 0 to 1. */
+  readonly progress: number;
+}
+
+type Measurement = () => Omit<SchemeRow, "name" | "description">;
+
+/** Measures the placements first and the speeds last, because the changes hardly affect speed. */
+export function* compareSchemes(whatIf: WhatIf, nowMs: () => number): Generator<ComparisonUpdate> {
+  const schemes = schemesFor(whatIf.before);
+  const [own, ...others] = schemes.map((scheme) => prepareScheme(scheme, whatIf, nowMs));
+  const first = assertDefined(own, "the scheme of the unmodified map");
+  const balanced = {
+    row: {
+      name: `${first.row.name} + upmap`,
+      description: "Kelp's default: the balancer then moves single PGs to even out the load.",
+    },
+    place: () => measureBalancer(whatIf),
+  };
+  const placed = [first, balanced, ...others];
+  const steps = [
+    ...placed.map(({ row, place }) => ({ row, measure: place })),
+    ...[first, ...others].map(({ row, time }) => ({ row, measure: time })),
+  ];
+  yield { rows: placed.map(({ row }) => row), progress: 0 };
+  for (const [index, { row, measure }] of steps.entries()) {
+    yield { rows: [{ ...row, ...measure() }], progress: (index + 1) / steps.length };
+  }
+}
+
+function prepareScheme(scheme: Scheme, whatIf: WhatIf, nowMs: () => number) {
+  const { before, after, pool } = whatIf;
+  let changed: Placement | undefined;
+  const place: Measurement = () => {
+    const unsupported = findUnsupportedFeature(scheme, whatIf);
+    if (unsupported !== undefined) return { unsupported };
+    const converted = catchCrushError(
+      () => [convertCluster(scheme, before), convertCluster(scheme, after)] as const,
+    );
+    if (converted instanceof CrushError) return { unsupported: converted.message };
+    const inputs = pgInputs(pool.pgCount, pool.id);
+    const mapPool = (placement: Placement): Mapping => {
+      const mapping = emptyMapping(pool.pgCount, before.replicas);
+      mapRange(placement, inputs, mapping);
+      return mapping;
+    };
+    const original = scheme.createPlacement(converted[0]);
+    changed = after === before ? original : original.withCluster(converted[1]);
+    const old = mapPool(original);
+    return { outcome: measureOutcome(whatIf, old, after === before ? old : mapPool(changed)) };
+  };
+  const time: Measurement = () => ({ speed: changed && measureSpeed(changed, after, nowMs) });
+  return { row: { name: scheme.name, description: scheme.description }, place, time };
+}
+
+function findUnsupportedFeature(scheme: Scheme, { before, after }: WhatIf): string | undefined {
+  if (scheme.convertMap === undefined && !hasSimpleRule(before)) {
+    return "the rule does more than put each replica into a different failure domain";
+  }
+  const weights = [before, after].flatMap(({ devices, deviceWeights }) =>
+    devices.filter(({ id }) => deviceWeights[id] !== 0).map(({ weight }) => weight),
+  );
+  const isUneven = new Set(weights).size > 1;
+  return scheme.ignoresWeights && isUneven ? "the OSDs have different weights" : undefined;
+}
+
+/** As in a real cluster, the balancer keeps the upmaps from before the changes where it can. */
+function measureBalancer(whatIf: WhatIf): ReturnType<Measurement> {
+  const { before, after, pool } = whatIf;
+  const old = balancePool(before, pool);
+  const changed = after === before ? old : balancePool(after, pool, old?.upmaps);
+  return old === undefined || changed === undefined
+    ? { unsupported: "a pool of this size would not use the rule" }
+    : { outcome: measureOutcome(whatIf, old.mapping, changed.mapping) };
+}
+
+function measureOutcome({ after, pool }: WhatIf, old: Mapping, mapping: Mapping): Outcome {
+  const shares = idealShares(after);
+  const counts = countReplicas(mapping);
+  const loads = [...shares].flatMap(([osd, share]) => {
+    const pgCount = counts.get(osd) ?? 0;
+    return share === 0 ? [] : [{ osd, pgCount, load: pgCount / (share * pool.pgCount) }];
+  });
+  return {
+    loads: loads.sort((left, right) => right.load - left.load),
+    stddev: measureBalance(counts, { shares, pgCount: pool.pgCount, span: 1 }).stddev,
+    missingCount: countMissing(mapping),
+    // Kelp's pools are replicated, so a replica that only changes its position is not copied.
+    movedCount: countMoved(old, mapping, { isPositional: false }),
+  };
+}
+
+const BATCH_SIZE = 512;
+const SAMPLE_COUNT = 5;
+const SAMPLE_MS = 10;
+
+/** Samples for a fixed time: a pool may have too few PGs for a browser's coarse clock. */
+function measureSpeed(placement: Placement, { replicas }: Cluster, nowMs: () => number): Speed {
+  const inputs = pgInputs(BATCH_SIZE, 0);
+  const measureRate = (mapBatch: () => void): number => {
+    const sample = (): number => {
+      const startMs = nowMs();
+      for (let count = BATCH_SIZE; ; count += BATCH_SIZE) {
+        // New inputs for each batch keep the CPU from learning the branches.
+        for (let index = 0; index < BATCH_SIZE; index++) inputs[index] = (inputs[index] ?? 0) + 1;
+        mapBatch();
+        const elapsedMs = nowMs() - startMs;
+        if (elapsedMs >= SAMPLE_MS) return (count * 1000) / elapsedMs;
+      }
+    };
+    return median(Array.from({ length: SAMPLE_COUNT }, sample));
+  };
+  const mapping = emptyMapping(BATCH_SIZE, replicas);
+  const simd = placement.createSimdMapper?.();
+  return {
+    scalar: measureRate(() => mapRange(placement, inputs, mapping)),
+    simd: simd && measureRate(() => simd.mapMany(inputs)),
+  };
+}

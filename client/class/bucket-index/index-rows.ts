@@ -1,0 +1,258 @@
+/** The omap values ("rows") of a bucket index shard. The OSD does not parse headers or ACLs. */
+import {
+  bool,
+  bytes,
+  list,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u16,
+  u32,
+  u53,
+  union,
+} from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import { boundedString } from "../class-method.ts";
+
+/** Data that is not inline is split into stripes (objects in the data pool) of this size. */
+export const STRIPE_BYTES = 4 << 20;
+export const MAX_PARTS = 10_000;
+
+/**
+ * The stripes `<id>.0` to `<id>.<count - 1>`. An ID is never reused. It also names the pool, unless
+ * that is the default data pool (gateway/store/stripes.ts).
+ */
+export const stripes = record({ id: str, count: u32 });
+export type Stripes = TypeOf<typeof stripes>;
+
+export function stripeCount(size: number): number {
+  return Math.ceil(size / STRIPE_BYTES);
+}
+
+/** One element of an object's manifest. `part` is the multipart part number, or 0. */
+const segment = record({ stripes: str, size: u53, part: u16 });
+export type Segment = TypeOf<typeof segment>;
+
+export const objectData = union({
+  inline: { id: 0, body: record({ bytes }) },
+  striped: { id: 1, body: record({ segments: list(segment, { max: MAX_PARTS }) }) },
+});
+export type ObjectData = TypeOf<typeof objectData>;
+
+/** The gateway-supplied fields of a version that appear in listings. */
+export const versionSummary = record({
+  size: u53,
+  /** The ETag, without quotes. */
+  etag: str,
+  /** The owner's user ID. */
+  owner: str,
+  storageClass: str,
+  /** The checksum information that listings show, or empty. */
+  checksum: str,
+});
+export type VersionSummary = TypeOf<typeof versionSummary>;
+
+export const RETENTION_MODES = ["GOVERNANCE", "COMPLIANCE"] as const;
+export const retention = record({ mode: oneOf(...RETENTION_MODES), untilMs: u53 });
+export type Retention = TypeOf<typeof retention>;
+
+/** `hasLegalHold` is undefined if a legal hold was never set. */
+export const objectLock = record({ retention: optional(retention), hasLegalHold: optional(bool) });
+export type ObjectLock = TypeOf<typeof objectLock>;
+
+/** Whether S3 Object Lock protects a version from deletion at this time (invariant G12). */
+export function isLocked(lock: ObjectLock | undefined, nowMs: number): boolean {
+  return lock?.hasLegalHold === true || (lock?.retention?.untilMs ?? 0) > nowMs;
+}
+
+export const MAX_LISTED_TYPE_SIZE = 256;
+
+/** The fields of a version that need the cluster feature `gateway-extensions`. */
+export const versionExtras = record({
+  lock: optional(objectLock),
+  /** Swift's X-Delete-At. */
+  expiresAtMs: optional(u53),
+  /** A copy of the Content-Type header, for Swift listings. */
+  contentType: optional(boundedString(MAX_LISTED_TYPE_SIZE)),
+  /** For the manifest of a Swift static large object: the size and ETag of the whole object. */
+  largeObject: optional(record({ size: u53, etag: str })),
+});
+export type VersionExtras = TypeOf<typeof versionExtras>;
+
+/** Reads and write conditions treat an expired version as missing. Object lock delays expiry. */
+export function isExpired({ extras }: IndexedVersion, nowMs: number): boolean {
+  return (extras?.expiresAtMs ?? Infinity) <= nowMs && !isLocked(extras?.lock, nowMs);
+}
+
+const versionFields = {
+  summary: versionSummary,
+  /** Increases with each version of a key. */
+  sequence: u53,
+  modifiedAtMs: u53,
+  /** Written while versioning was off or suspended. A key has at most one null version. */
+  isNull: bool,
+  isDeleteMarker: bool,
+  isStriped: bool,
+  /** Size of the version's details row. */
+  detailsSize: u32,
+} as const;
+export const indexedVersionV1 = record(versionFields);
+export const indexedVersion = record({ ...versionFields, extras: optional(versionExtras) });
+export type IndexedVersion = TypeOf<typeof indexedVersion>;
+
+export function hasExtras(version: IndexedVersion): boolean {
+  return version.extras !== undefined;
+}
+
+const noncurrentFields = {
+  noncurrentCount: u53,
+  /** Set if the null version is noncurrent. */
+  nullSequence: optional(u53),
+} as const;
+export const keyEntryV1 = record({ version: indexedVersionV1, ...noncurrentFields });
+/** The entry row of a key: its current version and a summary of the noncurrent ones. */
+export const keyEntry = record({ version: indexedVersion, ...noncurrentFields });
+export type KeyEntry = TypeOf<typeof keyEntry>;
+
+/** Object metadata, ACL and tags. The ACL and tags can be replaced later. */
+export const versionDetails = record({ metadata: bytes, acl: bytes, tags: bytes });
+export type VersionDetails = TypeOf<typeof versionDetails>;
+
+/** A delete marker has neither details nor data. */
+export const storedDetails = record({ details: versionDetails, data: objectData });
+export type StoredDetails = TypeOf<typeof storedDetails>;
+export const detailsRow = versioned(1, storedDetails);
+
+export const uploadFields = {
+  owner: str,
+  storageClass: str,
+  /** The details that the completed object will have. */
+  details: versionDetails,
+} as const;
+export const startedUpload = record({ ...uploadFields, createdMs: u53 });
+export type StartedUpload = TypeOf<typeof startedUpload>;
+
+export const newPart = record({
+  size: u53,
+  etag: str,
+  /** Opaque to the OSD. */
+  checksum: bytes,
+  stripes: str,
+});
+const uploadedFields = { part: newPart, modifiedAtMs: u53 } as const;
+export const uploadedPart = record(uploadedFields);
+export type UploadedPart = TypeOf<typeof uploadedPart>;
+/** `isCounted` is false for parts from older releases, which did not count them in the shard. */
+export const storedPart = record({ ...uploadedFields, isCounted: bool });
+export type StoredPart = TypeOf<typeof storedPart>;
+
+/** The record of an uncommitted upload: its number of stripes, and when it was last renewed. */
+export const intent = record({ count: u32, renewedAtMs: u53 });
+
+const deferredFields = {
+  stripes: list(stripes, { max: MAX_PARTS }),
+  queuedAtMs: u53,
+  /** Delete the stripes again an hour later, because their writer may still be running. */
+  needsSecondPass: bool,
+} as const;
+export const deferredDeleteV1 = record(deferredFields);
+/** `bytes` is the size of the stripes, or an upper bound if their upload never finished. */
+export const deferredDelete = record({ ...deferredFields, bytes: u53 });
+
+export const VERSIONING = ["off", "enabled", "suspended"] as const;
+export type IndexVersioning = (typeof VERSIONING)[number];
+
+/** Shard statistics, used for quotas and to decide when to split. */
+export const shardCounts = record({
+  /** Keys with at least one version. */
+  keys: u53,
+  /** Versions other than delete markers. */
+  objects: u53,
+  /** Size of all versions and of the parts of incomplete uploads. */
+  bytes: u53,
+  rows: u53,
+  rowBytes: u53,
+});
+export type ShardCounts = TypeOf<typeof shardCounts>;
+
+export const NO_COUNTS: ShardCounts = { keys: 0, objects: 0, bytes: 0, rows: 0, rowBytes: 0 };
+
+/** The state of a split in progress, kept by its source shard (invariant G3). */
+const shardSplit = record({
+  token: str,
+  /** Keys at or after this position move to the shard `target`. */
+  at: bytes,
+  target: str,
+  /** Whether writes to the moving keys are rejected. */
+  isFrozen: bool,
+  /** When the split began, or when it was frozen. */
+  phaseStartedAtMs: u53,
+  /** Length of the change log. */
+  changes: u32,
+});
+
+/** Stored in an xattr. It is the only authority on which keys the shard owns (invariant G3). */
+export const shardHeader = record({
+  /** Bucket ID. */
+  bucket: str,
+  /** Generation of the bucket settings that `versioning` and `state` reflect (invariant G1). */
+  generation: u32,
+  versioning: oneOf(...VERSIONING),
+  /**
+   * `filling`: the target of an unfinished split. `closing`: the bucket is being deleted.
+   * `detached`: a repair is merging this shard into the others.
+   */
+  state: oneOf("open", "filling", "closing", "detached"),
+  /** Token of the split that is filling this shard. */
+  token: str,
+  from: bytes,
+  /** The shard owns the positions in [from, to). Undefined for the last shard. */
+  to: optional(bytes),
+  /** ID of the shard that starts at `to`. */
+  next: optional(str),
+  /** The last sequence number assigned to a version, an event or a deferred delete. */
+  sequence: u53,
+  counts: shardCounts,
+  split: optional(shardSplit),
+});
+export type ShardHeader = TypeOf<typeof shardHeader>;
+
+export const MAX_PAGE_ITEMS = 1_000;
+export const MAX_ID_SIZE = 64;
+
+export const id = boundedString(MAX_ID_SIZE);
+export const position = bytes;
+
+export const webhookRef = record({ id, name: id });
+export type WebhookRef = TypeOf<typeof webhookRef>;
+
+/** The gateway-supplied fields of a bucket notification. Unknown request details are empty. */
+export const newEvent = record({
+  webhook: webhookRef,
+  /** The ID of the rule that matched. */
+  rule: str,
+  /** An S3 event type, such as "ObjectCreated:Put". */
+  type: str,
+  /** The event names its bucket, because it can outlive the bucket record. */
+  tenant: str,
+  bucketName: str,
+  owner: str,
+  principal: str,
+  sourceAddress: str,
+  requestId: str,
+});
+export type NewEvent = TypeOf<typeof newEvent>;
+
+export const storedEvent = record({
+  event: newEvent,
+  /** Increases with each event of a key. */
+  sequence: u53,
+  timeMs: u53,
+  size: u53,
+  etag: str,
+  /** Undefined if versioning is off. */
+  version: optional(record({ sequence: u53, isNull: bool })),
+});
+export type StoredEvent = TypeOf<typeof storedEvent>;

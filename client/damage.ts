@@ -1,0 +1,126 @@
+/** The interface between `kelp check` and the checkers of buckets, volumes and file systems. */
+
+import { type ClusterError, isClusterError } from "../cluster/base/error.ts";
+import type { PoolId } from "../cluster/base/ids.ts";
+import type { OmapEntry } from "../cluster/message/osd-op.ts";
+import type { ClusterClient, ListOptions, ObjectAddress } from "./cluster-client.ts";
+import type { ListCursor } from "./list-page.ts";
+
+/** A unit that is checked, repaired and reported to `kelp health` as a whole. */
+export interface Subject {
+  readonly kind: "bucket" | "volume" | "file-system" | "catalog" | "key-store";
+  readonly name: string;
+}
+
+/** The part of a subject that a finding concerns, as its users address it. */
+export type Location =
+  | { readonly type: "all" }
+  | { readonly type: "key"; readonly key: string; readonly versionId?: string }
+  /** S3 keys whose names are unknown. `until` is exclusive, and absent at the end of the bucket. */
+  | { readonly type: "key-range"; readonly from: string; readonly until?: string }
+  | {
+      readonly type: "byte-range";
+      readonly offset: number;
+      readonly length: number;
+      readonly snapshot?: string;
+    }
+  | { readonly type: "path"; readonly path: string };
+
+export interface Finding {
+  readonly subject: Subject;
+  readonly location: Location;
+  /**
+   * - `damaged`: an active PG reports the data as missing, or as corrupt on every replica.
+   * - `unavailable`: a PG did not respond, so nothing is known. A repair never acts on this.
+   * - `dependent`: the data is stored in the PG that `CheckContext.isSelected` selects.
+   */
+  readonly state: "damaged" | "unavailable" | "dependent";
+  /** For example "index shard 3 is missing". */
+  readonly message: string;
+  /** What a repair would do, for example "reset the journal". Absent if it would do nothing. */
+  readonly repair?: string;
+  /** The object is corrupt on every replica, and can be rebuilt once the operator has deleted it. */
+  readonly isRepairBlocked?: true;
+}
+
+/** A finding that has no subject and location yet. */
+export type Problem = Omit<Finding, "subject" | "location">;
+
+/** The contents of a catalog or of the key store. */
+export interface ObjectBackup {
+  readonly rows: readonly OmapEntry[];
+}
+
+export interface CheckContext {
+  /**
+   * Rejects with UNAVAILABLE if a PG does not respond, or if a down OSD may have the object. Any
+   * operation on an object that is corrupt on every replica fails with UNFOUND.
+   */
+  readonly client: Pick<ClusterClient, "operate" | "waitForEpoch"> & {
+    /** Corrupt and unfound objects are listed with size 0. */
+    readonly list: (
+      pool: PoolId,
+      options?: ListOptions & { readonly skipsUnavailable?: boolean },
+    ) => ReturnType<ClusterClient["list"]>;
+  };
+  /** Whether the name belongs to a PG that was declared lost and has not been repaired since. */
+  readonly isLost: (pool: PoolId, object: string) => boolean;
+  /** Like `isLost`, but includes the earlier losses since the last check that found no damage. */
+  readonly wasLost: (pool: PoolId, object: string) => boolean;
+  readonly readBackup: (address: ObjectAddress) => Promise<ObjectBackup | undefined>;
+  /**
+   * Set by `kelp check --pg`. The checker then also reports what depends on the selected objects,
+   * without waiting for their PG.
+   */
+  readonly isSelected?: ((pool: PoolId, object: string) => boolean) | undefined;
+  /** Receives each finding at once, so that a checker does not have to retain it. */
+  readonly report: (finding: Finding) => void;
+  /** Called with the number of items examined since the previous call. */
+  readonly onProgress: (count: number) => void;
+  /** Makes the call reject with the signal's reason. */
+  readonly signal: AbortSignal;
+}
+
+export interface Checker {
+  /** Yields the catalog or key store first, then the subjects that can be listed. */
+  listSubjects(context: CheckContext): AsyncIterable<Subject>;
+  /** Changes nothing, and is safe while clients write. */
+  check(subject: Subject, context: CheckContext): Promise<void>;
+  /**
+   * Fences the subject's owner, confirms the damage again and salvages what survived. Rejects if
+   * anything that it needs is unavailable. It can be repeated after an interruption.
+   */
+  repair(subject: Subject, context: CheckContext): Promise<void>;
+}
+
+/** Called by a daemon that finds a required object missing. Raises a health check. */
+export type ReportDamage = (subject: Subject, message: string) => void;
+
+export function isUnavailable(error: unknown): error is ClusterError & { code: "UNAVAILABLE" } {
+  return isClusterError(error, "UNAVAILABLE");
+}
+
+export function formatSubject({ kind, name }: Subject): string {
+  if (kind === "key-store") return "key store";
+  if (kind === "catalog") return `catalog of ${name.replace("-", " ")}`;
+  return `${kind.replace("-", " ")} ${name}`;
+}
+
+/** Yields the objects of a pool whose names `parseName` recognizes, and reports the progress. */
+export async function* listParsedObjects<Parsed extends object>(
+  { client, onProgress, signal }: CheckContext,
+  pool: PoolId,
+  parseName: (name: string) => Parsed | undefined,
+): AsyncGenerator<Parsed & { readonly size: number }> {
+  let cursor: ListCursor | undefined;
+  do {
+    signal.throwIfAborted();
+    const page = await client.list(pool, cursor && { cursor });
+    for (const { name, size } of page.objects) {
+      const parsed = parseName(name);
+      if (parsed !== undefined) yield { size, ...parsed };
+    }
+    onProgress(page.objects.length);
+    cursor = page.cursor;
+  } while (cursor !== undefined);
+}

@@ -1,0 +1,96 @@
+/** Creates and tags the pools that volumes and file systems use. */
+import type { PoolId } from "../cluster/base/ids.ts";
+import type { ControllerClient } from "../cluster/coordination/controller-client.ts";
+import { nextEpoch } from "../cluster/map/incremental.ts";
+import type { OsdMap } from "../cluster/map/osd-map.ts";
+import type { Command } from "../cluster/message/command.ts";
+import type { ClusterClient } from "./cluster-client.ts";
+import { createCatalog } from "./record-catalog.ts";
+import { createChecks, type Service } from "./service.ts";
+
+const COMMAND_TIMEOUT_MS = 15_000;
+
+export interface PoolAccess {
+  readonly client: Pick<ClusterClient, "ready" | "operate" | "waitForEpoch">;
+  readonly controller: Pick<ControllerClient, "request">;
+  /** Recorded in the map history. */
+  readonly author: string;
+  /** Returns a unique request ID. */
+  readonly newId: () => string;
+}
+
+export function findPool(
+  service: Service,
+  map: OsdMap | undefined,
+  name = service.poolName,
+): PoolId | undefined {
+  for (const [id, pool] of map?.poolSettings ?? [])
+    if (pool.name === name && pool.application === service.application) return id;
+  return undefined;
+}
+
+/**
+ * Creates the catalog and its pool if necessary, and returns the ID of the data pool `name`. A
+ * separate data pool must exist already, and is tagged if it has no application yet.
+ */
+export async function ensurePools(
+  service: Service,
+  access: PoolAccess,
+  name = service.poolName,
+): Promise<PoolId> {
+  const map = await access.client.ready();
+  if (!map.features.has(service.feature))
+    throw service.createError(
+      "BUSY",
+      `the ${service.feature} feature is not enabled; run kelp versions to see why`,
+    );
+  if (name !== service.poolName) {
+    checkPool(service, map, name);
+    await preparePool(service, access, service.poolName);
+  }
+  return await preparePool(service, access, name);
+}
+
+async function preparePool(service: Service, access: PoolAccess, name: string): Promise<PoolId> {
+  const { client, controller, author, newId } = access;
+  for (;;) {
+    const map = await client.ready();
+    const id = findPool(service, map, name);
+    if (id !== undefined) return id;
+    const untagged = checkPool(service, map, name);
+    if (untagged !== undefined && name === service.poolName)
+      createChecks(service).checkResult(await createCatalog(client, untagged));
+    // On creation, `confirm` allows a pool size of 1 if that is the configured default. Without it,
+    // the controller refuses to replace a tag that this map does not show yet.
+    const command: Command =
+      untagged === undefined
+        ? { type: "poolCreate", name, application: "", confirm: true }
+        : { type: "poolSet", name, application: service.application, confirm: false };
+    const request = { type: "command", requestId: newId(), author, command } as const;
+    const response = await controller.request(request, { timeoutMs: COMMAND_TIMEOUT_MS });
+    if (response.type === "commandDone") await client.waitForEpoch(response.epoch);
+    else if (response.type === "rejected" && response.code === "EXISTS")
+      await client.waitForEpoch(nextEpoch(map));
+    else {
+      const reason =
+        response.type === "rejected" ? response.message : `unexpected ${response.type} response`;
+      throw service.createError("INVALID", `cannot set up pool ${name}: ${reason}`);
+    }
+  }
+}
+
+/** Returns the pool's ID, if it exists. Throws if the service cannot use it. */
+function checkPool(service: Service, { poolSettings }: OsdMap, name: string): PoolId | undefined {
+  const [id, pool] = [...poolSettings].find(([, each]) => each.name === name) ?? [];
+  if (pool === undefined) {
+    if (name === service.poolName) return undefined;
+    throw service.createError("NOT_FOUND", `pool ${name} does not exist; create it first`);
+  }
+  if (pool.application === "" || pool.application === service.application) return id;
+  const advice =
+    name === service.poolName ? `${service.noun}s need that name` : "choose another pool";
+  throw service.createError(
+    "INVALID",
+    `pool ${name} is used by application ${pool.application}; ${advice}`,
+  );
+}

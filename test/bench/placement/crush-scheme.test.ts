@@ -1,0 +1,100 @@
+import { describe, expect, test } from "vitest";
+import { createCluster } from "../../../bench/placement/cluster.ts";
+import { balancePool, crushSchemes, withAlgorithm } from "../../../bench/placement/crush-scheme.ts";
+import {
+  countMoved,
+  countReplicas,
+  emptyMapping,
+  mapRange,
+  pgInputs,
+} from "../../../bench/placement/mapping.ts";
+import { RULE_ID } from "../../../bench/placement/topology.ts";
+import { CrushError } from "../../../crush/map/error.ts";
+import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
+import { ALGORITHM, type Algorithm, type CrushMap } from "../../../crush/map/types.ts";
+import { findProblem } from "../../../crush/map/validate.ts";
+import { doRule } from "../../../crush/mapper/rule.ts";
+import { generateCluster, generateMap } from "./topology-fixture.ts";
+
+const TOPOLOGY = { racks: 3, hosts: 3, osds: 3, weights: "uneven", seed: 2 } as const;
+const MAP = generateMap(TOPOLOGY);
+const ALGORITHMS = Object.keys(ALGORITHM) as Algorithm[];
+
+function itemsOf({ buckets }: CrushMap): unknown[] {
+  return buckets.map((bucket) => bucket && [bucket.id, bucket.type, bucket.items]);
+}
+
+function weightsOf({ buckets }: CrushMap): unknown[] {
+  return buckets.map((bucket) => bucket && itemWeightsOf(bucket));
+}
+
+describe.each(ALGORITHMS)("a map of %s buckets", (alg) => {
+  test("keeps the hierarchy", () => {
+    const map = withAlgorithm(MAP, alg);
+    expect(findProblem(map)).toBeUndefined();
+    expect(itemsOf(map)).toEqual(itemsOf(MAP));
+    expect(map.buckets.every((bucket) => bucket === undefined || bucket.alg === alg)).toBe(true);
+    if (alg !== "uniform") expect(weightsOf(map)).toEqual(weightsOf(MAP));
+  });
+
+  test("maps like the scheme of that name", () => {
+    const cluster = createCluster(MAP, { ruleId: RULE_ID, replicas: 3 });
+    const scheme = crushSchemes(MAP).find(({ name }) => name === alg);
+    const map = scheme?.convertMap?.(MAP) ?? MAP;
+    const placement = scheme?.createPlacement({ ...cluster, map });
+    const { deviceWeights } = cluster;
+    const row = new Int32Array(3);
+    for (let x = 0; x < 50; x++) {
+      const found = [...row.subarray(0, placement?.mapInto(x, row, 0))];
+      expect(found).toEqual(doRule(withAlgorithm(MAP, alg), RULE_ID, x, 3, deviceWeights));
+    }
+  });
+});
+
+test("adds the unmodified map as a scheme unless it is plain straw2", () => {
+  const names = (map: CrushMap): string[] => crushSchemes(map).map(({ name }) => name);
+  expect(names(MAP)).toEqual(["straw2", "straw", "tree", "list", "uniform"]);
+  expect(names(withAlgorithm(MAP, "list"))).toEqual(["map", ...names(MAP)]);
+  const chooseArgs = new Map([[-1, new Map([[-1, { weightSets: [], ids: [] }]])]]);
+  expect(names({ ...MAP, chooseArgs })).toEqual(["map", ...names(MAP)]);
+});
+
+test("a tree bucket cannot hold more than 64 items", () => {
+  const wide = generateMap({ ...TOPOLOGY, hosts: 65 });
+  const tree = crushSchemes(wide).find(({ name }) => name === "tree");
+  expect(() => tree?.convertMap?.(wide)).toThrow(CrushError);
+});
+
+const CLUSTER = generateCluster({ hosts: 3 }, 3);
+const POOL = { id: 7, pgCount: 400 };
+
+describe("the balancer", () => {
+  test("starts from the scheme's mapping and reports the replicas it moves", () => {
+    const [straw2] = crushSchemes(CLUSTER.map);
+    const before = emptyMapping(POOL.pgCount, 3);
+    const placement = straw2?.createPlacement(CLUSTER);
+    expect(placement).toBeDefined();
+    if (placement !== undefined) mapRange(placement, pgInputs(POOL.pgCount, POOL.id), before);
+    const after = balancePool(CLUSTER, POOL);
+    expect(after?.movedCount).toBeGreaterThan(0);
+    expect(after && countMoved(before, after.mapping, { isPositional: false })).toBe(
+      after?.movedCount,
+    );
+  });
+
+  test("evens out the distribution and respects the failure domain", () => {
+    const devices = balancePool(CLUSTER, POOL)?.mapping.devices ?? new Int32Array();
+    const counts = [...countReplicas({ devices, replicas: 3 }).values()];
+    expect(counts).toEqual(Array(12).fill(100));
+    const hostOf = new Map(CLUSTER.devices.map(({ id, domain }) => [id, domain]));
+    for (let pg = 0; pg < POOL.pgCount; pg++) {
+      const hosts = [...devices.subarray(3 * pg, 3 * pg + 3)].map((id) => hostOf.get(id));
+      expect(new Set(hosts).size).toBe(3);
+    }
+  });
+
+  test("skips a rule that the pool would not select", () => {
+    expect(balancePool({ ...CLUSTER, replicas: 11 }, POOL)).toBeUndefined();
+    expect(balancePool({ ...CLUSTER, ruleId: 5 }, POOL)).toBeUndefined();
+  });
+});
