@@ -1,18 +1,11 @@
 /** Admin API routes for the master keys of server-side encryption. None returns key material. */
 import { Type } from "typebox";
 import { masterKeyChange, masterKeyView, newMasterKey } from "../view/schemas.ts";
-import { ApiError } from "./errors.ts";
 import type { RouteContext } from "./routing.ts";
 
 const params = Type.Object({ key: newMasterKey.properties.name });
 
 export function addKmsRoutes({ app, context, audit }: RouteContext): void {
-  const openForChange = async () => {
-    const { client, keys } = await context.openStorage();
-    if ((await client.ready()).features.has("gateway-extensions")) return keys;
-    const message = "Master keys need the cluster feature gateway-extensions. Run kelp versions.";
-    throw new ApiError(409, "FEATURE_DISABLED", message);
-  };
   app.get(
     "/v1/kms/keys",
     { schema: { summary: "List master keys", response: { 200: Type.Array(masterKeyView) } } },
@@ -28,7 +21,7 @@ export function addKmsRoutes({ app, context, audit }: RouteContext): void {
       },
     },
     async (request, reply) => {
-      const key = await (await openForChange()).create(request.body.name);
+      const key = await (await context.openStorage()).keys.create(request.body.name);
       await audit(request, `created master key ${key.name}`);
       reply.status(201);
       return key;
@@ -46,7 +39,7 @@ export function addKmsRoutes({ app, context, audit }: RouteContext): void {
       },
     },
     async (request) => {
-      const key = await (await openForChange()).setEnabled(
+      const key = await (await context.openStorage()).keys.setEnabled(
         request.params.key,
         request.body.isEnabled,
       );
@@ -58,7 +51,7 @@ export function addKmsRoutes({ app, context, audit }: RouteContext): void {
     "/v1/kms/keys/:key/versions",
     { schema: { summary: "Rotate a master key", params, response } },
     async (request) => {
-      const key = await (await openForChange()).rotate(request.params.key);
+      const key = await (await context.openStorage()).keys.rotate(request.params.key);
       await audit(request, `rotated master key ${key.name}`);
       return key;
     },

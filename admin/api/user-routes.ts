@@ -2,7 +2,6 @@
 import { randomBytes } from "node:crypto";
 import type { FastifyRequest } from "fastify";
 import { Type } from "typebox";
-import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
 import {
   createKeyPair,
@@ -26,8 +25,6 @@ import {
   userChange,
   userView,
 } from "../view/schemas.ts";
-import type { AdminContext } from "./context.ts";
-import { ApiError } from "./errors.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 
 const params = Type.Object({ user: Type.String({ description: "User name or ID." }) });
@@ -57,7 +54,7 @@ export function addUserRoutes(routes: RouteContext): void {
     async (request, reply) => {
       const { body } = request;
       const key = createKey(body);
-      const policy = await checkPolicy(context, body.policy, MAX_USER_POLICY_BYTES);
+      const policy = checkPolicy(body.policy, MAX_USER_POLICY_BYTES);
       const created = newUser({ ...body, policy, createdMs: key.createdMs, keys: [key] });
       const user = await store.create(created, { reuseId: body.reuseId === true });
       await audit(request, `created ${user.isAdmin ? "admin " : ""}user ${user.name}`);
@@ -121,7 +118,7 @@ function addKeyAndUsageRoutes({ app, context, audit }: RouteContext): void {
       },
     },
     async (request, reply) => {
-      const policy = await checkPolicy(context, request.body.policy, MAX_KEY_POLICY_BYTES);
+      const policy = checkPolicy(request.body.policy, MAX_KEY_POLICY_BYTES);
       const key = { ...createKey(request.body), policy };
       const add = (current: User) => ({ ...current, keys: [...current.keys, key] });
       const { name } = await store.update(request.params.user, add);
@@ -152,7 +149,7 @@ function addPolicyRoutes({ app, context, audit }: RouteContext): void {
   ): Promise<UserView> => {
     const { accessKey } = request.params;
     const maxBytes = accessKey === undefined ? MAX_USER_POLICY_BYTES : MAX_KEY_POLICY_BYTES;
-    const policy = await checkPolicy(context, text, maxBytes);
+    const policy = checkPolicy(text, maxBytes);
     const user = await context.userStore.update(
       request.params.user,
       (current) => withPolicy(current, accessKey, policy) ?? throwNoSuchKey(current, accessKey),
@@ -179,17 +176,9 @@ function addPolicyRoutes({ app, context, audit }: RouteContext): void {
   }
 }
 
-/** Returns the text to store. An older gateway cannot read a user record that has a policy. */
-async function checkPolicy(
-  { zookeeper }: AdminContext,
-  text: string | undefined,
-  maxBytes: number,
-): Promise<string | undefined> {
-  if (text === undefined) return undefined;
-  const policy = compactIdentityPolicy(text, maxBytes);
-  if ((await readLatestMap(zookeeper)).features.has("gateway-extensions")) return policy;
-  const message = "Policies need the cluster feature gateway-extensions. Run kelp versions.";
-  throw new ApiError(409, "FEATURE_DISABLED", message);
+/** Returns the text to store. */
+function checkPolicy(text: string | undefined, maxBytes: number): string | undefined {
+  return text === undefined ? undefined : compactIdentityPolicy(text, maxBytes);
 }
 
 function throwNoSuchKey({ name }: User, accessKey: string | undefined): never {

@@ -2,9 +2,7 @@
  * Reads the cluster map directly from the coordinator, for commands that do not need a controller.
  */
 import type { Command } from "commander";
-import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
-import type { Feature } from "../../cluster/map/features.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { OutputFlags } from "../output/output.ts";
 import {
@@ -28,11 +26,4 @@ export async function withMap<T>(
     flags,
     async (session) => await body(await readLatestMap(session.client), session),
   );
-}
-
-/** Call before sending a command that a controller without the feature could not decode. */
-export function requireFeature({ features }: OsdMap, feature: Feature): void {
-  if (features.has(feature)) return;
-  const problem = `the ${feature} feature is not enabled`;
-  throw errorWithHint("REJECTED", problem, "Run kelp versions to see why.");
 }

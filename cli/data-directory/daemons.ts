@@ -111,9 +111,7 @@ export function serverDaemon(kind: ServerKind, layout: Layout, directory: string
   const name = serverName(kind);
   const args = [kind, "run", "--listen", addressOf(layout, name), ...metricsArgs(name, layout)];
   if (kind === "nbd" && usesNbdTls(layout)) args.push("--tls");
-  // The server has no credential until the cluster has enabled the feature for its role.
-  const tls = layout.tls && existsSync(credentialPath(directory, name));
-  args.push(...connectionArgs(name, { ...layout, tls }, directory));
+  args.push(...connectionArgs(name, layout, directory));
   return { name, layer: LAYER.gateway, args };
 }
 

@@ -110,11 +110,7 @@ export class LocalCluster {
     const waitUntilReady = ({ name }: Daemon) => supervisor.waitUntilReady(name);
     const servers = enabledServers(layout);
     for (const kind of servers) {
-      if (layout.tls) {
-        // The credential depends on the map's features, and the map exists once OSDs have joined.
-        await Promise.all(daemons.filter(({ layer }) => layer === LAYER.osd).map(waitUntilReady));
-        await credentials.ensureServer(kind, layout);
-      }
+      if (layout.tls) await credentials.ensure(serverName(kind), layout);
       const server = serverDaemon(kind, layout, directory);
       supervisor.run(server);
       daemons.push(server);

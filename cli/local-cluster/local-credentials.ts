@@ -14,9 +14,7 @@ import {
   readCredential,
   SHARED_ROLES,
 } from "../../cluster/coordination/credential-store.ts";
-import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
-import { ROLE_FEATURES } from "../../cluster/map/features.ts";
 import { writeOutputFile } from "../args/output-file.ts";
 import { withDirectoryErrors } from "../data-directory/data-directory.ts";
 import {
@@ -26,7 +24,6 @@ import {
   gatewayIds,
   hostAddressOf,
   type Layout,
-  type ServerKind,
   serverName,
   tlsDirectory,
 } from "../data-directory/layout.ts";
@@ -60,12 +57,6 @@ export class LocalCredentials {
     const { certificate } = await this.#session.keyring.authority();
     await writeOutputFile(caPath(this.#directory), [utf8(certificate.toString())]);
     for (const name of needed) await this.ensure(name, layout);
-  }
-
-  /** Does nothing while a rollback to a build without the server's role is still possible. */
-  async ensureServer(kind: ServerKind, layout: Layout): Promise<void> {
-    const { features } = await readLatestMap(this.#session.client);
-    if (features.has(ROLE_FEATURES[kind])) await this.ensure(serverName(kind), layout);
   }
 
   /** Issues a credential for a daemon, such as "osd.3", unless its file holds a current one. */

@@ -20,9 +20,6 @@ export type Feature = (typeof FEATURES)[number];
 
 export const ALL_FEATURES: ReadonlySet<Feature> = new Set(FEATURES);
 
-/** The features that must be enabled before a credential can have one of these roles. */
-export const ROLE_FEATURES = { nbd: "block-volumes", nfs: "file-systems" } as const;
-
 const FEATURE_NAME = /^[a-z0-9-]{1,32}$/;
 
 export function isFeature(name: string): name is Feature {

@@ -25,7 +25,6 @@ import {
 } from "../../../cluster/coordination/credential-store.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { renameDurably } from "../../../cluster/kv/durable-file.ts";
-import { ROLE_FEATURES } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
@@ -33,7 +32,7 @@ import { subcommand } from "../../args/subcommand.ts";
 import { userName } from "../../connect/controller.ts";
 import { type ClusterSession, resolveKeyFile, withCluster } from "../../connect/coordinator.ts";
 import { openKeyring } from "../../connect/keyring.ts";
-import { addQueryOptions, type MapFlags, requireFeature } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { formatFields, formatTable } from "../../output/table.ts";
 
@@ -157,7 +156,6 @@ async function getOrCreate(
   await withCluster(flags, async (session) => {
     await requireReplaceable(name, out, session);
     const map = await readLatestMap(session.client);
-    requireRoleFeature(map, role);
     const shared = await new CredentialStore(session).getOrCreate(name, role, hosts);
     if (shared === undefined) {
       const problem = `credential "${name}" exists and is not a shared ${role} credential`;
@@ -205,7 +203,6 @@ async function create(name: string, flags: CreateFlags): Promise<void> {
   await withCluster(flags, async (session) => {
     const store = new CredentialStore(session);
     const map = await readLatestMap(session.client);
-    requireRoleFeature(map, role);
     const pools = [...new Set(poolNames)].map((poolName) => findPool(map, poolName));
     if ((await readCredential(session.client, name)) !== undefined) {
       throw rejection(`credential "${name}" already exists`, "Replace it with kelp auth rotate.");
@@ -309,11 +306,6 @@ export async function audit(session: ClusterSession, text: string): Promise<void
   await withControllerClient(session, (controller) =>
     controller.request({ type: "audit", author, text }, { timeoutMs: AUDIT_TIMEOUT_MS }),
   ).catch(() => process.stderr.write("kelp: cannot record the change in the cluster log\n"));
-}
-
-/** An older build cannot decode the record of a credential with a newer role (invariant C12). */
-function requireRoleFeature(map: OsdMap, role: Role): void {
-  if (role === "nbd" || role === "nfs") requireFeature(map, ROLE_FEATURES[role]);
 }
 
 async function requireRoomForAdmin(store: CredentialStore): Promise<void> {

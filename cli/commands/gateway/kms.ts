@@ -10,7 +10,6 @@ import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { requireFeature } from "../../connect/latest-map.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
 import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
@@ -56,7 +55,6 @@ type Change = (store: KeyStore, key: string) => Promise<KeySummary>;
 
 function withKeyStore(flags: OsdFlags, body: (store: KeyStore) => Promise<void>): Promise<void> {
   return withOsds(flags, async ({ zookeeper, keyring, client, map, timeoutMs }) => {
-    requireFeature(map, "gateway-extensions");
     const pools = await readRecordedPools(zookeeper);
     if (pools === undefined || !map.pools.has(pools.index)) {
       const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";

@@ -20,7 +20,7 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags, requireFeature } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
@@ -66,7 +66,6 @@ function setClass(name: string, pool: string, flags: ControllerFlags): Promise<v
   return withController(flags, async (controller) => {
     const { client } = controller.session;
     const map = await readLatestMap(client);
-    requireFeature(map, "gateway-extensions");
     const [id, settings] = [...map.poolSettings].find(([, each]) => each.name === pool) ?? [];
     if (settings === undefined) {
       const hint = "Create it first with kelp pool create.";

@@ -4,7 +4,6 @@ import { readFileSync } from "node:fs";
 import type { Command } from "commander";
 import { formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { compactIdentityPolicy } from "../../../gateway/s3/access/identity-policy.ts";
 import { S3Error } from "../../../gateway/s3/s3-error.ts";
 import {
@@ -30,7 +29,7 @@ import {
   subcommand,
 } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags, requireFeature } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import {
   type Cell,
@@ -140,14 +139,11 @@ function orDash(text: string): string {
  * must exist, if any; it is used for suggestions. `flags.policy` is set if `body` stores a policy.
  */
 async function withUsers(
-  flags: MapFlags & { readonly policy?: string },
+  flags: MapFlags,
   name: string | undefined,
   body: (users: UserStore) => Promise<void>,
 ): Promise<void> {
   await withCluster(flags, async ({ client, keyring }) => {
-    // An older gateway cannot read a user record that has a policy.
-    if (flags.policy !== undefined)
-      requireFeature(await readLatestMap(client), "gateway-extensions");
     try {
       await body(new UserStore({ client, seal: new UserSeal(keyring), randomBytes }));
     } catch (error) {

@@ -9,7 +9,6 @@ import {
   usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
-import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { withRequestTimeout } from "../../../gateway/store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
@@ -30,7 +29,7 @@ import {
   subcommand,
 } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags, requireFeature } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { withClusterClient } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
 import {
@@ -163,7 +162,6 @@ async function unknownWebhook(store: WebhookStore, name: string): Promise<Operat
 
 function withWebhooks(flags: MapFlags, body: (store: WebhookStore) => Promise<void>) {
   return withCluster(flags, async (session) => {
-    requireFeature(await readLatestMap(session.client), "gateway-extensions");
     const secret = deriveGatewaySecret(session.keyring, "webhooks");
     const pools = await readRecordedPools(session.client);
     if (pools === undefined) {

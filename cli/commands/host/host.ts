@@ -11,7 +11,6 @@ import {
   executeOrPreview,
   withController,
 } from "../../connect/controller.ts";
-import { requireFeature } from "../../connect/latest-map.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { drainHost, previewDrain } from "./host-drain.ts";
@@ -78,7 +77,6 @@ const drain: HostAction<ControllerFlags & { readonly cancel?: true }> = async (
 
 /** The controller checks the OSDs, atomically with the change. */
 const enterMaintenance: HostAction<ControllerFlags> = async (controller, { map, host }, flags) => {
-  requireFeature(map, "host-maintenance");
   if (flags.force !== true && !map.maintenance.has(host.name)) {
     const risk = await whyMonitorsCannotStop(controller.session, map, host);
     if (risk !== undefined) {
@@ -89,7 +87,6 @@ const enterMaintenance: HostAction<ControllerFlags> = async (controller, { map, 
   await executeOrPreview(controller, flags, { type: "maintenanceEnter", host: host.name });
 };
 
-const exitMaintenance: HostAction<ControllerFlags> = async (controller, { map, host }, flags) => {
-  requireFeature(map, "host-maintenance");
+const exitMaintenance: HostAction<ControllerFlags> = async (controller, { host }, flags) => {
   await executeOrPreview(controller, flags, { type: "maintenanceExit", host: host.name });
 };

@@ -2,7 +2,6 @@
 import type { Command } from "commander";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { parseBoolean, parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
@@ -16,12 +15,7 @@ import {
   runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import {
-  addQueryOptions,
-  type MapFlags,
-  requireFeature,
-  withMap,
-} from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
@@ -244,7 +238,6 @@ function registerSettings(pool: Command): void {
         }
         if ("scaling" in change) {
           return withController(flags, async (controller) => {
-            requireFeature(await readLatestMap(controller.session.client), "pg-split");
             await executeOrPreview(controller, flags, {
               type: "poolScale",
               ...change.scaling,

@@ -71,14 +71,6 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     killedBy: { test: PERMISSIONS, title: "is allowed for" },
   },
   {
-    name: "auth/nbd-role-before-its-feature",
-    invariant: "No credential is recorded that an older build in the cluster could not decode.",
-    file: "cli/commands/auth/auth.ts",
-    find: 'if (role === "nbd" || role === "nfs") requireFeature',
-    replace: 'if (role === "nfs") requireFeature',
-    killedBy: { test: "test/cli/commands/cluster/cluster.test.ts", title: "for the nbd role" },
-  },
-  {
     name: "auth/users-readable-by-all",
     invariant: "An OSD's credential cannot read S3 users.",
     file: "cluster/coordination/identity.ts",

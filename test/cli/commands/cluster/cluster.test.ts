@@ -23,28 +23,6 @@ const cluster = (name: string, ...args: string[]): Promise<Outcome> =>
     ...args,
   ]);
 
-test.each(["create", "get-or-create"])(
-  "kelp auth %s needs a feature for the nbd role",
-  async (verb) => {
-    // No controller runs, so the map has no features yet.
-    await cluster("init");
-    const out = join(directory, "nbd.pem");
-    const location = ["--coordinator", coordinator.address, "--key-file", keyFile];
-    const { err } = await runInProcess([
-      "auth",
-      verb,
-      "a",
-      "--role",
-      "nbd",
-      "--out",
-      out,
-      ...location,
-    ]);
-    expect(err).toContain("the block-volumes feature is not enabled");
-    expect([existsSync(out), coordinator.server.nodes.has("/kelp/auth")]).toEqual([false, false]);
-  },
-);
-
 describe("kelp cluster init", () => {
   test("creates the key and the cluster and prints the next steps", async () => {
     const { out, err, exitCode } = await cluster("init");
