@@ -8,6 +8,7 @@
 import { assertDefined } from "../cluster/base/assert.ts";
 import { successorOf, utf8 } from "../cluster/base/bytes.ts";
 import type { PoolId } from "../cluster/base/ids.ts";
+import { OperationError } from "../cluster/base/operation-error.ts";
 import type { ObjectStep } from "../cluster/message/osd-op.ts";
 import { type Codec, decode, encode, tryDecode } from "../cluster/wire/codec.ts";
 import { ALLOW_WHEN_FULL } from "./class/space.ts";
@@ -61,7 +62,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   constructor(service: Service, codec: Codec<Entry>, access: CatalogAccess) {
     this.subject = { kind: "catalog", name: `${service.noun.replace(" ", "-")}s` };
     this.#service = service;
-    this.#checks = createChecks(service);
+    this.#checks = createChecks();
     this.#codec = codec;
     this.#access = access;
   }
@@ -193,16 +194,13 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     }));
     const result = await restoreObject((steps) => this.#send(steps), rows);
     if (this.#checks.checkResult(result, "MISMATCH")) return;
-    throw this.#service.createError("EXISTS", `the ${this.#service.noun} catalog already exists`);
+    throw new OperationError("EXISTS", `the ${this.#service.noun} catalog already exists`);
   }
 
   requirePool(): PoolId {
     const pool = this.#access.findPool();
     if (pool !== undefined) return pool;
-    throw this.#service.createError(
-      "NOT_FOUND",
-      `the pool for ${this.#service.noun}s does not exist`,
-    );
+    throw new OperationError("NOT_FOUND", `the pool for ${this.#service.noun}s does not exist`);
   }
 
   #send(steps: readonly ObjectStep[]): Promise<OperationResult> {
@@ -212,10 +210,10 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   async #operate(steps: readonly ObjectStep[]): Promise<OperationResult> {
     const result = await this.#send([...REQUIRE_OBJECT, ...steps]);
     if (!isMissing(result)) return result;
-    const { noun, poolName, createError } = this.#service;
+    const { noun, poolName } = this.#service;
     const problem = `the ${noun} catalog is missing from pool ${poolName}`;
     this.#access.reportDamage?.(this.subject, problem);
-    throw createError("IO", `${problem}; run kelp check --repair`);
+    throw new OperationError("IO", `${problem}; run kelp check --repair`);
   }
 
   async #readBytes(name: string): Promise<Uint8Array | undefined> {
@@ -229,6 +227,6 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 
   #checkTarget(record: Entry | undefined, { name, id }: Target): Entry {
     if (record !== undefined && (id === undefined || id === record.id)) return record;
-    throw this.#service.createError("NOT_FOUND", `${this.#service.noun} ${name} does not exist`);
+    throw new OperationError("NOT_FOUND", `${this.#service.noun} ${name} does not exist`);
   }
 }

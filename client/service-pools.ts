@@ -1,5 +1,6 @@
 /** Creates and tags the pools that volumes and file systems use. */
 import type { PoolId } from "../cluster/base/ids.ts";
+import { OperationError } from "../cluster/base/operation-error.ts";
 import type { ControllerClient } from "../cluster/coordination/controller-client.ts";
 import { nextEpoch } from "../cluster/map/incremental.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
@@ -40,7 +41,7 @@ export async function ensurePools(
 ): Promise<PoolId> {
   const map = await access.client.ready();
   if (!map.features.has(service.feature))
-    throw service.createError(
+    throw new OperationError(
       "BUSY",
       `the ${service.feature} feature is not enabled; run kelp versions to see why`,
     );
@@ -59,7 +60,7 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
     if (id !== undefined) return id;
     const untagged = checkPool(service, map, name);
     if (untagged !== undefined && name === service.poolName)
-      createChecks(service).checkResult(await createCatalog(client, untagged));
+      createChecks().checkResult(await createCatalog(client, untagged));
     // On creation, `confirm` allows a pool size of 1 if that is the configured default. Without it,
     // the controller refuses to replace a tag that this map does not show yet.
     const command: Command =
@@ -74,7 +75,7 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
     else {
       const reason =
         response.type === "rejected" ? response.message : `unexpected ${response.type} response`;
-      throw service.createError("INVALID", `cannot set up pool ${name}: ${reason}`);
+      throw new OperationError("INVALID", `cannot set up pool ${name}: ${reason}`);
     }
   }
 }
@@ -84,12 +85,12 @@ function checkPool(service: Service, { poolSettings }: OsdMap, name: string): Po
   const [id, pool] = [...poolSettings].find(([, each]) => each.name === name) ?? [];
   if (pool === undefined) {
     if (name === service.poolName) return undefined;
-    throw service.createError("NOT_FOUND", `pool ${name} does not exist; create it first`);
+    throw new OperationError("NOT_FOUND", `pool ${name} does not exist; create it first`);
   }
   if (pool.application === "" || pool.application === service.application) return id;
   const advice =
     name === service.poolName ? `${service.noun}s need that name` : "choose another pool";
-  throw service.createError(
+  throw new OperationError(
     "INVALID",
     `pool ${name} is used by application ${pool.application}; ${advice}`,
   );

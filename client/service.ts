@@ -1,13 +1,12 @@
 /** Definitions and error checks that volumes and file systems share. */
 import { assert } from "../cluster/base/assert.ts";
 import { ClusterError } from "../cluster/base/error.ts";
+import { OperationError, type OperationErrorCode } from "../cluster/base/operation-error.ts";
 import type { Feature } from "../cluster/map/features.ts";
 import type { OmapEntry, OperationFailure } from "../cluster/message/osd-op.ts";
 import type { OperationResult } from "./pg-queue.ts";
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
-
-export type ServiceErrorCode = "INVALID" | "NOT_FOUND" | "EXISTS" | "BUSY" | "FULL" | "IO";
 
 export interface Service {
   /** What a catalog record describes, as in "volume". */
@@ -17,7 +16,6 @@ export interface Service {
   readonly application: string;
   /** The pool that holds the catalog. */
   readonly poolName: string;
-  readonly createError: (code: ServiceErrorCode, message: string) => Error;
 }
 
 export type Done = Extract<OperationResult, { readonly type: "done" }>;
@@ -28,7 +26,10 @@ export interface Rows {
 }
 
 /** Returns functions that throw the service's errors. */
-export function createChecks({ createError }: Pick<Service, "createError">) {
+export function createChecks(
+  createError = (code: OperationErrorCode, message: string): Error =>
+    new OperationError(code, message),
+) {
   /** Returns a successful result, or undefined for the `expected` failure. Throws for any other. */
   function checkResult(result: OperationResult): Done;
   function checkResult(result: OperationResult, expected: OperationFailure): Done | undefined;

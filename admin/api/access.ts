@@ -11,13 +11,13 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import { hostname } from "node:os";
 import type { FastifyRequest } from "fastify";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import type { AdminContext } from "./context.ts";
-import { ApiError } from "./errors.ts";
 
 /**
  * Who may call a route. "admin" (the default) requires the admin flag, and "user" any user.
@@ -185,6 +185,6 @@ export function isRead({ method }: FastifyRequest): boolean {
   return method === "GET" || method === "HEAD";
 }
 
-export function accessDenied(message: string): ApiError {
-  return new ApiError(403, "AccessDenied", message);
+export function accessDenied(message: string): OperationError {
+  return new OperationError("DENIED", message);
 }

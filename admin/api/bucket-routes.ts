@@ -15,6 +15,7 @@ import type { FastifyRequest } from "fastify";
 import { Type } from "typebox";
 import type { ListCursor } from "../../client/list-page.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { httpUrlOf } from "../../cluster/coordination/registration.ts";
 import { isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { ORIGIN_TOKEN_PARAMETER, signOrigin } from "../../gateway/http/dashboard-access.ts";
@@ -35,7 +36,6 @@ import {
 } from "../view/schemas.ts";
 import { accessDenied } from "./access.ts";
 import { listBucketOptions } from "./bucket-options.ts";
-import { ApiError, invalidRequest } from "./errors.ts";
 import type { RouteContext } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
 
@@ -146,10 +146,10 @@ function addPresignRoute(routes: RouteContext): void {
       const { user, shareSeconds, ...target } = request.body;
       const { method, key } = target;
       if ((method === "PUT" || method === "DELETE") && !(target.bucket && key)) {
-        throw invalidRequest("To change a bucket, use POST /v1/s3/bucket-changes.");
+        throw usageError("To change a bucket, use POST /v1/s3/bucket-changes.");
       }
       if (shareSeconds !== undefined && method !== "GET") {
-        throw invalidRequest(`A share link must use GET, not ${method}.`);
+        throw usageError(`A share link must use GET, not ${method}.`);
       }
       const [gateway] = listUrls(context.gateways, request.host);
       if (gateway === undefined) throw noGateway();
@@ -188,7 +188,7 @@ function addBucketChangeRoute(routes: RouteContext): void {
     async (request) => {
       const { user, method, bucket, setting, document, hasObjectLock } = request.body;
       if (hasObjectLock && (method !== "PUT" || setting !== undefined)) {
-        throw invalidRequest("hasObjectLock applies only to the creation of a bucket.");
+        throw usageError("hasObjectLock applies only to the creation of a bucket.");
       }
       const address = readBucketAddress(bucket);
       // Use the gateway that the browser reads from, whose cache then has the new setting.
@@ -278,7 +278,7 @@ function selectCredentials(
   const key = isOther ? findUnscopedKey(context.users.byId(userId)) : caller;
   if (key === undefined) {
     const message = `User ${userId} does not exist or has no access key without a policy.`;
-    throw new ApiError(404, "NOT_FOUND", message);
+    throw new OperationError("NOT_FOUND", message);
   }
   return { accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
 }
@@ -298,8 +298,8 @@ async function openOwnBucket(
 function noGateway(
   message = "No S3 gateway is running. Start one to use buckets.",
   cause?: unknown,
-): ApiError {
-  return new ApiError(503, "NoGateway", message, { cause });
+): OperationError {
+  return new OperationError("NO_GATEWAY", message, { cause });
 }
 
 function formatCursor({ start, pgCursor }: ListCursor): string {

@@ -4,6 +4,7 @@ import type { FastifyRequest } from "fastify";
 import { Type } from "typebox";
 import { AssertionError } from "../../cluster/base/assert.ts";
 import type { Epoch } from "../../cluster/base/ids.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import {
   AGENT_TIMEOUT_MS,
   type AgentEndpoint,
@@ -37,7 +38,6 @@ import {
   statusView,
 } from "../view/schemas.ts";
 import type { AdminContext } from "./context.ts";
-import { ApiError, invalidRequest } from "./errors.ts";
 import { decimal, type RouteContext } from "./routing.ts";
 
 const AGENT_MESSAGES = {
@@ -111,7 +111,7 @@ function addQueryRoutes({ app, context }: RouteContext): void {
     { schema: { summary: "Get a PG", params, response: { 200: pgView } } },
     async (request) => {
       const [pool, seed] = [Number(request.params.pool), Number(request.params.seed)];
-      const missing = new ApiError(404, "NOT_FOUND", `pool ${pool} has no PG ${seed}`);
+      const missing = new OperationError("NOT_FOUND", `pool ${pool} has no PG ${seed}`);
       const { pools } = await readLatestMap(context.zookeeper);
       const [id, info] = [...pools].find(([each]) => each === pool) ?? [];
       if (id === undefined || seed >= (info?.pgNum ?? 0)) throw missing;
@@ -129,7 +129,7 @@ function addQueryRoutes({ app, context }: RouteContext): void {
     async (_request, reply) => {
       const page = await context.options.readMetrics();
       if (page !== undefined) return reply.type(page.contentType).send(page.text);
-      throw new ApiError(404, "NotFound", "A monitor serves its metrics on kelp.httpPort.");
+      throw new OperationError("NOT_FOUND", "A monitor serves its metrics on kelp.httpPort.");
     },
   );
 }
@@ -226,9 +226,9 @@ function addOsdRoutes(routes: RouteContext): void {
       const { host, disk } = request.body;
       if (disk === undefined)
         return runOnAgent(routes, request, host, send({ type: "addOsd", host }));
-      if (host === undefined) throw invalidRequest("host is required if disk is given");
+      if (host === undefined) throw usageError("host is required if disk is given");
       if (!(await readJoinedHosts(context.zookeeper)).has(host)) {
-        throw new ApiError(404, "NOT_FOUND", `host ${host} has not joined the cluster`);
+        throw new OperationError("NOT_FOUND", `host ${host} has not joined the cluster`);
       }
       const access = { client: context.zookeeper, keyring: context.options.keyring };
       return runOnAgent(routes, request, host, (agent) => addDisk(access, agent, { host, disk }));
@@ -260,7 +260,7 @@ async function findOsd(context: AdminContext, id: string) {
   const found = [...(await readLatestMap(context.zookeeper)).osds].find(
     ([osd]) => osd === Number(id),
   );
-  if (found === undefined) throw new ApiError(404, "NOT_FOUND", `osd.${id} does not exist`);
+  if (found === undefined) throw new OperationError("NOT_FOUND", `osd.${id} does not exist`);
   return { osd: found[0], host: found[1].host };
 }
 
@@ -280,12 +280,12 @@ async function runOnAgent(
   if (agent === undefined) {
     const advice =
       "This needs kelp up or kelp join. Otherwise, start and stop kelp osd run yourself.";
-    throw new ApiError(409, "NoAgent", advice);
+    throw new OperationError("REJECTED", advice);
   }
   const response = await call({ ...agent, keyring: context.options.keyring });
-  if (response?.type === "agentError") throw new ApiError(409, "Rejected", response.message);
+  if (response?.type === "agentError") throw new OperationError("REJECTED", response.message);
   if (response?.type !== "agentDone") {
-    throw new ApiError(503, "TIMEOUT", `The agent at ${agent.address} did not respond.`);
+    throw new OperationError("TIMEOUT", `The agent at ${agent.address} did not respond.`);
   }
   await audit(request, response.text);
   return { osd: response.osd, text: response.text };
@@ -300,6 +300,6 @@ function toCommand(json: Command): Command {
     return command;
   } catch (cause) {
     if (!(cause instanceof AssertionError)) throw cause;
-    throw invalidRequest(`invalid ${json.type} command: ${cause.message}`, cause);
+    throw usageError(`invalid ${json.type} command: ${cause.message}`, cause);
   }
 }

@@ -8,6 +8,7 @@ import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { openControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
@@ -34,7 +35,6 @@ import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
-import { ApiError } from "./errors.ts";
 import type { FileSystemService } from "./file-system-service.ts";
 import { SignIns } from "./sign-ins.ts";
 import type { VolumeService } from "./volume-service.ts";
@@ -118,10 +118,10 @@ export class AdminContext {
   requireQuorum(): void {
     if (this.zookeeper.status === "connected") return;
     const message = "The monitors are unreachable or have no quorum. Run kelp quorum status.";
-    throw new ApiError(503, "NoQuorum", message);
+    throw new OperationError("FAILED", message, { reason: "NoQuorum" });
   }
 
-  /** Sends a request to the active controller. Throws ApiError if the controller rejects it. */
+  /** Sends a request to the active controller. Throws OperationError if the controller rejects it. */
   async request<Type extends ControllerMessage["type"]>(
     request: ControllerMessage,
     type: Type,
@@ -129,12 +129,9 @@ export class AdminContext {
   ): Promise<ControllerMessageOf<Type>> {
     const response = await this.#controller.request(request, { timeoutMs });
     if (response.type === type) return response as ControllerMessageOf<Type>;
-    if (response.type === "rejected") throw new ApiError(409, response.code, response.message);
-    throw new ApiError(
-      502,
-      "BadResponse",
-      `unexpected response ${response.type} to ${request.type}`,
-    );
+    if (response.type === "rejected")
+      throw new OperationError("REJECTED", response.message, { reason: response.code });
+    throw new OperationError("FAILED", `unexpected response ${response.type} to ${request.type}`);
   }
 
   /**
@@ -152,7 +149,10 @@ export class AdminContext {
   async openStorage(): Promise<Storage> {
     const pools = this.#storage?.pools ?? (await readRecordedPools(this.zookeeper));
     if (pools === undefined) {
-      throw new ApiError(503, "NoGateway", "No S3 gateway has run yet. Start one to use buckets.");
+      throw new OperationError(
+        "NO_GATEWAY",
+        "No S3 gateway has run yet. Start one to use buckets.",
+      );
     }
     this.#storage ??= this.#createStorage(pools);
     return this.#storage;

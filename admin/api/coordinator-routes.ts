@@ -2,6 +2,7 @@
 import { isUtf8 } from "node:buffer";
 import { Type } from "typebox";
 import { epoch } from "../../cluster/base/ids.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import {
   listCentralConfig,
   removeCentral,
@@ -26,7 +27,6 @@ import {
   znodeView,
 } from "../view/schemas.ts";
 import { CONFIG_TABLES, describeSettings } from "../view/settings.ts";
-import { ApiError, invalidRequest } from "./errors.ts";
 import { decimal, NO_CONTENT, type RouteContext } from "./routing.ts";
 
 const EPOCHS_PER_PAGE = 50;
@@ -132,7 +132,10 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
     async ({ params }) => {
       const [record] = await readEpochs(Number(params.epoch), Number(params.epoch));
       if (record === undefined) {
-        throw new ApiError(404, "NOT_FOUND", `epoch ${params.epoch} does not exist or was trimmed`);
+        throw new OperationError(
+          "NOT_FOUND",
+          `epoch ${params.epoch} does not exist or was trimmed`,
+        );
       }
       const shown = { ...record, rows: record.rows.slice(0, MAX_EPOCH_ENTRIES) };
       const undo = await readUndo(zookeeper, record.epoch);
@@ -161,15 +164,15 @@ function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
 
 async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeView> {
   const problem = validatePath(path);
-  if (problem !== undefined) throw invalidRequest(`invalid znode path: ${problem}`);
+  if (problem !== undefined) throw usageError(`invalid znode path: ${problem}`);
   const stat = await ignoreError(
     "NOAUTH",
     client.exists(path).then((found) => found ?? null),
   );
-  const missing = new ApiError(404, "NOT_FOUND", `znode ${path} does not exist`);
+  const missing = new OperationError("NOT_FOUND", `znode ${path} does not exist`);
   if (stat === null) throw missing;
   if (stat === undefined) {
-    throw new ApiError(403, "AccessDenied", `the ACL of ${path} does not let Kelp read it`);
+    throw new OperationError("DENIED", `the ACL of ${path} does not let Kelp read it`);
   }
   const read = <T>(result: Promise<T>) => ignoreError("NOAUTH", ignoreError("NONODE", result));
   const [node, acl, listing] = await Promise.all([

@@ -3,6 +3,7 @@ import { hostname } from "node:os";
 import { type ConnectionOptions, processIo } from "../../client/service-connection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
@@ -10,7 +11,6 @@ import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { FileSystemConnection } from "../../fs/connect/connect.ts";
 import type { FileSystemEntry } from "../view/file-system-schemas.ts";
 import { describeFileSystem } from "../view/file-systems.ts";
-import { ApiError } from "./errors.ts";
 
 /** Operations outlive their HTTP requests while OSDs are unavailable, so they need a bound. */
 const MAX_OPERATIONS = 16;
@@ -73,7 +73,7 @@ export class FileSystemService {
   async #admit<T>(operation: (fileSystems: FileSystems) => Promise<T>): Promise<T> {
     if (this.#operationCount >= MAX_OPERATIONS) {
       const message = `${MAX_OPERATIONS} file system requests are in progress. Try again later.`;
-      throw new ApiError(429, "SlowDown", message);
+      throw new OperationError("OVERLOADED", message);
     }
     this.#operationCount += 1;
     try {

@@ -7,11 +7,12 @@
 import type { ServerResponse } from "node:http";
 import { setTimeout as delay } from "node:timers/promises";
 import { Type } from "typebox";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../view/live.ts";
 import type { AdminContext } from "./context.ts";
-import { ApiError, toErrorResponse } from "./errors.ts";
+import { toErrorResponse } from "./errors.ts";
 import type { RouteContext } from "./routing.ts";
 
 const POLL_INTERVAL_MS = 250;
@@ -139,7 +140,7 @@ export function addLiveFeed({ app, context, access }: RouteContext): void {
     const { id: userId, isAdmin } = access.callerOf(request).user;
     if ([...feed.streams].filter((each) => each.userId === userId).length >= MAX_STREAMS_PER_USER) {
       const message = `User ${userId} already has ${MAX_STREAMS_PER_USER} event streams open.`;
-      throw new ApiError(429, "SlowDown", message);
+      throw new OperationError("OVERLOADED", message);
     }
     const response = reply.hijack().raw;
     response.writeHead(200, {

@@ -10,10 +10,10 @@ import type {
 } from "fastify";
 import { type Static, type TSchema, Type } from "typebox";
 import { Value } from "typebox/value";
+import { usageError } from "../../cluster/base/operation-error.ts";
 import type { View } from "../view/schemas.ts";
 import type { Access } from "./access.ts";
 import type { AdminContext } from "./context.ts";
-import { invalidRequest } from "./errors.ts";
 
 /** Derives the types of a route's request and response from the route's schemas. */
 interface SchemaTypeProvider extends FastifyTypeProvider {
@@ -57,7 +57,7 @@ export function validate(
   value: unknown,
   part = "request",
 ): true | { error: Error } {
-  const invalid = (problem: string) => ({ error: invalidRequest(problem) });
+  const invalid = (problem: string) => ({ error: usageError(problem) });
   const variants = (schema as TaggedUnion).oneOf;
   if (variants !== undefined) {
     // Select the variant first, so that the error is about that variant only.

@@ -10,6 +10,7 @@ import staticFiles from "@fastify/static";
 import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
 import { type TSchema, Type } from "typebox";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { requireHttps } from "../../gateway/http/https.ts";
 import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
@@ -20,7 +21,7 @@ import { addClusterRoutes } from "./cluster-routes.ts";
 import { limitConnections, serializePipelinedRequests } from "./connections.ts";
 import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
-import { ApiError, invalidRequest, toErrorResponse } from "./errors.ts";
+import { toErrorResponse } from "./errors.ts";
 import { addFileSystemRoutes } from "./file-system-routes.ts";
 import { addKmsRoutes } from "./kms-routes.ts";
 import { addLiveFeed } from "./live-feed.ts";
@@ -125,7 +126,7 @@ async function addSecurity({ app, context, access }: RouteContext): Promise<void
   await app.register(rateLimit, {
     global: false,
     errorResponseBuilder: (_request, { after }) =>
-      new ApiError(429, "SlowDown", `Too many attempts. Try again in ${after}.`),
+      new OperationError("OVERLOADED", `Too many attempts. Try again in ${after}.`),
   });
 }
 
@@ -151,7 +152,10 @@ function addJson({ app, context, access }: RouteContext): void {
     return reply.status(status).send(body);
   });
   app.setNotFoundHandler(async ({ method, url }) => {
-    throw new ApiError(404, "NotFound", `no route for ${method} ${url}; see GET /v1/openapi.json`);
+    throw new OperationError(
+      "NOT_FOUND",
+      `no route for ${method} ${url}; see GET /v1/openapi.json`,
+    );
   });
 }
 
@@ -163,7 +167,7 @@ function parseJson(bytes: Uint8Array): unknown {
       return value;
     });
   } catch (cause) {
-    throw invalidRequest("The request body is not valid JSON.", cause);
+    throw usageError("The request body is not valid JSON.", cause);
   }
 }
 

@@ -2,10 +2,10 @@
 import { hash, timingSafeEqual } from "node:crypto";
 import { hostname } from "node:os";
 import type { FastifyReply, FastifyRequest } from "fastify";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import { type SessionView, type SignInRequest, sessionView, signInBody } from "../view/schemas.ts";
 import { type Caller, POLICY_REFUSAL } from "./access.ts";
-import { ApiError } from "./errors.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 import { LIFETIME_MS } from "./sign-ins.ts";
 
@@ -80,16 +80,16 @@ async function checkCredentials(
     );
     if (caller !== undefined && (await context.signIns.remove("link", token))) return caller;
     const message = "This link has been used or has expired. For a new one, run kelp dashboard.";
-    throw new ApiError(403, "InvalidToken", message);
+    throw new OperationError("DENIED", message, { reason: "InvalidToken" });
   }
   const caller = access.identify(request, accessKey);
   const holder = context.users.byAccessKey(accessKey);
   const digest = (text = "") => hash("sha256", text, "buffer");
   const isMatch = timingSafeEqual(digest(secretKey), digest(holder?.secretKey.reveal()));
   if (caller !== undefined && isMatch) return caller;
-  if (holder !== undefined && isMatch) throw new ApiError(403, "AccessDenied", POLICY_REFUSAL);
+  if (holder !== undefined && isMatch) throw new OperationError("DENIED", POLICY_REFUSAL);
   const message = "The access key or the secret key is wrong, or the user is suspended.";
-  throw new ApiError(403, "InvalidCredentials", message);
+  throw new OperationError("DENIED", message, { reason: "InvalidCredentials" });
 }
 
 function describeSession(

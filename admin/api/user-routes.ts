@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import type { FastifyRequest } from "fastify";
 import { Type } from "typebox";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
 import {
   createKeyPair,
@@ -9,7 +10,6 @@ import {
   MAX_USER_POLICY_BYTES,
   newUser,
   type User,
-  UserError,
   type UserKey,
   withoutKey,
   withPolicy,
@@ -182,7 +182,7 @@ function checkPolicy(text: string | undefined, maxBytes: number): string | undef
 }
 
 function throwNoSuchKey({ name }: User, accessKey: string | undefined): never {
-  throw new UserError("NOT_FOUND", `user ${name} has no access key ${accessKey}`);
+  throw new OperationError("NOT_FOUND", `user ${name} has no access key ${accessKey}`);
 }
 
 /** Omits the secret keys. */

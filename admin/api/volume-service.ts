@@ -13,6 +13,7 @@ import type { Volumes } from "../../block/volume/volumes.ts";
 import { processIo } from "../../client/service-connection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
 import { RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -24,7 +25,6 @@ import type {
   VolumeUsage,
 } from "../view/volume-schemas.ts";
 import { describeVolume, summarizeVolume, type VolumeContext } from "../view/volumes.ts";
-import { ApiError, invalidRequest } from "./errors.ts";
 import { MAX_JOBS, VolumeWorkQueue } from "./volume-work.ts";
 
 const PAGE_SIZE = 50;
@@ -117,7 +117,7 @@ export class VolumeService {
 
   /** Runs `operation`, and queues its pending work. If the queue is full, the work stays paused. */
   async change(operation: (volumes: Volumes) => Promise<VolumeRecord>): Promise<VolumeEntry> {
-    if (this.#isDraining) throw new ApiError(503, "INTERRUPTED", "The daemon is shutting down.");
+    if (this.#isDraining) throw new OperationError("INTERRUPTED", "The daemon is shutting down.");
     if (this.#changes.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "changes");
     const running = operation(this.#volumes);
     this.#changes.add(running);
@@ -141,7 +141,7 @@ export class VolumeService {
     const check = (volume: VolumeRecord): void => {
       checkComplete(volume);
       if (allowShrink || size >= volume.size) return;
-      throw invalidRequest(
+      throw usageError(
         `volume ${name} has ${volume.size} bytes; to discard its data beyond ${size}, set allowShrink`,
       );
     };
@@ -176,6 +176,9 @@ export class VolumeService {
   }
 }
 
-function tooMany(limit: number, what: string): ApiError {
-  return new ApiError(429, "SlowDown", `${limit} volume ${what} are in progress. Try again later.`);
+function tooMany(limit: number, what: string): OperationError {
+  return new OperationError(
+    "OVERLOADED",
+    `${limit} volume ${what} are in progress. Try again later.`,
+  );
 }

@@ -3,9 +3,9 @@
  * send requests to any address in their network. Only `kelp webhook add` can.
  */
 import { Type } from "typebox";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { isWebhookName, summarizeWebhook } from "../../gateway/webhooks/webhook.ts";
 import { webhookView } from "../view/schemas.ts";
-import { ApiError } from "./errors.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 
 export function addWebhookRoutes({ app, context, audit }: RouteContext): void {
@@ -25,7 +25,7 @@ export function addWebhookRoutes({ app, context, audit }: RouteContext): void {
     async (request, reply) => {
       const { name } = request.params;
       if (!isWebhookName(name) || !(await (await openStore()).remove(name))) {
-        throw new ApiError(404, "NOT_FOUND", `webhook ${name} not found`);
+        throw new OperationError("NOT_FOUND", `webhook ${name} not found`);
       }
       await audit(request, `removed webhook ${name}`);
       return reply.status(204).send(null);

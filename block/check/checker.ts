@@ -4,10 +4,10 @@ import { CatalogChecker } from "../../client/catalog-checker.ts";
 import type { CheckContext, Checker } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Catalog } from "../volume/catalog.ts";
 import type { BlockEnvironment } from "../volume/environment.ts";
-import { isVolumeError } from "../volume/errors.ts";
 import { VolumeLock } from "../volume/lock.ts";
 import { CONCURRENCY, listPageNumbers, ObjectMap } from "../volume/object-map.ts";
 import { restartPendingWork, type VolumeRecord } from "../volume/record.ts";
@@ -30,7 +30,7 @@ export function createVolumeChecker(
   return new CatalogChecker<VolumeRecord>({
     kind: "volume",
     openCatalog: (context) => (findPool() === undefined ? undefined : openCatalog(context)),
-    isCorrupt: (error) => isVolumeError(error, "IO"),
+    isCorrupt: (error) => isOperationError(error, "IO"),
 
     async planRestore(context, isMissing) {
       if (!isMissing && !(await isStale(context))) return undefined;

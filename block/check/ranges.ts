@@ -12,10 +12,11 @@ import {
 } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Catalog } from "../volume/catalog.ts";
 import { checkResult } from "../volume/environment.ts";
-import { isVolumeError, MissingObjectError } from "../volume/errors.ts";
+import { MissingObjectError } from "../volume/errors.ts";
 import { viewOf } from "../volume/layers.ts";
 import {
   CONCURRENCY,
@@ -47,7 +48,7 @@ function describeFailure(what: string, error: unknown): Problem {
     return { state: "damaged", message: `${what} is missing` };
   if (isClusterError(error, "POOL_MISSING"))
     return { state: "damaged", message: "its pool was deleted" };
-  if (isVolumeError(error, "IO")) return { state: "damaged", message: error.message };
+  if (isOperationError(error, "IO")) return { state: "damaged", message: error.message };
   throw error;
 }
 
@@ -79,7 +80,7 @@ export class RangeCheck {
       for (const number of listPageNumbers(this.#volume)) await this.#checkPage(number);
     } catch (error) {
       // NOT_FOUND means that the volume has been removed meanwhile.
-      if (isVolumeError(error, "NOT_FOUND")) return;
+      if (isOperationError(error, "NOT_FOUND")) return;
       const problem = describeFailure("the catalog", error);
       this.#context.report({ subject: this.#subject, location: { type: "all" }, ...problem });
     }
@@ -139,7 +140,7 @@ export class RangeCheck {
       } catch (error) {
         const isRepairable = map === own && error instanceof MissingObjectError;
         const repair = "rebuild the map from the surviving objects";
-        const isCorrupt = isVolumeError(error, "IO") && !(error instanceof MissingObjectError);
+        const isCorrupt = isOperationError(error, "IO") && !(error instanceof MissingObjectError);
         problems.push({
           ...describeFailure(what, error),
           ...(isRepairable && { repair }),

@@ -8,8 +8,8 @@
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { isVolumeError } from "../volume/errors.ts";
 import { hasPendingWork, type VolumeRecord, type VolumeRef } from "../volume/record.ts";
 import type { Volumes } from "../volume/volumes.ts";
 
@@ -78,7 +78,7 @@ export class PendingWorkSweep {
     return forEachConcurrently(volumes.catalog.list(), slots, async (volume) => {
       if (volume.attachments.length === 0) return;
       await volumes.expireAttachments(volume, signal).catch((error: unknown) => {
-        if (!isVolumeError(error, "NOT_FOUND")) throw error;
+        if (!isOperationError(error, "NOT_FOUND")) throw error;
       });
     });
   }

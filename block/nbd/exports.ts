@@ -6,11 +6,11 @@
  * listens only on loopback and exports every volume.
  */
 import type { Log } from "../../cluster/base/log.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Group } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import type { Attachment } from "../volume/attachment.ts";
-import { isVolumeError, VolumeError } from "../volume/errors.ts";
 import {
   checkComplete,
   formatSpec,
@@ -107,7 +107,7 @@ export class Exports {
     const shared = this.#shared.get(keyOf(volume, spec)) ?? this.#attach(volume, spec);
     const siblings = [...shared.members].filter((each) => each.client === client);
     if (siblings.length >= MAX_GROUP_CONNECTIONS)
-      throw new VolumeError("BUSY", `${name} already has ${MAX_GROUP_CONNECTIONS} connections`);
+      throw new OperationError("BUSY", `${name} already has ${MAX_GROUP_CONNECTIONS} connections`);
     const member: Member = { client, channel, group: siblings[0]?.group ?? { usedBytes: 0 } };
     const leave = (): void => this.#leave(shared, member);
     shared.members.add(member);
@@ -156,7 +156,7 @@ export class Exports {
 
   #attach(volume: VolumeRecord, spec: VolumeSpec): SharedAttachment {
     if (this.attachmentCount >= MAX_OPEN_EXPORTS)
-      throw new VolumeError(
+      throw new OperationError(
         "BUSY",
         `this server already has ${MAX_OPEN_EXPORTS} open exports; use another server`,
       );
@@ -235,13 +235,16 @@ function parseExportName(name: string): VolumeSpec {
   try {
     return parseSpec(name);
   } catch (cause) {
-    if (!isVolumeError(cause)) throw cause;
+    if (!isOperationError(cause)) throw cause;
     const message = "the export name must be VOLUME or VOLUME@SNAPSHOT";
     // biome-ignore lint/style/useErrorCause: the rule only looks for the cause in the second argument.
-    throw new VolumeError("NOT_FOUND", message, { cause });
+    throw new OperationError("NOT_FOUND", message, { cause });
   }
 }
 
-function unknownExport({ name }: VolumeSpec): VolumeError {
-  return new VolumeError("NOT_FOUND", `volume ${name} does not exist, or you have no grant on it`);
+function unknownExport({ name }: VolumeSpec): OperationError {
+  return new OperationError(
+    "NOT_FOUND",
+    `volume ${name} does not exist, or you have no grant on it`,
+  );
 }

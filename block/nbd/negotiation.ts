@@ -1,10 +1,10 @@
 /** The handshake phase of a connection: fixed newstyle negotiation, with STARTTLS. */
 import type { TLSSocket } from "node:tls";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal, type Principal } from "../../cluster/base/principal.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { describePeer, type TlsPolicy } from "../../cluster/net/tls.ts";
 import { limitTlsWrites } from "../../cluster/net/tls-writes.ts";
-import { isVolumeError } from "../volume/errors.ts";
 import type { ExportInfo, Exports, OpenExport } from "./exports.ts";
 import {
   ALLOCATION_CONTEXT,
@@ -277,8 +277,8 @@ export class Negotiation {
  */
 function toOptionError(error: unknown): OptionError | undefined {
   if (error instanceof OptionError) return error;
-  if (isVolumeError(error, "NOT_FOUND")) return new OptionError("unknown", error.message);
-  return isVolumeError(error, "BUSY") ? new OptionError("policy", error.message) : undefined;
+  if (isOperationError(error, "NOT_FOUND")) return new OptionError("unknown", error.message);
+  return isOperationError(error, "BUSY") ? new OptionError("policy", error.message) : undefined;
 }
 
 class FieldReader {

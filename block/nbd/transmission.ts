@@ -9,6 +9,7 @@ import { setMaxListeners } from "node:events";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import {
@@ -21,7 +22,6 @@ import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
-import { isVolumeError } from "../volume/errors.ts";
 import { type ParkedWrite, type Writer, type WriterState, waitForWriters } from "./barrier.ts";
 import {
   checkRequest,
@@ -284,14 +284,14 @@ export class Transmission implements Account, Writer {
 
   #fail(task: Task, error: unknown): void {
     // The outcome is unknown. Without a reply, the client reconnects and sends the request again.
-    if (isVolumeError(error, "DETACHED")) this.close(error.message);
+    if (isOperationError(error, "DETACHED")) this.close(error.message);
     const { clock, log } = this.#options;
     if (!this.#channel.signal.aborted && clock.nowMs() >= this.#nextErrorLogAtMs) {
       this.#nextErrorLogAtMs = clock.nowMs() + ERROR_LOG_INTERVAL_MS;
       const { command, offset, length } = task.request;
       log.warn(`a request for ${this.#session.name} failed`, { command, offset, length, error });
     }
-    this.#refuse(task, isVolumeError(error, "FULL") ? "ENOSPC" : "EIO");
+    this.#refuse(task, isOperationError(error, "FULL") ? "ENOSPC" : "EIO");
   }
 
   #refuse(task: Task, error: ErrorName): void {

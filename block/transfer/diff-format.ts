@@ -12,7 +12,7 @@
 
 import type { ByteRange } from "../../client/striping.ts";
 import { decodeUtf8Lossy, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
-import { VolumeError } from "../volume/errors.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { checkName, MAX_VOLUME_SIZE } from "../volume/record.ts";
 import type { Extent, Input } from "./transfer.ts";
 
@@ -58,7 +58,7 @@ function encodeIntegers(tag: string, ...values: readonly number[]): Uint8Array {
   return bytes;
 }
 
-/** Parses a diff in constant memory. Malformed input throws VolumeError with the code INVALID. */
+/** Parses a diff in constant memory. Malformed input throws OperationError with the code INVALID. */
 export class DiffReader {
   readonly #input: Input;
   #position = 0;
@@ -71,7 +71,7 @@ export class DiffReader {
 
   async readHeader(): Promise<DiffHeader> {
     if (!equalBytes(await this.#input.read(0, BANNER.byteLength), BANNER))
-      throw new VolumeError("INVALID", 'the input is not a diff in the format "rbd diff v1"');
+      throw new OperationError("INVALID", 'the input is not a diff in the format "rbd diff v1"');
     this.#position = BANNER.byteLength;
     const header: { from?: string; to?: string; size?: number } = {};
     for (;;) {
@@ -108,7 +108,7 @@ export class DiffReader {
   async readData(position: number, length: number): Promise<Uint8Array> {
     const data = await this.#input.read(position, length);
     if (data.byteLength === length) return data;
-    throw new VolumeError("INVALID", "the diff is truncated: it has no end record");
+    throw new OperationError("INVALID", "the diff is truncated: it has no end record");
   }
 
   async #readTag(): Promise<string> {
@@ -127,8 +127,8 @@ export class DiffReader {
     return bytes;
   }
 
-  #malformed(problem: string): VolumeError {
-    return new VolumeError(
+  #malformed(problem: string): OperationError {
+    return new OperationError(
       "INVALID",
       `the diff is corrupt near byte ${this.#position}: ${problem}`,
     );

@@ -1,6 +1,7 @@
 /** Reads a snapshot or an unattached volume, as a whole or as the changes since a snapshot. */
+
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { Attachment } from "../volume/attachment.ts";
-import { VolumeError } from "../volume/errors.ts";
 import { checkDetached } from "../volume/liveness.ts";
 import type { VolumeReader } from "../volume/reader.ts";
 import { checkComplete, type VolumeRecord, type VolumeSpec } from "../volume/record.ts";
@@ -106,7 +107,7 @@ export class ExportSource implements PagedView {
       signal?.throwIfAborted();
       this.#reader ??= reader;
       if (reader === this.#reader && this.#attachment.size === this.size) return body(reader);
-      throw new VolumeError(
+      throw new OperationError(
         "BUSY",
         `another process used volume ${this.#attachment.spec.name} during the export; ` +
           "take a snapshot and export that",

@@ -1,7 +1,7 @@
 /** Applies a diff to a volume that is in the state of the diff's start snapshot. */
 
 import { splitRange } from "../../client/striping.ts";
-import { VolumeError } from "../volume/errors.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { checkDetached } from "../volume/liveness.ts";
 import type { VolumeLock } from "../volume/lock.ts";
 import { checkComplete, checkSize, requireSnapshot, type VolumeRecord } from "../volume/record.ts";
@@ -52,7 +52,7 @@ function start(
     // The result is discarded: this only checks that the snapshot can be added at the end.
     if (to !== undefined) addSnapshot(volume, to, 0);
     if (from !== undefined && !volume.snapshots.some((each) => each.name === from))
-      throw new VolumeError(
+      throw new OperationError(
         "NOT_FOUND",
         `the diff starts at snapshot ${from}, which volume ${name} does not have; ` +
           "import the earlier diffs first",
@@ -66,7 +66,7 @@ function start(
       from === undefined
         ? `the diff has no start snapshot, but volume ${name} has data; use a new volume`
         : `volume ${name} has changed since snapshot ${from}; roll it back to that snapshot first`;
-    throw new VolumeError("BUSY", problem);
+    throw new OperationError("BUSY", problem);
   });
 }
 

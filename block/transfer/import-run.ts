@@ -6,8 +6,8 @@
  * attachment, so that process can neither take the lock again nor complete the import (invariant B7).
  */
 import { waitForAll } from "../../cluster/base/concurrency.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import type { Attachment } from "../volume/attachment.ts";
-import { isVolumeError, VolumeError } from "../volume/errors.ts";
 import { checkNotRemoving, maxSizeFor, type VolumeRecord } from "../volume/record.ts";
 import { addSnapshot, type Volumes } from "../volume/volumes.ts";
 import { type Extent, type Input, MAX_IN_FLIGHT, type TransferOptions } from "./transfer.ts";
@@ -49,7 +49,7 @@ export class ImportRun {
       checkNotRemoving(volume);
       if (transfer?.source !== source || source === UNKNOWN_SOURCE) {
         const advice = snapshots.length > 0 ? "roll it back to a snapshot" : "remove it";
-        throw new VolumeError(
+        throw new OperationError(
           "BUSY",
           `volume ${name} has an unfinished import that this input cannot resume; ` +
             `if that import is no longer running, ${advice} first`,
@@ -93,7 +93,7 @@ export class ImportRun {
     try {
       await this.#storeAll(attachment, steps);
     } catch (error) {
-      if (isVolumeError(error, "DETACHED"))
+      if (isOperationError(error, "DETACHED"))
         this.#checkOwner(await volumes.catalog.require({ name }));
       // If the checkpoint fails too, the import resumes from an earlier one. Report the first error.
       else await this.#saveCheckpoint(attachment).catch(() => {});
@@ -108,7 +108,7 @@ export class ImportRun {
     const { volumes, clock, signal } = this.#context;
     const { name } = this.#volume;
     if ((await identifySource(this.#context)) !== this.#transfer.source)
-      throw new VolumeError("IO", `the input changed while it was imported into volume ${name}`);
+      throw new OperationError("IO", `the input changed while it was imported into volume ${name}`);
     return await volumes.changeLocked({ name, signal }, (current) => {
       const volume = { ...this.#checkOwner(current), transfer: undefined };
       return snapshot === undefined ? volume : addSnapshot(volume, snapshot, clock.wallMs());
@@ -171,7 +171,7 @@ export class ImportRun {
     checkNotRemoving(volume);
     if (id === this.#volume.id && transfer && transfer.owner === this.#transfer.owner)
       return volume;
-    throw new VolumeError(
+    throw new OperationError(
       "BUSY",
       `another process has taken over or undone the import into volume ${name}`,
     );

@@ -10,10 +10,10 @@ import { withFailFast } from "../../client/fencing.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
-import { isVolumeError, VolumeError } from "./errors.ts";
 import { ATTACHMENT_POLL_MS, AttachedError, answerProbe } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
 import { runMaintenance } from "./maintenance.ts";
@@ -52,7 +52,7 @@ export interface AttachOptions {
    */
   readonly failFast?: boolean;
   /** Called if the attachment ends without `close`. Disconnect its clients, then call `close`. */
-  readonly onDetached?: (error: VolumeError) => void;
+  readonly onDetached?: (error: OperationError) => void;
 }
 
 /** `signal` cancels a request that has not started, such as one that is waiting for the lock. */
@@ -209,7 +209,7 @@ export class Attachment {
 
   /** Waits for the requests that run under the lock, and releases it. Never throws. */
   async close(): Promise<void> {
-    this.#stop(new VolumeError("DETACHED", `${formatSpec(this.spec)} was closed`));
+    this.#stop(new OperationError("DETACHED", `${formatSpec(this.spec)} was closed`));
     await this.#holding;
     const { catalog } = this.#context;
     await catalog
@@ -230,7 +230,7 @@ export class Attachment {
     options?: RequestOptions,
   ): Promise<T> {
     if (this.isReadOnly)
-      throw new VolumeError(
+      throw new OperationError(
         "READ_ONLY",
         `${formatSpec(this.spec)} is a snapshot and cannot be written`,
       );
@@ -241,7 +241,7 @@ export class Attachment {
   #checkRange({ offset, length }: ByteRange): void {
     if (offset >= 0 && length >= 0 && offset + length <= this.size) return;
     const problem = `${length} bytes at offset ${offset} are beyond the end of ${formatSpec(this.spec)}`;
-    throw new VolumeError("INVALID", problem);
+    throw new OperationError("INVALID", problem);
   }
 
   async #runLocked<T>(body: (tenure: Tenure) => Promise<T>, options?: RequestOptions): Promise<T> {
@@ -265,7 +265,7 @@ export class Attachment {
       return await body();
     } catch (error) {
       reportIfMissing(this.#environment, this.spec.name, error);
-      if (isClusterError(error) || isVolumeError(error, "NOT_FOUND")) throw this.#detach(error);
+      if (isClusterError(error) || isOperationError(error, "NOT_FOUND")) throw this.#detach(error);
       throw error;
     } finally {
       this.#runningCount -= 1;
@@ -332,7 +332,7 @@ export class Attachment {
   #detach(cause: unknown): unknown {
     if (!this.#end.signal.aborted) {
       const reason = messageOf(cause);
-      const error = new VolumeError(
+      const error = new OperationError(
         "DETACHED",
         `${formatSpec(this.spec)} was detached: ${reason}`,
         { cause },
@@ -343,7 +343,7 @@ export class Attachment {
     return this.#end.signal.reason;
   }
 
-  #stop(error: VolumeError): void {
+  #stop(error: OperationError): void {
     this.#end.abort(error);
     this.#poller.stop();
     this.#tenure?.lock.requested.release();

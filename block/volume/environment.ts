@@ -2,7 +2,7 @@
 import type { FencingEnvironment } from "../../client/fencing.ts";
 import { createChecks, type Service } from "../../client/service.ts";
 import { BLOCK_APPLICATION, BLOCK_POOL_NAME } from "../../cluster/map/pool-info.ts";
-import { MissingObjectError, VolumeError } from "./errors.ts";
+import { MissingObjectError } from "./errors.ts";
 
 export type { LockClient, ObjectClient } from "../../client/fencing.ts";
 
@@ -11,10 +11,9 @@ export const BLOCK_SERVICE: Service = {
   feature: "block-volumes",
   application: BLOCK_APPLICATION,
   poolName: BLOCK_POOL_NAME,
-  createError: (code, message) => new VolumeError(code, message),
 };
 
-export const { checkResult, rowsOf } = createChecks(BLOCK_SERVICE);
+export const { checkResult, rowsOf } = createChecks();
 
 /** Tells other processes to reread a volume's record. They also poll, so a wakeup may be lost. */
 export interface Wakeups {

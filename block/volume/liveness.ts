@@ -6,9 +6,9 @@
  * advancing it again. The prober removes an entry whose counter stays unchanged.
  */
 import { sleep } from "../../cluster/base/clock.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment } from "./environment.ts";
-import { VolumeError } from "./errors.ts";
 import { type AttachmentEntry, formatSpec, type VolumeRecord, type VolumeRef } from "./record.ts";
 
 /** How often an attachment looks for a probe, in case it has missed the wakeup. */
@@ -18,7 +18,7 @@ const MIN_POLL_MS = 5;
 const MAX_POLL_MS = 1_000;
 
 /** Attachments prevent an operation. They may belong to crashed processes. */
-export class AttachedError extends VolumeError {
+export class AttachedError extends OperationError {
   readonly volume: VolumeRef;
   readonly entries: readonly AttachmentEntry[];
 

@@ -14,11 +14,12 @@ import { guardClient, withFailFast } from "../../client/fencing.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
 import { Catalog } from "./catalog.ts";
 import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
-import { revertedError, VolumeError } from "./errors.ts";
+import { revertedError } from "./errors.ts";
 import { CONCURRENCY, listPageNumbers, ObjectMap } from "./object-map.ts";
 import type { LockOwner, VolumeRecord, VolumeRef } from "./record.ts";
 import { WritableMap } from "./writable-map.ts";
@@ -200,7 +201,7 @@ export class VolumeLock {
         return volume;
       }
       if (sentAtMs >= deadlineMs)
-        throw new VolumeError(
+        throw new OperationError(
           "BUSY",
           `${holder.label} does not release the lock of volume ${volume.name}`,
         );

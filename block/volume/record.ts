@@ -4,6 +4,7 @@ import { createChecks } from "../../client/service.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import { epoch, parsePeerName } from "../../cluster/base/ids.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {
@@ -21,8 +22,6 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { extendedRecord } from "../../cluster/wire/versioned.ts";
-import { BLOCK_SERVICE } from "./environment.ts";
-import { VolumeError } from "./errors.ts";
 
 export const SECTOR_SIZE = 512;
 export const DEFAULT_OBJECT_SIZE = 1 << 20;
@@ -142,7 +141,7 @@ export function formatSpec({ name, snapshot }: VolumeSpec): string {
   return snapshot === undefined ? name : `${name}@${snapshot}`;
 }
 
-export const { checkName } = createChecks(BLOCK_SERVICE);
+export const { checkName } = createChecks();
 
 export function maxSizeFor(objectSize: number): number {
   return Math.min(MAX_VOLUME_SIZE, MAX_OBJECTS * objectSize);
@@ -152,7 +151,7 @@ export function checkSize(size: number, objectSize: number): void {
   const isPowerOfTwo = Number.isInteger(Math.log2(objectSize));
   if (!isPowerOfTwo || objectSize < MIN_OBJECT_SIZE || objectSize > MAX_OBJECT_SIZE) {
     const range = `${formatBytes(MIN_OBJECT_SIZE)} to ${formatBytes(MAX_OBJECT_SIZE)}`;
-    throw new VolumeError(
+    throw new OperationError(
       "INVALID",
       `invalid object size ${objectSize}: use a power of two from ${range}`,
     );
@@ -161,13 +160,13 @@ export function checkSize(size: number, objectSize: number): void {
   if (size > 0 && size <= maxSize && size % SECTOR_SIZE === 0) return;
   const rule = `use a positive multiple of ${SECTOR_SIZE} bytes, up to ${formatBytes(maxSize)}`;
   const other = size > maxSize && size <= MAX_VOLUME_SIZE ? ", or a larger object size" : "";
-  throw new VolumeError("INVALID", `invalid volume size ${size}: ${rule}${other}`);
+  throw new OperationError("INVALID", `invalid volume size ${size}: ${rule}${other}`);
 }
 
 export function requireSnapshot(volume: VolumeRecord, name: string): Snapshot {
   const found = volume.snapshots.find((each) => each.name === name);
   if (found !== undefined) return found;
-  throw new VolumeError("NOT_FOUND", `snapshot ${volume.name}@${name} does not exist`);
+  throw new OperationError("NOT_FOUND", `snapshot ${volume.name}@${name} does not exist`);
 }
 
 /** Returns the size of the volume, or of the named snapshot. */
@@ -212,7 +211,7 @@ export function hasPendingWork({ collectFrom, flattenFrom }: VolumeRecord): bool
 
 export function checkNotRemoving({ name, isRemoving }: VolumeRecord): void {
   if (isRemoving)
-    throw new VolumeError(
+    throw new OperationError(
       "BUSY",
       `volume ${name} is being removed; to finish, run kelp volume rm ${name}`,
     );
@@ -223,7 +222,7 @@ export function checkComplete(volume: VolumeRecord): void {
   const { name, transfer } = volume;
   checkNotRemoving(volume);
   if (transfer !== undefined)
-    throw new VolumeError(
+    throw new OperationError(
       "BUSY",
       `volume ${name} has an unfinished import; if it was interrupted, run it again`,
     );

@@ -5,9 +5,10 @@
  * read therefore costs one OSD request, however many snapshots and clones lie beneath it.
  */
 import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { Catalog } from "./catalog.ts";
 import type { ObjectClient } from "./environment.ts";
-import { MissingObjectError, VolumeError } from "./errors.ts";
+import { MissingObjectError } from "./errors.ts";
 import { findVisible, type Version, type View, viewOf } from "./layers.ts";
 import { MAX_PAGES, type MapPage, ObjectMap, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { MAX_LINEAGE, MAX_OBJECTS, type VolumeRecord, type VolumeRef } from "./record.ts";
@@ -165,14 +166,14 @@ export async function readLineage(
     const view = volume && findView(volume, ref);
     if (volume === undefined || view === undefined) {
       if (child === undefined)
-        throw new VolumeError("NOT_FOUND", `volume ${ref.name} or its snapshot was removed`);
+        throw new OperationError("NOT_FOUND", `volume ${ref.name} or its snapshot was removed`);
       // The child was flattened or removed since it was read, unless the catalog is damaged.
       if ((await catalog.read(child.name))?.parent?.id !== ref.id)
         return await readLineage(context, top);
-      throw new VolumeError("IO", `the parent snapshot of volume ${child.name} is missing`);
+      throw new OperationError("IO", `the parent snapshot of volume ${child.name} is missing`);
     }
     if (lineage.length === MAX_LINEAGE)
-      throw new VolumeError("IO", `volume ${top.name} has too many ancestors`);
+      throw new OperationError("IO", `volume ${top.name} has too many ancestors`);
     await client.waitForEpoch(volume.fenceEpoch);
     lineage.push({ map: ref.map ?? new ObjectMap(client, volume), view });
     [child, ref] = [ref, volume.parent];

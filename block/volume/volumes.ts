@@ -13,12 +13,13 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type Transaction } from "./catalog.ts";
 import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
-import { isVolumeError, MissingObjectError, VolumeError } from "./errors.ts";
+import { MissingObjectError } from "./errors.ts";
 import { AttachedError, checkDetached, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
 import { countClones, type Progress, progressOf, runMaintenance } from "./maintenance.ts";
@@ -117,7 +118,7 @@ export class Volumes {
     let ancestor = await this.catalog.read(source);
     for (let length = 1; ancestor !== undefined; length++) {
       if (length === MAX_LINEAGE)
-        throw new VolumeError(
+        throw new OperationError(
           "INVALID",
           `a chain of clones is limited to ${MAX_LINEAGE} volumes; flatten ${source} first`,
         );
@@ -175,7 +176,7 @@ export class Volumes {
       const { layer: base, size } = requireSnapshot(volume, snapshot);
       checkDetached(volume);
       if (volume.branches.length >= MAX_BRANCHES)
-        throw new VolumeError(
+        throw new OperationError(
           "INVALID",
           `volume ${name} depends on ${MAX_BRANCHES} rollbacks; remove some of its snapshots`,
         );
@@ -218,7 +219,7 @@ export class Volumes {
     return this.changeLocked({ name, signal }, (volume) => {
       checkComplete(volume);
       if (volume.parent === undefined)
-        throw new VolumeError("INVALID", `volume ${name} is not a clone`);
+        throw new OperationError("INVALID", `volume ${name} is not a clone`);
       return { ...volume, flattenFrom: volume.flattenFrom ?? 0 };
     });
   }
@@ -265,7 +266,7 @@ export class Volumes {
       if (access === undefined) grants.delete(client);
       else grants.set(client, access);
       if (grants.size <= MAX_GRANTS) return { ...volume, grants };
-      throw new VolumeError(
+      throw new OperationError(
         "INVALID",
         `volume ${name} already has ${MAX_GRANTS} grants; revoke one first`,
       );
@@ -376,7 +377,7 @@ export class Volumes {
       signal,
       failFast: true,
     }).catch((error: unknown) => {
-      if (!isVolumeError(error, "NOT_FOUND")) throw error;
+      if (!isOperationError(error, "NOT_FOUND")) throw error;
     });
     if (acquired === undefined) return;
     const { lock, volume } = acquired;
@@ -412,7 +413,7 @@ export class Volumes {
     checkSize(size, objectSize);
     const existing = await transaction.read(name);
     if (existing !== undefined) checkNotRemoving(existing);
-    if (existing !== undefined) throw new VolumeError("EXISTS", `volume ${name} already exists`);
+    if (existing !== undefined) throw new OperationError("EXISTS", `volume ${name} already exists`);
     const { clock, newId } = this.#environment;
     return createRecord({ name, id: newId(), pool, objectSize, size, transfer }, clock.wallMs());
   }
@@ -438,9 +439,9 @@ export function addSnapshot(volume: VolumeRecord, name: string, wallMs: number):
   const { layer, size, snapshots } = volume;
   checkName("snapshot", name);
   if (snapshots.some((each) => each.name === name))
-    throw new VolumeError("EXISTS", `snapshot ${volume.name}@${name} already exists`);
+    throw new OperationError("EXISTS", `snapshot ${volume.name}@${name} already exists`);
   if (snapshots.length >= MAX_SNAPSHOTS)
-    throw new VolumeError(
+    throw new OperationError(
       "INVALID",
       `volume ${volume.name} already has ${MAX_SNAPSHOTS} snapshots; remove one first`,
     );
@@ -457,7 +458,7 @@ function checkNoClones(
   const names =
     known.length === 0 ? "" : ` (${known.join(", ")}${cloneCount > known.length ? ", ..." : ""})`;
   const advice = `flatten or remove ${cloneCount === 1 ? "it" : "them"} first`;
-  throw new VolumeError(
+  throw new OperationError(
     "BUSY",
     `snapshot ${volume}@${name} has ${formatQuantity(cloneCount, "clone")}${names}; ${advice}`,
   );

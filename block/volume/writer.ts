@@ -11,10 +11,11 @@ import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { type ByteRange, splitRange } from "../../client/striping.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { checkResult, type ObjectClient } from "./environment.ts";
-import { isVolumeError, MissingObjectError, revertedError } from "./errors.ts";
+import { MissingObjectError, revertedError } from "./errors.ts";
 import { findGarbage, listViews, type Version, type View } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type ObjectId, pageOf } from "./object-map.ts";
@@ -127,7 +128,7 @@ export class VolumeWriter {
       const data = edits.map((each) => each.data);
       checkResult(await this.#client.operate(this.map.dataAddress(object), steps, { data }));
     } catch (error) {
-      if (isVolumeError(error)) await this.map.settleOrphan(object);
+      if (isOperationError(error)) await this.map.settleOrphan(object);
       throw error;
     }
     await this.#commit({ hasData: true, ...object }, versions);

@@ -1,11 +1,9 @@
 /** Exit codes, and the messages that failed commands print. Only bugs get a stack trace. */
 import { CommanderError, InvalidArgumentError } from "commander";
-import { isVolumeError, type VolumeErrorCode } from "../../block/volume/errors.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { isOperationError, type OperationErrorCode } from "../../cluster/base/operation-error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
-import { FileSystemError } from "../../fs/catalog/environment.ts";
 import { isServiceError } from "../../gateway/service-error.ts";
 import { wrapHanging } from "../output/text.ts";
 
@@ -43,6 +41,17 @@ const OPERATION_EXIT_CODES: Readonly<Record<OperationErrorCode, ExitCode>> = {
   TIMEOUT: EXIT_CODE.noResponse,
   INTERRUPTED: EXIT_CODE.interrupted,
   FAILED: EXIT_CODE.failure,
+  NOT_FOUND: EXIT_CODE.rejected,
+  EXISTS: EXIT_CODE.rejected,
+  ID_RETIRED: EXIT_CODE.rejected,
+  BUSY: EXIT_CODE.rejected,
+  DENIED: EXIT_CODE.rejected,
+  OVERLOADED: EXIT_CODE.rejected,
+  NO_GATEWAY: EXIT_CODE.rejected,
+  READ_ONLY: EXIT_CODE.failure,
+  FULL: EXIT_CODE.failure,
+  IO: EXIT_CODE.failure,
+  DETACHED: EXIT_CODE.failure,
 };
 
 /** Returns the error code for the exit code of another `kelp` process. */
@@ -56,13 +65,6 @@ export interface Failure {
   readonly text: string;
   readonly exitCode: ExitCode;
 }
-
-const SERVICE_EXIT_CODES: Partial<Record<VolumeErrorCode, ExitCode>> = {
-  INVALID: EXIT_CODE.usage,
-  NOT_FOUND: EXIT_CODE.rejected,
-  EXISTS: EXIT_CODE.rejected,
-  BUSY: EXIT_CODE.rejected,
-};
 
 /** Line width when stderr is not a terminal. */
 const DEFAULT_COLUMNS = 80;
@@ -94,10 +96,6 @@ export function describeFailure(error: unknown, columns = DEFAULT_COLUMNS): Fail
       text: format([...prefixedLines(error.explain()), ...formatCauses(error)]),
       exitCode: isClusterError(error, "INTERRUPTED") ? EXIT_CODE.interrupted : EXIT_CODE.failure,
     };
-  }
-  if (isVolumeError(error) || error instanceof FileSystemError) {
-    const exitCode = SERVICE_EXIT_CODES[error.code] ?? EXIT_CODE.failure;
-    return { text: format(prefixedLines(error.message)), exitCode };
   }
   if (isZooKeeperError(error) || isServiceError(error, "DATA_DAMAGED")) {
     return { text: format(prefixedLines(error.message)), exitCode: EXIT_CODE.failure };

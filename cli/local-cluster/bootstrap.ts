@@ -1,6 +1,7 @@
 /** Initializes a cluster in ZooKeeper: its identity, its settings and a default S3 user. */
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig, setCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -9,7 +10,6 @@ import {
   findUnscopedKey,
   newUser,
   type User,
-  UserError,
   type UserKey,
 } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
@@ -83,7 +83,7 @@ export async function findDefaultUser(users: UserStore): Promise<User | undefine
   try {
     return await users.get(USER);
   } catch (error) {
-    if (error instanceof UserError && error.code === "NOT_FOUND") return undefined;
+    if (error instanceof OperationError && error.code === "NOT_FOUND") return undefined;
     throw error;
   }
 }

@@ -6,6 +6,22 @@ export type OperationErrorCode =
   | "INVALID"
   /** The input is valid, but the cluster's state does not allow it. Nothing was changed. */
   | "REJECTED"
+  | "NOT_FOUND"
+  | "EXISTS"
+  /** The ID belonged to a removed user. */
+  | "ID_RETIRED"
+  /** The volume is attached, locked or incomplete, or the snapshot has clones. */
+  | "BUSY"
+  | "DENIED"
+  /** Too many requests are in progress. Nothing was changed. */
+  | "OVERLOADED"
+  | "NO_GATEWAY"
+  | "READ_ONLY"
+  | "FULL"
+  /** Stored data is missing or unreadable. */
+  | "IO"
+  /** A volume's attachment has ended. The request may or may not have taken effect. */
+  | "DETACHED"
   /** The operation may or may not have taken effect. */
   | "TIMEOUT"
   | "INTERRUPTED"
@@ -15,10 +31,17 @@ export type OperationErrorCode =
 export class OperationError extends Error {
   override readonly name = "OperationError";
   readonly code: OperationErrorCode;
+  /** A more specific code for API clients, such as that of the controller's rejection. */
+  readonly reason: string | undefined;
 
-  constructor(code: OperationErrorCode, message: string, options?: ErrorOptions) {
+  constructor(
+    code: OperationErrorCode,
+    message: string,
+    options?: ErrorOptions & { reason?: string },
+  ) {
     super(message, options);
     this.code = code;
+    this.reason = options?.reason;
   }
 }
 
@@ -39,8 +62,8 @@ export function errorWithHint(
   return new OperationError(code, `${problem}\n  ${hint}`, cause && { cause });
 }
 
-export function usageError(message: string): OperationError {
-  return new OperationError("INVALID", message);
+export function usageError(message: string, cause?: unknown): OperationError {
+  return new OperationError("INVALID", message, { cause });
 }
 
 /** Converts CONFIG_INVALID into a usage error. Other errors are returned unchanged. */

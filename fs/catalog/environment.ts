@@ -2,30 +2,18 @@
 
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { FencingEnvironment, ObjectClient } from "../../client/fencing.ts";
-import { createChecks, type Service, type ServiceErrorCode } from "../../client/service.ts";
+import { createChecks, type Service } from "../../client/service.ts";
 import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
 import { FS_APPLICATION, FS_POOL_NAME } from "../../cluster/map/pool-info.ts";
-
-/** An expected failure of a command on a whole file system. The message is written for the user. */
-export class FileSystemError extends Error {
-  override readonly name = "FileSystemError";
-  readonly code: ServiceErrorCode;
-
-  constructor(code: ServiceErrorCode, message: string) {
-    super(message);
-    this.code = code;
-  }
-}
 
 export const FS_SERVICE: Service = {
   noun: "file system",
   feature: "file-systems",
   application: FS_APPLICATION,
   poolName: FS_POOL_NAME,
-  createError: (code, message) => new FileSystemError(code, message),
 };
 
-export const { checkResult, checkName } = createChecks(FS_SERVICE);
+export const { checkResult, checkName } = createChecks();
 
 export interface FileSystemEnvironment extends FencingEnvironment {
   readonly client: ObjectClient & Pick<ClusterClient, "list">;

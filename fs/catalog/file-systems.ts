@@ -5,16 +5,12 @@ import { type ListCursor, listedFraction } from "../../client/list-page.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import { readUsage } from "../store/journal.ts";
 import type { Counters } from "../store/schema.ts";
-import {
-  checkName,
-  checkResult,
-  type FileSystemEnvironment,
-  FileSystemError,
-} from "./environment.ts";
+import { checkName, checkResult, type FileSystemEnvironment } from "./environment.ts";
 import {
   Catalog,
   checkNotRemoving,
@@ -196,10 +192,10 @@ function applyChanges<T extends object>(current: T, changes: Changes<T> = {}): T
 function checkVacancy(existing: FileSystemRecord | undefined, count: number): void {
   if (existing !== undefined) {
     checkNotRemoving(existing);
-    throw new FileSystemError("EXISTS", `file system ${existing.name} already exists`);
+    throw new OperationError("EXISTS", `file system ${existing.name} already exists`);
   }
   if (count >= MAX_FILE_SYSTEMS)
-    throw new FileSystemError(
+    throw new OperationError(
       "INVALID",
       `the cluster already has ${MAX_FILE_SYSTEMS} file systems; remove one first`,
     );

@@ -3,6 +3,7 @@
 import { type CatalogAccess, RecordCatalog } from "../../client/record-catalog.ts";
 import { type Epoch, parsePeerName } from "../../cluster/base/ids.ts";
 import { parseIpRange } from "../../cluster/base/ip-range.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {
@@ -19,7 +20,7 @@ import {
   u53,
 } from "../../cluster/wire/codec.ts";
 import { extended, extendedRecord } from "../../cluster/wire/versioned.ts";
-import { checkName, FileSystemError, FS_SERVICE } from "./environment.ts";
+import { checkName, FS_SERVICE } from "./environment.ts";
 
 export const SECRET_SIZE = 32;
 export const MAX_CLIENT_RANGES = 64;
@@ -131,7 +132,7 @@ export function checkSettings(value: Settings): Settings {
   checkInteger("size quota", maxBytes, Number.MAX_SAFE_INTEGER);
   checkInteger("file quota", maxFiles, Number.MAX_SAFE_INTEGER);
   if (clients.length > MAX_CLIENT_RANGES)
-    throw new FileSystemError(
+    throw new OperationError(
       "INVALID",
       `too many client addresses (${clients.length}): use up to ${MAX_CLIENT_RANGES} CIDR ranges`,
     );
@@ -139,7 +140,7 @@ export function checkSettings(value: Settings): Settings {
     (each) => each.length > MAX_RANGE_LENGTH || each.includes("%") || !parseIpRange(each),
   );
   if (invalid === undefined) return value;
-  throw new FileSystemError(
+  throw new OperationError(
     "INVALID",
     `invalid client address ${JSON.stringify(invalid.slice(0, 60))}: use an IP address or a CIDR range, such as 10.0.0.0/24`,
   );
@@ -154,7 +155,7 @@ export function checkRoot(root: RootAttributes): RootAttributes {
 
 export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
   if (isRemoving)
-    throw new FileSystemError(
+    throw new OperationError(
       "BUSY",
       `file system ${name} is being removed; to finish, run kelp fs rm ${name}`,
     );
@@ -162,7 +163,7 @@ export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
 
 function checkInteger(what: string, value: number, max: number, radix = 10): void {
   if (Number.isInteger(value) && value >= 0 && value <= max) return;
-  throw new FileSystemError(
+  throw new OperationError(
     "INVALID",
     `invalid ${what} ${value.toString(radix)}: use an integer from 0 to ${max.toString(radix)}`,
   );

@@ -1,7 +1,8 @@
 /** The part of `kelp check` that covers file systems and their catalog. */
 import { CatalogChecker } from "../../client/catalog-checker.ts";
 import type { CheckContext, Checker } from "../../client/damage.ts";
-import { type FileSystemEnvironment, FileSystemError } from "../catalog/environment.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import { Catalog, type FileSystemRecord } from "../catalog/record.ts";
 import { findRevertedRecords, mergeRecord, rebuildRecords } from "./catalog.ts";
 import { checkFileSystem } from "./check.ts";
@@ -13,7 +14,7 @@ export function createFileSystemChecker(environment: FileSystemEnvironment): Che
   return new CatalogChecker<FileSystemRecord>({
     kind: "file-system",
     openCatalog: (context) => (findPool() === undefined ? undefined : openCatalog(context)),
-    isCorrupt: (error) => error instanceof FileSystemError,
+    isCorrupt: (error) => error instanceof OperationError,
 
     async planRestore(context, isMissing) {
       if (isMissing) return await rebuildRecords(environment, openCatalog(context), context);

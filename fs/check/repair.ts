@@ -8,8 +8,9 @@
 import type { CheckContext } from "../../client/damage.ts";
 import type { LockClient } from "../../client/fencing.ts";
 import { sleep } from "../../cluster/base/clock.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
-import { type FileSystemEnvironment, FileSystemError } from "../catalog/environment.ts";
+import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import {
   Catalog,
   checkNotRemoving,
@@ -102,10 +103,7 @@ class Repair {
   async #update(record: FileSystemRecord, changes: Partial<FileSystemRecord>): Promise<void> {
     await this.#catalog.update(record, (current) => {
       if (current.owner?.client === this.#session.name) return { ...current, ...changes };
-      throw new FileSystemError(
-        "BUSY",
-        `another process has taken over file system ${record.name}`,
-      );
+      throw new OperationError("BUSY", `another process has taken over file system ${record.name}`);
     });
   }
 
@@ -116,7 +114,7 @@ class Repair {
     if (inspection?.listingError) throw inspection.listingError;
     for (const [shard, fault = "missing"] of inspection?.shards ?? [])
       if (fault !== "missing")
-        throw new FileSystemError(
+        throw new OperationError(
           "IO",
           `cannot repair file system ${record.name} while shard ${shard} is ${fault}; see kelp health`,
         );
@@ -153,10 +151,7 @@ class Repair {
     const highest = Math.max(counters.nextIno, counters.nextObject, snapshot.sequence);
     const generation = Math.max(record.generation ?? 0, Math.floor(highest / GENERATION_SIZE)) + 1;
     if (generation > MAX_GENERATION)
-      throw new FileSystemError(
-        "IO",
-        `file system ${record.name} has no unused inode numbers left`,
-      );
+      throw new OperationError("IO", `file system ${record.name} has no unused inode numbers left`);
     await this.#update(record, { generation });
     return generation * GENERATION_SIZE;
   }

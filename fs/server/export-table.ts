@@ -5,9 +5,9 @@
  * and removed file systems. A lookup reports a file system as missing only after a read of its own.
  */
 import { ClusterError } from "../../cluster/base/error.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import { FileSystemError } from "../catalog/environment.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
 import { type FileSystemRecord, LEASE_MS } from "../catalog/record.ts";
 import type { ExportTable } from "../nfs/exports.ts";
@@ -119,7 +119,7 @@ export class CatalogExports implements ExportTable {
     if (hasLookups && findPool() === undefined) await syncMap();
     return await this.#fileSystems.list().catch(async (error: unknown) => {
       // Clients would retransmit forever. Their handles work again once the catalog is restored.
-      if (error instanceof FileSystemError && (await this.#fileSystems.catalog.isMissing()))
+      if (error instanceof OperationError && (await this.#fileSystems.catalog.isMissing()))
         throw new FileError("IO", error.message);
       throw error;
     });

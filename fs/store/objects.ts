@@ -9,9 +9,9 @@ import { FileError } from "./errors.ts";
 
 export type StoreClient = Pick<ClusterClient, "operate">;
 
-const checks = createChecks({
-  createError: (code, message) => new FileError(code === "FULL" ? "NOSPC" : "IO", message),
-});
+const checks = createChecks(
+  (code, message) => new FileError(code === "FULL" ? "NOSPC" : "IO", message),
+);
 export const { checkResult } = checks;
 
 /** Reads omap entries. Returns undefined if the object is missing. */

@@ -14,6 +14,7 @@ import { deriveGatewaySecret, unwrapKey, wrapKey } from "../../cluster/auth/secr
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import {
@@ -68,19 +69,6 @@ export interface MasterKey {
   readonly name: string;
   readonly version: string;
   readonly material: Uint8Array;
-}
-
-export type KeyStoreErrorCode = "INVALID" | "NOT_FOUND" | "EXISTS";
-
-/** A rejected change of the key store. */
-export class KeyStoreError extends Error {
-  override readonly name = "KeyStoreError";
-  readonly code: KeyStoreErrorCode;
-
-  constructor(code: KeyStoreErrorCode, message: string) {
-    super(message);
-    this.code = code;
-  }
 }
 
 export interface KeyStoreOptions extends RootedPool {
@@ -175,7 +163,7 @@ export class KeyStore {
 
   async create(name: string): Promise<KeySummary> {
     const key = await this.#update(name, (old) => {
-      if (old !== undefined) throw new KeyStoreError("EXISTS", `key ${name} already exists`);
+      if (old !== undefined) throw new OperationError("EXISTS", `key ${name} already exists`);
       return this.#newKey(name);
     });
     return summarize(name, key);
@@ -186,7 +174,7 @@ export class KeyStore {
     return this.#change(name, (key) => {
       if (key.versions.length >= MAX_KEY_VERSIONS) {
         const message = `key ${name} has reached the limit of ${MAX_KEY_VERSIONS} versions`;
-        throw new KeyStoreError("INVALID", message);
+        throw new OperationError("INVALID", message);
       }
       return { ...key, versions: [...key.versions, this.#newVersion(name)] };
     });
@@ -196,14 +184,14 @@ export class KeyStore {
   async setEnabled(name: string, isEnabled: boolean): Promise<KeySummary> {
     if (name === DEFAULT_KEY && !isEnabled) {
       const message = `cannot disable key ${name}: SSE-S3 uses it for all tenants`;
-      throw new KeyStoreError("INVALID", message);
+      throw new OperationError("INVALID", message);
     }
     return await this.#change(name, (key) => ({ ...key, isEnabled }));
   }
 
   async #change(name: string, edit: (key: KeyRecord) => KeyRecord): Promise<KeySummary> {
     const key = await this.#update(name, (old) => {
-      if (old === undefined) throw new KeyStoreError("NOT_FOUND", `key ${name} does not exist`);
+      if (old === undefined) throw new OperationError("NOT_FOUND", `key ${name} does not exist`);
       return edit(old);
     });
     return summarize(name, key);
@@ -213,7 +201,7 @@ export class KeyStore {
   async #update(name: string, edit: (old: KeyRecord | undefined) => KeyRecord): Promise<KeyRecord> {
     if (!KEY_NAME.test(name)) {
       const rule = "use up to 64 letters, digits and _.-, optionally after TENANT:";
-      throw new KeyStoreError("INVALID", `invalid key name ${JSON.stringify(name)}; ${rule}`);
+      throw new OperationError("INVALID", `invalid key name ${JSON.stringify(name)}; ${rule}`);
     }
     const key = utf8(name);
     for (;;) {

@@ -11,6 +11,7 @@
  * that lost the response find its change by token.
  */
 
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readExistingNodes } from "../../cluster/coordination/read-many.ts";
 import { decode, encode, list, record, str, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
@@ -18,7 +19,7 @@ import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
-import { type User, UserError } from "./user.ts";
+import type { User } from "./user.ts";
 import type { UserSeal } from "./user-seal.ts";
 
 /** Length of the journal. A reader that is further behind reloads all users. */
@@ -88,7 +89,7 @@ export async function readUserNames({ client }: Pick<UserSource, "client">): Pro
 export async function readUsers(
   { client, seal }: UserSource,
   names: readonly string[],
-  onUnreadable: (error: UserError) => void,
+  onUnreadable: (error: OperationError) => void,
 ): Promise<Map<string, User | undefined>> {
   const records = await readExistingNodes(client, names.map(userPath));
   return new Map(names.map((name, index) => [name, decrypt(name, records[index])]));
@@ -100,7 +101,7 @@ export async function readUsers(
     } catch (cause) {
       if (!(cause instanceof CodecError)) throw cause;
       const message = `the record of user ${name} is unreadable: ${cause.message}`;
-      onUnreadable(new UserError("UNREADABLE", message, { cause }));
+      onUnreadable(new OperationError("IO", message, { cause }));
       return undefined;
     }
   }

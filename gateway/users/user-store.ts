@@ -11,6 +11,7 @@ import { NONCE_SIZE } from "../../cluster/auth/gcm.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { Transaction } from "../../cluster/zookeeper/client/transaction.ts";
@@ -29,7 +30,6 @@ import {
   describeClaim,
   type RandomBytes,
   type User,
-  UserError,
   validateUser,
 } from "./user.ts";
 import {
@@ -73,7 +73,7 @@ export class UserStore {
   }
 
   /** Returns all users in name order. */
-  async list(onUnreadable: (error: UserError) => void): Promise<User[]> {
+  async list(onUnreadable: (error: OperationError) => void): Promise<User[]> {
     const { client } = this.#options;
     const users = await withRetries(client, async () => {
       await client.sync(PATHS.user);
@@ -100,7 +100,7 @@ export class UserStore {
       const hasTombstone =
         (await this.#options.client.exists(this.#tombstonePath(user))) !== undefined;
       if (hasTombstone && reuseId !== true) {
-        throw new UserError(
+        throw new OperationError(
           "ID_RETIRED",
           `the id ${user.id} belonged to a removed user, whose buckets and permissions the new ` +
             "user would inherit; choose another id, or confirm with --reuse-id (admin API: reuseId)",
@@ -133,7 +133,7 @@ export class UserStore {
       throw error;
     });
     const user = name === undefined ? undefined : users.get(name);
-    if (user === undefined) throw new UserError("NOT_FOUND", `user ${nameOrId} not found`);
+    if (user === undefined) throw new OperationError("NOT_FOUND", `user ${nameOrId} not found`);
     return user;
   }
 
@@ -148,7 +148,7 @@ export class UserStore {
       const journal = await withRetries(client, () => this.#readJournal());
       const change = await withRetries(client, plan);
       const problem = change.after === undefined ? undefined : validateUser(change.after);
-      if (problem !== undefined) throw new UserError("INVALID", problem);
+      if (problem !== undefined) throw new OperationError("INVALID", problem);
       try {
         if (await this.#attempt(journal, change, token)) return change;
       } catch (error) {
@@ -236,12 +236,12 @@ export class UserStore {
   }
 }
 
-function claimTakenError(holder: string, claim: Claim): UserError {
+function claimTakenError(holder: string, claim: Claim): OperationError {
   const isOwnName = claim.kind === "name" && claim.text === holder;
   const text = isOwnName
     ? `user ${holder} already exists`
     : `${describeClaim(claim)} is already used by user ${holder}`;
-  return new UserError("TAKEN", text);
+  return new OperationError("EXISTS", text);
 }
 
 function throwUncertain(cause: unknown): never {

@@ -62,28 +62,6 @@ export const userRecord = extended(
 );
 export type User = TypeOf<typeof userRecord>;
 
-export type UserErrorCode =
-  /** A field fails validation. */
-  | "INVALID"
-  /** Another user has this name, ID, email address or access key. */
-  | "TAKEN"
-  /** The ID belonged to a removed user. */
-  | "ID_RETIRED"
-  | "NOT_FOUND"
-  /** The record is corrupt or was written by a newer version. */
-  | "UNREADABLE";
-
-/** A failed user operation. The message is meant for the operator. */
-export class UserError extends Error {
-  override readonly name = "UserError";
-  readonly code: UserErrorCode;
-
-  constructor(code: UserErrorCode, message: string, options?: { readonly cause?: unknown }) {
-    super(message, options);
-    this.code = code;
-  }
-}
-
 export type NewUser = Pick<User, "name" | "createdMs"> & {
   readonly [Field in keyof User]?: User[Field] | undefined;
 };

@@ -113,7 +113,7 @@ test("lists and removes a webhook, which only the CLI can add", async () => {
 });
 
 test("returns 404 for unknown routes, users and buckets", async () => {
-  expect(outcomeOf(await request("GET", "/none"))).toBe("404 NotFound");
+  expect(outcomeOf(await request("GET", "/none"))).toBe("404 NOT_FOUND");
   expect(outcomeOf(await request("GET", "/v1/users/carol"))).toBe("404 NOT_FOUND");
   expect(outcomeOf(await request("GET", "/v1/buckets/none"))).toBe("404 NoSuchBucket");
 });
@@ -206,7 +206,7 @@ test("re-creating a removed user needs reuseId", async () => {
 
 test.each([
   ["POST", "/v1/users", { name: "x y" }, 400, "INVALID"],
-  ["POST", "/v1/users", { name: "bob" }, 409, "TAKEN"],
+  ["POST", "/v1/users", { name: "bob" }, 409, "EXISTS"],
   ["POST", "/v1/users", { name: "carol", is_admin: true }, 400, "INVALID"],
   ["POST", "/v1/users", [], 400, "INVALID"],
   ["PATCH", "/v1/users/bob", { isAdmin: "true" }, 400, "INVALID"],

@@ -1,8 +1,8 @@
 import { setImmediate as settle } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { MAX_JOBS, MAX_RUNNING_JOBS, VolumeWorkQueue } from "../../admin/api/volume-work.ts";
-import { VolumeError } from "../../block/volume/errors.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 
 const refOf = (index: number) => ({ name: `disk${index}`, id: `id${index}` });
 
@@ -54,7 +54,7 @@ test("keeps the reason for a failure until the next attempt", async () => {
   const { queue, calls } = createQueue();
   queue.add(refOf(0));
   await settle();
-  calls[0]?.reject(new VolumeError("FULL", "the pool is full"));
+  calls[0]?.reject(new OperationError("FULL", "the pool is full"));
   await settle();
   expect([queue.has(refOf(0)), queue.findFailure(refOf(0))]).toEqual([false, "the pool is full"]);
   queue.add(refOf(0));

@@ -13,12 +13,11 @@ import { tryApply } from "../../admin/backup/map-history.ts";
 import { encodeExtract, openExtract } from "../../admin/backup/osd-extract.ts";
 import { selectSnapshot } from "../../admin/backup/select-snapshot.ts";
 import { importDiff } from "../../block/transfer/import-diff.ts";
-import { isVolumeError } from "../../block/volume/errors.ts";
 import { encodeExport, verifyExport } from "../../cli/commands/znode/export-file.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { osdId } from "../../cluster/base/ids.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { forkPrng, type Prng, randomInt } from "../../cluster/base/prng.ts";
 import type { KeyValue } from "../../cluster/kv/store.ts";
 import { diffMaps, EMPTY_MAP, toIncremental } from "../../cluster/map/incremental.ts";
@@ -241,6 +240,6 @@ function diffFormat(): FileFormat {
         await importDiff(fixture.volumes, "a", open(file), fixture.options);
       });
     },
-    isRejection: (error) => isVolumeError(error) && !["IO", "DETACHED"].includes(error.code),
+    isRejection: (error) => isOperationError(error) && !["IO", "DETACHED"].includes(error.code),
   };
 }

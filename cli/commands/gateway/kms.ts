@@ -5,7 +5,7 @@ import { formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
-import { KeyStore, KeyStoreError, type KeySummary } from "../../../gateway/store/key-store.ts";
+import { KeyStore, type KeySummary } from "../../../gateway/store/key-store.ts";
 import type { OsdClient } from "../../../gateway/store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
@@ -67,7 +67,7 @@ function withKeyStore(flags: OsdFlags, body: (store: KeyStore) => Promise<void>)
 }
 
 async function explain(cause: unknown, store: KeyStore, key: string): Promise<never> {
-  if (!(cause instanceof KeyStoreError || cause instanceof ServiceError)) throw cause;
+  if (!(cause instanceof OperationError || cause instanceof ServiceError)) throw cause;
   let { message } = cause;
   if (cause.code === "NOT_FOUND") {
     const names = (await store.list()).map(({ name }) => name);

@@ -12,7 +12,6 @@ import {
   MAX_USER_POLICY_BYTES,
   newUser,
   type User,
-  UserError,
   type UserKey,
   withoutKey,
   withPolicy,
@@ -135,7 +134,7 @@ function orDash(text: string): string {
 }
 
 /**
- * Runs `body` with the user store and converts UserError to OperationError. `name` is the user that
+ * Runs `body` with the user store and converts OperationError to OperationError. `name` is the user that
  * must exist, if any; it is used for suggestions. `flags.policy` is set if `body` stores a policy.
  */
 async function withUsers(
@@ -147,7 +146,7 @@ async function withUsers(
     try {
       await body(new UserStore({ client, seal: new UserSeal(keyring), randomBytes }));
     } catch (error) {
-      if (!(error instanceof UserError)) throw error;
+      if (!(error instanceof OperationError)) throw error;
       if (error.code !== "NOT_FOUND" || name === undefined)
         throw toOperationError(error, error.message);
       const names = await readUserNames({ client });
@@ -156,7 +155,7 @@ async function withUsers(
   });
 }
 
-function toOperationError(cause: UserError, message: string): OperationError {
+function toOperationError(cause: OperationError, message: string): OperationError {
   const code = cause.code === "INVALID" ? "INVALID" : "REJECTED";
   return new OperationError(code, message, { cause });
 }

@@ -5,7 +5,6 @@ import { type ExportSource, withExport } from "../../../block/transfer/export.ts
 import { importDiff } from "../../../block/transfer/import-diff.ts";
 import { importImage } from "../../../block/transfer/import-image.ts";
 import type { Input, TransferOptions } from "../../../block/transfer/transfer.ts";
-import { isVolumeError } from "../../../block/volume/errors.ts";
 import {
   checkName,
   formatSpec,
@@ -17,7 +16,7 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
-  OperationError,
+  isOperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -116,7 +115,7 @@ function importFrom(
       }
     }).catch((error: unknown) => {
       // After BUSY, the volume belongs to another process.
-      if (!hasStarted || isVolumeError(error, "BUSY")) throw error;
+      if (!hasStarted || isOperationError(error, "BUSY")) throw error;
       const advice = canResume
         ? "To resume, run the same command again."
         : "Remove it or roll it back, then start again.";
@@ -180,7 +179,11 @@ async function exportTo(
 
 /** Adds advice to an expected failure. Its exit code no longer promises that nothing changed. */
 function withHint(error: unknown, hint: string): unknown {
-  if (error instanceof OperationError) return errorWithHint(error.code, error.message, hint);
-  if (!isVolumeError(error) && !isClusterError(error)) return error;
-  return errorWithHint("FAILED", error.message, hint, error);
+  if (!isOperationError(error) && !isClusterError(error)) return error;
+  return errorWithHint(
+    isOperationError(error, "INTERRUPTED") ? "INTERRUPTED" : "FAILED",
+    error.message,
+    hint,
+    error,
+  );
 }

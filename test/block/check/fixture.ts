@@ -2,11 +2,11 @@
 import { createVolumeChecker } from "../../../block/check/checker.ts";
 import type { Attachment } from "../../../block/volume/attachment.ts";
 import { rowsOf } from "../../../block/volume/environment.ts";
-import { isVolumeError } from "../../../block/volume/errors.ts";
 import { formatSpec, parseSpec, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
+import { isOperationError } from "../../../cluster/base/operation-error.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { DATA_POOL, FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { createCheckContext } from "../../support/check-context.ts";
@@ -78,7 +78,7 @@ export class DamageFixture {
       const reads = INDEXES.map((index) =>
         disk.read({ offset: index * OBJECT, length: 1 }).then(
           (parts) => joinParts(parts).toString().replace("\0", "."),
-          (error: unknown) => (isVolumeError(error, "IO") ? "!" : Promise.reject(error)),
+          (error: unknown) => (isOperationError(error, "IO") ? "!" : Promise.reject(error)),
         ),
       );
       return (await Promise.all(reads)).join("");

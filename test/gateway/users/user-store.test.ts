@@ -93,7 +93,7 @@ describe("UserStore", () => {
     await create(alice);
     const { zxid } = fixture.server;
     const rejected = create(newUser({ createdMs: 1, ...fields }));
-    await expect(rejected).rejects.toMatchObject({ code: "TAKEN", message });
+    await expect(rejected).rejects.toMatchObject({ code: "EXISTS", message });
     expect(fixture.server.zxid).toBe(zxid);
   });
 
@@ -196,5 +196,5 @@ test("a missing or unreadable user does not prevent reading the others", async (
     ["bob", undefined],
     ["carol", undefined],
   ]);
-  expect(codes).toEqual(["UNREADABLE"]);
+  expect(codes).toEqual(["IO"]);
 });

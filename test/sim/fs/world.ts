@@ -2,10 +2,11 @@
 
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
-import { type FileSystemEnvironment, FileSystemError } from "../../../fs/catalog/environment.ts";
+import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { DEFAULT_GROUP, type FileSystemRecord, type Settings } from "../../../fs/catalog/record.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
@@ -23,7 +24,7 @@ export function isExpected(error: unknown): boolean {
   if (error instanceof PgUnavailableError) return true;
   if (error instanceof FileError) return error.message.includes("unfound");
   if (isClusterError(error)) return error.code !== "STORE_CORRUPT";
-  return error instanceof FileSystemError || isZooKeeperError(error);
+  return error instanceof OperationError || isZooKeeperError(error);
 }
 
 export class World {

@@ -1,6 +1,5 @@
 /** A process that uses volumes. It records each request in the model, and checks each result. */
 import type { Attachment } from "../../../block/volume/attachment.ts";
-import { isVolumeError, VolumeError } from "../../../block/volume/errors.ts";
 import {
   checkComplete,
   formatSpec,
@@ -10,6 +9,7 @@ import {
 import type { ByteRange } from "../../../client/striping.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
+import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { joinParts } from "../../block/volume/memory-cluster.ts";
 import type { SimEnv } from "../engine/process.ts";
@@ -45,7 +45,7 @@ export function createWorld({ reportViolation }: Simulation, backend: Backend): 
 
 /** Whether faults, or a race with another process, explain the error. */
 export function isExpected(error: unknown): boolean {
-  if (!isVolumeError(error)) return isClusterError(error) || isZooKeeperError(error);
+  if (!isOperationError(error)) return isClusterError(error) || isZooKeeperError(error);
   if (error.code === "IO") return error.message.includes("unfound");
   return error.cause === undefined || error.message.endsWith("evicted") || isExpected(error.cause);
 }
@@ -152,7 +152,7 @@ export class Actor {
       for (const sector of HOT_SECTORS)
         if (sector * SECTOR_SIZE >= size) this.world.model.volume(id).assign(sector, 0, change);
       return this.volumes.resize(name, size, (current) => {
-        if (current.id !== id) throw new VolumeError("NOT_FOUND", `${name} was replaced`);
+        if (current.id !== id) throw new OperationError("NOT_FOUND", `${name} was replaced`);
         checkComplete(current);
       });
     });
@@ -184,7 +184,7 @@ export class Actor {
       log.debug(`#${change.start} done`);
       return result;
     } catch (error) {
-      model.count(isVolumeError(error) ? error.code : "cluster errors");
+      model.count(isOperationError(error) ? error.code : "cluster errors");
       log.debug(`#${change.start} failed: ${error}`);
       throw error;
     } finally {
