@@ -12,6 +12,11 @@ import {
   peerName,
 } from "../cluster/base/ids.ts";
 import type { Log } from "../cluster/base/log.ts";
+import { SILENT_LOG } from "../cluster/base/log.ts";
+import {
+  type ControllerAccess,
+  createClientMessenger,
+} from "../cluster/coordination/client-messenger.ts";
 import { ControllerClient } from "../cluster/coordination/controller-client.ts";
 import { PATHS } from "../cluster/coordination/paths.ts";
 import { type ControllerMessage, controllerRegistry } from "../cluster/message/controller.ts";
@@ -20,6 +25,7 @@ import type { MessengerOptions } from "../cluster/net/messenger.ts";
 import type { Connectivity, Transport } from "../cluster/net/transport.ts";
 import { createDeferredMessenger } from "../cluster/runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE, type Machine } from "../cluster/runtime/machine.ts";
+import { realClock } from "../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../cluster/zookeeper/client/client.ts";
 import { ClusterClient } from "./cluster-client.ts";
 import type { ReportDamage } from "./damage.ts";
@@ -177,5 +183,27 @@ export class ServiceConnection {
     const reason =
       response.type === "rejected" ? response.message : `unexpected ${response.type} response`;
     throw new ClusterError("REMOTE_FAILED", `cannot blocklist ${address}: ${reason}`);
+  }
+}
+
+export async function withClusterClient<T>(
+  { client: zookeeper, keyring }: ControllerAccess,
+  body: (client: ClusterClient) => Promise<T>,
+): Promise<T> {
+  let onFailure: (error: unknown) => void = () => {};
+  const failed = new Promise<never>((_, reject) => {
+    onFailure = reject;
+  });
+  const client = new ClusterClient({
+    client: zookeeper,
+    clock: realClock,
+    log: SILENT_LOG,
+    attach: (handler) => createClientMessenger(keyring, { registry: clientRegistry, handler }),
+    onFailure,
+  });
+  try {
+    return await Promise.race([body(client), failed]);
+  } finally {
+    await client.close();
   }
 }

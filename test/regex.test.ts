@@ -4,7 +4,18 @@ import { parseSync, Visitor } from "rolldown/utils";
 import { analyse } from "scslre";
 import { expect, test } from "vitest";
 
-const PRODUCT_FOLDERS = ["block", "cli", "cluster", "crush", "fs", "gateway", "monitor", "osd"];
+const PRODUCT_FOLDERS = [
+  "agent",
+  "block",
+  "cli",
+  "client",
+  "cluster",
+  "crush",
+  "fs",
+  "gateway",
+  "monitor",
+  "osd",
+];
 
 function findUnsafePatterns(path: string, source: string): string[] {
   const problems: string[] = [];

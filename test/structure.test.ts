@@ -48,13 +48,14 @@ const LAYERS: Layers = {
     "bench/placement",
   ],
   "bench/s3-load": ["gateway", ...LIBRARIES],
-  cli: ["admin", "bench/placement", "bench/s3-load", ...DAEMONS, ...LIBRARIES],
+  agent: ["admin", ...DAEMONS, ...LIBRARIES],
+  cli: ["agent", "admin", "bench/placement", "bench/s3-load", ...DAEMONS, ...LIBRARIES],
 };
 
 const PRODUCT_ENTRY_POINTS = [
   "admin/daemon/main.ts",
   "cli/main.ts",
-  "cli/testing/index.ts",
+  "agent/testing/index.ts",
   "cluster/runtime/worker-thread.ts",
   "dashboard/main.tsx",
   "dashboard/pages/placement/worker.ts",
@@ -93,7 +94,7 @@ const FILE_WRITERS = [
   // The object store's segments, ballast and disposable copy.
   /^osd\/(?:store\/(?:disk-space|offline-store)|blob\/segment-files)\.ts$/,
   // Logs.
-  /^(?:cli\/local-cluster\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
+  /^(?:agent\/supervisor\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.
   /^cli\/(?:main|args\/map-file|args\/output-file|s3-client\/local-files)\.ts$/,
   /^cli\/commands\/(?:bench\/|object\/object-io|s3\/copy-plan|volume\/files|znode\/migrate)/,

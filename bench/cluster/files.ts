@@ -5,7 +5,7 @@
  * CephFS behind NFS-Ganesha, in alternating rounds. `directory` measures a very large directory.
  */
 import { randomBytes, randomInt } from "node:crypto";
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
+import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { type Handle, NfsClient } from "../../test/fs/nfs/nfs-client.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";

@@ -7,10 +7,10 @@
  */
 import { writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
+import { startCluster } from "../../agent/testing/index.ts";
 import { followCluster, type WatchedCluster } from "../../cli/commands/status/cluster-feed.ts";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
 import { paintFor } from "../../cli/output/text.ts";
-import { startCluster } from "../../cli/testing/index.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";

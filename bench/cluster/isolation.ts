@@ -7,8 +7,8 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { S3 } from "@aws-sdk/client-s3";
+import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { COMMAND } from "../../block/nbd/protocol.ts";
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { NbdClient } from "../../test/block/nbd/nbd-client.ts";
 import { NfsClient } from "../../test/fs/nfs/nfs-client.ts";

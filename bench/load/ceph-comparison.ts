@@ -1,5 +1,5 @@
 /** Reports Kelp's rates, for each blob store, next to those of Ceph. */
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
+import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { type Measurement, summarize } from "../support/bench.ts";
 import { type LocalKelp, withLocalKelp } from "./local-kelp.ts";

@@ -6,7 +6,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
+import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { directoryBytes } from "../../test/support/directory-bytes.ts";
 import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
 import type { S3Endpoint } from "../s3-load/connection.ts";

@@ -4,6 +4,9 @@
  * session.
  */
 import type { Command } from "commander";
+import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
+import type { HostLayout } from "../../agent/layout/host-layout.ts";
+import { openKeyring } from "../../agent/layout/keyring.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { type ClusterIdentity, readCluster } from "../../cluster/coordination/cluster-node.ts";
@@ -17,9 +20,6 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import { DIRECTORY_HELP, findLocalCluster } from "../data-directory/data-directory.ts";
-import type { HostLayout } from "../data-directory/host-layout.ts";
-import { openKeyring } from "./keyring.ts";
 import { waitForSession } from "./zookeeper.ts";
 
 export const COORDINATOR_VARIABLE = "KELP_COORDINATOR";

@@ -1,15 +1,12 @@
 /** Connects a command to the OSDs through the cluster client. */
 
 import type { Command } from "commander";
-import { ClusterClient } from "../../client/cluster-client.ts";
+import type { ClusterClient } from "../../client/cluster-client.ts";
+import { withClusterClient } from "../../client/service-connection.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
-import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { clientRegistry } from "../../cluster/message/osd-op.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags } from "./latest-map.ts";
@@ -56,26 +53,4 @@ export async function withOsds<T>(
       throw errorWithHint("TIMEOUT", error.message, hint, error);
     }
   });
-}
-
-export async function withClusterClient<T>(
-  { client: zookeeper, keyring }: Pick<ClusterSession, "client" | "keyring">,
-  body: (client: ClusterClient) => Promise<T>,
-): Promise<T> {
-  let onFailure: (error: unknown) => void = () => {};
-  const failed = new Promise<never>((_, reject) => {
-    onFailure = reject;
-  });
-  const client = new ClusterClient({
-    client: zookeeper,
-    clock: realClock,
-    log: SILENT_LOG,
-    attach: (handler) => createClientMessenger(keyring, { registry: clientRegistry, handler }),
-    onFailure,
-  });
-  try {
-    return await Promise.race([body(client), failed]);
-  } finally {
-    await client.close();
-  }
 }

@@ -1,6 +1,7 @@
 /** The TLS options of commands that work with any ZooKeeper server. */
 import { access, constants } from "node:fs/promises";
 import { type Command, Option } from "commander";
+import { openKeyring, readAuthorities } from "../../agent/layout/keyring.ts";
 import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
 import { describeVerifyError } from "../../cluster/auth/tls-policy.ts";
 import { toUsageError, usageError } from "../../cluster/base/operation-error.ts";
@@ -8,7 +9,6 @@ import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { type StreamNetwork, withTls } from "../../cluster/net/stream.ts";
 import type { TlsPolicy } from "../../cluster/net/tls.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
-import { openKeyring, readAuthorities } from "./keyring.ts";
 
 export interface TlsFlags {
   readonly keyFile?: string;

@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
+import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
 import { OperationError, toUsageError } from "../../cluster/base/operation-error.ts";
 import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
@@ -10,7 +11,6 @@ import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { parseDuration } from "../args/parsers.ts";
-import { DIRECTORY_HELP, findLocalCluster } from "../data-directory/data-directory.ts";
 import {
   describeQuorumLoss,
   describeTlsFailure,

@@ -1,6 +1,16 @@
 /** Finds the server and credentials for `kelp s3`, `kelp env` and `kelp bench s3`. */
 import { randomBytes } from "node:crypto";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import {
+  DIRECTORY_HELP,
+  findHost,
+  readLayout,
+  resolveDirectory,
+} from "../../agent/layout/data-directory.ts";
+import { s3UrlOf } from "../../agent/layout/host-layout.ts";
+import { readAuthorities } from "../../agent/layout/keyring.ts";
+import { caPath, urlOf } from "../../agent/layout/layout.ts";
+import { findDefaultUser } from "../../agent/local/bootstrap.ts";
 import type { S3Endpoint } from "../../bench/s3-load/connection.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
@@ -8,16 +18,6 @@ import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { withCluster } from "../connect/coordinator.ts";
-import { readAuthorities } from "../connect/keyring.ts";
-import {
-  DIRECTORY_HELP,
-  findHost,
-  readLayout,
-  resolveDirectory,
-} from "../data-directory/data-directory.ts";
-import { s3UrlOf } from "../data-directory/host-layout.ts";
-import { caPath, urlOf } from "../data-directory/layout.ts";
-import { findDefaultUser } from "../local-cluster/bootstrap.ts";
 
 export interface EndpointFlags {
   readonly endpoint?: URL | undefined;

@@ -2,7 +2,8 @@
 import type { Keyring } from "../auth/keyring.ts";
 import { isClusterError } from "../base/error.ts";
 import { type OsdId, osdId, peerName } from "../base/ids.ts";
-import { type AgentMessage, agentRegistry } from "../message/agent.ts";
+import { OperationError } from "../base/operation-error.ts";
+import { type AgentDone, type AgentMessage, agentRegistry } from "../message/agent.ts";
 import { formatAddress } from "../net/tcp.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { createClientMessenger } from "./client-messenger.ts";
@@ -79,4 +80,25 @@ export function selectAgent(
   const all = [...agents.values()];
   const isSoleAgent = new Set(all.map(({ uuid }) => uuid)).size === 1;
   return agents.get(host ?? "") ?? (isSoleAgent ? all[0] : undefined);
+}
+
+/** Throws OperationError if the agent rejects the command or does not respond. */
+export async function runAgentCommand(
+  endpoint: AgentEndpoint,
+  message: AgentMessage,
+  timeoutMs: number,
+): Promise<AgentDone> {
+  return requireDone(await requestAgent(endpoint, message, timeoutMs), endpoint);
+}
+
+export function requireDone(
+  response: AgentMessage | undefined,
+  endpoint: AgentLocation,
+): AgentDone {
+  if (response?.type === "agentDone") return response;
+  if (response?.type === "agentError") throw new OperationError("REJECTED", response.message);
+  throw new OperationError(
+    "TIMEOUT",
+    `no response from the agent at ${endpoint.address}; check that kelp up or kelp agent is running`,
+  );
 }

@@ -1,8 +1,8 @@
 /** The admin API's volume routes. The tests attach volumes as an NBD server does. */
 import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { openKeyring } from "../../agent/layout/keyring.ts";
+import { keyPath } from "../../agent/layout/layout.ts";
 import { BlockConnection } from "../../block/connect/connect.ts";
-import { openKeyring } from "../../cli/connect/keyring.ts";
-import { keyPath } from "../../cli/data-directory/layout.ts";
 import { processIo } from "../../client/service-connection.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";

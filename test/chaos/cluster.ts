@@ -15,8 +15,8 @@ import {
   osdDaemon,
   SESSION_MS,
   serverDaemon,
-} from "../../cli/data-directory/daemons.ts";
-import { writeLayout } from "../../cli/data-directory/data-directory.ts";
+} from "../../agent/layout/daemons.ts";
+import { writeLayout } from "../../agent/layout/data-directory.ts";
 import {
   addressOf,
   connectStringOf,
@@ -25,11 +25,10 @@ import {
   type Layout,
   serverName,
   withOsd,
-} from "../../cli/data-directory/layout.ts";
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
-import { LocalCluster, whyNotReady } from "../../cli/local-cluster/local-cluster.ts";
-import { prepareDirectory } from "../../cli/local-cluster/prepare-directory.ts";
-import { Supervisor } from "../../cli/local-cluster/supervisor.ts";
+} from "../../agent/layout/layout.ts";
+import { type ConnectionInfo, LocalCluster, whyNotReady } from "../../agent/local/local-cluster.ts";
+import { prepareDirectory } from "../../agent/local/prepare-directory.ts";
+import { Supervisor } from "../../agent/supervisor/supervisor.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";

@@ -1,5 +1,5 @@
 /** Reads and writes the objects of the S3 clients through the Swift API. */
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
+import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import type { Prng } from "../../cluster/base/prng.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
 import { NotSentError } from "./history.ts";

@@ -14,8 +14,8 @@ import {
   MAX_RESPONSE_SIZE,
   parseToken,
   readMessage,
-} from "../../cli/host/join-protocol.ts";
-import { JoinServer } from "../../cli/host/join-server.ts";
+} from "../../agent/host/join-protocol.ts";
+import { JoinServer } from "../../agent/host/join-server.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { forkPrng, randomChance, randomInt } from "../../cluster/base/prng.ts";
 import { HOST_ROLES, MAX_DISKS_PER_JOIN } from "../../cluster/coordination/host-store.ts";

@@ -1,4 +1,4 @@
-import { isPortFree } from "../../cli/local-cluster/free-ports.ts";
+import { isPortFree } from "../../agent/local/free-ports.ts";
 
 /**
  * Test ports are below the ephemeral range, so an outgoing connection cannot take the port of a

@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
-import { osdDirectory } from "../../cli/data-directory/layout.ts";
+import { osdDirectory } from "../../agent/layout/layout.ts";
 import { runKelp } from "../support/run-kelp.ts";
 import { temporaryDirectory } from "../support/temporary-directory.ts";
 import { startCluster, verifySampleData } from "./sample-data.ts";

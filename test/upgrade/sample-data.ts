@@ -1,7 +1,7 @@
 /** The S3 data in each recorded data directory. Changing it invalidates the existing archives. */
 import assert from "node:assert/strict";
 import { S3 } from "@aws-sdk/client-s3";
-import type { ConnectionInfo } from "../../cli/local-cluster/banner.ts";
+import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { type Daemon, spawnKelp } from "../support/cluster/daemon.ts";
 import { runKelp } from "../support/run-kelp.ts";
 

@@ -7,6 +7,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { CONFIG_TABLES } from "../../../admin/view/settings.ts";
+import { openKeyring, readTlsSettings } from "../../../agent/layout/keyring.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
@@ -26,7 +27,6 @@ import {
   withCluster,
   withSession,
 } from "../../connect/coordinator.ts";
-import { openKeyring, readTlsSettings } from "../../connect/keyring.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { addQueryOptions } from "../../connect/latest-map.ts";
 import { printJson } from "../../output/output.ts";

@@ -4,6 +4,7 @@ import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { HttpPort } from "../../../cluster/runtime/http-port.ts";
@@ -27,7 +28,6 @@ import {
 } from "../../connect/coordinator.ts";
 import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 
 interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
   readonly name: string;

@@ -1,15 +1,16 @@
 /** `kelp down`: stops the cluster that `kelp up` started, or the daemons of a joined host. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { findServicePid, SERVICE_STOP_TIMEOUT_MS } from "../../../agent/host/service.ts";
 import {
   DEFAULT_DIRECTORY,
   DIRECTORY_VARIABLE,
   findHost,
   resolveDirectory,
-} from "../../data-directory/data-directory.ts";
-import { findServicePid, SERVICE_STOP_TIMEOUT_MS } from "../../host/service.ts";
-import { findRunningAgent, runAgentCommand } from "../../local-cluster/agent-client.ts";
+} from "../../../agent/layout/data-directory.ts";
+import { findRunningAgent } from "../../../agent/local/agent-client.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 
 /** How long to wait for the cluster to stop. Longer than every shutdown deadline. */
 const STOP_TIMEOUT_MS = SERVICE_STOP_TIMEOUT_MS + 5_000;

@@ -5,6 +5,15 @@ import { repairIncrementals } from "../../../admin/backup/map-history.ts";
 import { type OsdExtract, openExtract } from "../../../admin/backup/osd-extract.ts";
 import { checkSameCluster, recoverCluster } from "../../../admin/backup/recover.ts";
 import { type SnapshotSelection, selectSnapshot } from "../../../admin/backup/select-snapshot.ts";
+import {
+  countMonitorStores,
+  readLayout,
+  resolveDirectory,
+  writeLayout,
+} from "../../../agent/layout/data-directory.ts";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
+import { keyPath, monitorIds, osdDirectory } from "../../../agent/layout/layout.ts";
+import { lockDirectory } from "../../../agent/layout/lock.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -22,16 +31,7 @@ import { restoreStore } from "../../../monitor/daemon/store-backup.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
-import {
-  countMonitorStores,
-  readLayout,
-  resolveDirectory,
-  writeLayout,
-} from "../../data-directory/data-directory.ts";
-import { keyPath, monitorIds, osdDirectory } from "../../data-directory/layout.ts";
-import { lockDirectory } from "../../data-directory/lock.ts";
 import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { readSnapshotFile } from "../monitor/backup.ts";

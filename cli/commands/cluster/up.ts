@@ -4,6 +4,28 @@ import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
+import {
+  DEFAULT_DIRECTORY,
+  DETACHED_LOG,
+  DIRECTORY_VARIABLE,
+  onDirectoryRemoved,
+  readLayout,
+  resolveDirectory,
+} from "../../../agent/layout/data-directory.ts";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
+import {
+  enabledServers,
+  hostCount,
+  keyPath,
+  type Layout,
+  layoutPath,
+  S3_PORT,
+} from "../../../agent/layout/layout.ts";
+import { lockDirectory } from "../../../agent/layout/lock.ts";
+import { Agent } from "../../../agent/local/agent.ts";
+import { type ConnectionInfo, LocalCluster } from "../../../agent/local/local-cluster.ts";
+import { type PrepareOptions, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
+import { Supervisor } from "../../../agent/supervisor/supervisor.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -12,31 +34,9 @@ import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { describeFailure } from "../../args/errors.ts";
 import { parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
+import { sendToParent, startDetached } from "../../connect/detached.ts";
 import { onParentExit } from "../../connect/foreground.ts";
-import { openKeyring } from "../../connect/keyring.ts";
-import {
-  DEFAULT_DIRECTORY,
-  DETACHED_LOG,
-  DIRECTORY_VARIABLE,
-  onDirectoryRemoved,
-  readLayout,
-  resolveDirectory,
-} from "../../data-directory/data-directory.ts";
-import {
-  enabledServers,
-  hostCount,
-  keyPath,
-  type Layout,
-  layoutPath,
-  S3_PORT,
-} from "../../data-directory/layout.ts";
-import { lockDirectory } from "../../data-directory/lock.ts";
-import { Agent } from "../../local-cluster/agent.ts";
-import { type ConnectionInfo, formatBanner, shellQuote } from "../../local-cluster/banner.ts";
-import { sendToParent, startDetached } from "../../local-cluster/detached.ts";
-import { LocalCluster } from "../../local-cluster/local-cluster.ts";
-import { type PrepareOptions, prepareDirectory } from "../../local-cluster/prepare-directory.ts";
-import { Supervisor } from "../../local-cluster/supervisor.ts";
+import { formatBanner, shellQuote } from "../../output/banner.ts";
 import { type OutputFlags, printJson, terminalOptions, writeOut } from "../../output/output.ts";
 
 const MAIN = fileURLToPath(new URL("../../main.js", import.meta.url));

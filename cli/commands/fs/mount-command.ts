@@ -13,7 +13,7 @@ import { checkNotRemoving, DEFAULT_SETTINGS } from "../../../fs/catalog/record.t
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { shellQuote } from "../../local-cluster/banner.ts";
+import { shellQuote } from "../../output/banner.ts";
 import { print } from "../../output/output.ts";
 import { withFileSystems } from "./session.ts";
 

@@ -7,6 +7,7 @@ import cluster, { type Worker } from "node:cluster";
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
 import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import {
   type CertificateChoice,
   toCertificateHosts,
@@ -35,7 +36,6 @@ import {
   type Foreground,
   runInForeground,
 } from "../../connect/foreground.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { type GcFlags, runGc } from "./gc.ts";
 import { registerStorageClass } from "./storage-class.ts";

@@ -1,6 +1,7 @@
 /** `kelp webhook`: manages the destinations of bucket notifications. */
 import { randomBytes, randomUUID } from "node:crypto";
 import type { Command } from "commander";
+import { withClusterClient } from "../../../client/service-connection.ts";
 import { deriveGatewaySecret } from "../../../cluster/auth/secrets.ts";
 import { formatCount, formatDuration } from "../../../cluster/base/format.ts";
 import {
@@ -30,7 +31,6 @@ import {
 } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { withClusterClient } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
 import {
   type Cell,

@@ -1,17 +1,18 @@
 /** `kelp agent`: runs the daemons of a host that `kelp bootstrap` or `kelp join` has set up. */
 import { type Command, Option } from "commander";
-import { errorWithHint } from "../../../cluster/base/operation-error.ts";
-import { withDirectoryErrors } from "../../data-directory/data-directory.ts";
+import { findServicePid, ParentSupervisor, runService } from "../../../agent/host/service.ts";
+import { installUnit, requireSystemd } from "../../../agent/host/systemd.ts";
+import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
 import {
   agentKeyPath,
   HOST_DIRECTORY_HELP,
   type HostLayout,
   readHostLayout,
   resolveHostDirectory,
-} from "../../data-directory/host-layout.ts";
-import { RESTORE_ADVICE } from "../../data-directory/layout.ts";
-import { findServicePid, ParentSupervisor, runService, startService } from "../../host/service.ts";
-import { installUnit, requireSystemd } from "../../host/systemd.ts";
+} from "../../../agent/layout/host-layout.ts";
+import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import { sendToParent, startService } from "../../connect/detached.ts";
 
 interface Flags {
   readonly dir?: string;
@@ -46,16 +47,18 @@ async function run(flags: Flags, version: string): Promise<void> {
   if (flags.systemd) {
     requireSystemd();
     await installUnit(directory, layout);
-  } else if (!flags.detach) await withDirectoryErrors(directory, () => runService(directory));
-  else if ((await findServicePid(directory)) === undefined) await startService(directory);
+  } else if (!flags.detach) {
+    await withDirectoryErrors(directory, () => runService(directory));
+    sendToParent({ type: "ready", ready: {} });
+  } else if ((await findServicePid(directory)) === undefined) await startService(directory);
   process.stdout.write(`running the daemons of ${layout.name}; logs are in ${directory}/log\n`);
 }
 
 async function runAgent(directory: string, layout: HostLayout, version: string): Promise<void> {
   // These modules are loaded here to keep them out of the parent process.
   const { runInForeground } = await import("../../connect/foreground.ts");
-  const { openKeyring } = await import("../../connect/keyring.ts");
-  const { HostAgent } = await import("../../host/host-agent.ts");
+  const { openKeyring } = await import("../../../agent/layout/keyring.ts");
+  const { HostAgent } = await import("../../../agent/host/host-agent.ts");
   const keyring = await openKeyring(agentKeyPath(directory, layout));
   const name = `agent.${layout.name}`;
   await runInForeground({ name, label: "the agent", level: "info" }, async (foreground) => {

@@ -3,6 +3,33 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import type { Command } from "commander";
 import { formatSignInLink, SignIns } from "../../../admin/api/sign-ins.ts";
+import {
+  admitHost,
+  createToken,
+  DEFAULT_TOKEN_LIFETIME_MS,
+} from "../../../agent/host/admission.ts";
+import { POOL_SIZE_SETTING } from "../../../agent/host/growth.ts";
+import type { Grant } from "../../../agent/host/join-protocol.ts";
+import { requireLocalAddress } from "../../../agent/host/preflight.ts";
+import { createHostSupervisor } from "../../../agent/host/service.ts";
+import {
+  HOST_PORTS,
+  type HostLayout,
+  listHostDaemons,
+  readHostLayout,
+  resolveHostDirectory,
+  s3UrlOf,
+  serverLineOf,
+  writeMonitorConfig,
+} from "../../../agent/layout/host-layout.ts";
+import {
+  COORDINATOR_TLS_VARIABLE,
+  hostTlsSettings,
+  readAuthorities,
+} from "../../../agent/layout/keyring.ts";
+import { caPath, keyPath } from "../../../agent/layout/layout.ts";
+import { bootstrapCluster } from "../../../agent/local/bootstrap.ts";
+import { SNAPSHOTS } from "../../../agent/local/local-cluster.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -20,27 +47,7 @@ import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { withCluster, withSession } from "../../connect/coordinator.ts";
-import {
-  COORDINATOR_TLS_VARIABLE,
-  hostTlsSettings,
-  readAuthorities,
-} from "../../connect/keyring.ts";
-import {
-  HOST_PORTS,
-  type HostLayout,
-  listHostDaemons,
-  readHostLayout,
-  resolveHostDirectory,
-  s3UrlOf,
-  serverLineOf,
-  writeMonitorConfig,
-} from "../../data-directory/host-layout.ts";
-import { caPath, keyPath } from "../../data-directory/layout.ts";
-import { admitHost, createToken, DEFAULT_TOKEN_LIFETIME_MS } from "../../host/admission.ts";
-import { POOL_SIZE_SETTING } from "../../host/growth.ts";
-import type { Grant } from "../../host/join-protocol.ts";
-import { requireLocalAddress } from "../../host/preflight.ts";
-import { createHostSupervisor } from "../../host/service.ts";
+import { printJson, terminalOptions, writeOut } from "../../output/output.ts";
 import {
   addSetupOptions,
   baseLayout,
@@ -54,10 +61,7 @@ import {
   saveGrant,
   startHost,
   withMarker,
-} from "../../host/setup.ts";
-import { bootstrapCluster } from "../../local-cluster/bootstrap.ts";
-import { SNAPSHOTS } from "../../local-cluster/local-cluster.ts";
-import { printJson, terminalOptions, writeOut } from "../../output/output.ts";
+} from "./setup.ts";
 
 const FIRST_HOST_ID = 1;
 

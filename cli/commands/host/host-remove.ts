@@ -12,6 +12,7 @@ import {
   listAgentOsds,
   readAgents,
   requestAgent,
+  runAgentCommand,
 } from "../../../cluster/coordination/agent-requests.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import {
@@ -32,12 +33,11 @@ import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { type ControllerSession, withController } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { notify } from "../../host/setup.ts";
-import { type WaitOptions, waitUntil } from "../../host/wait.ts";
-import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { print } from "../../output/output.ts";
 import { destroyOsd, whyRejected } from "../osd/osd-remove.ts";
 import { previewDrain } from "./host-drain.ts";
+import { notify } from "./setup.ts";
+import { type WaitOptions, waitUntil } from "./wait.ts";
 
 const DEFAULT_TIMEOUT_MS = 86_400_000;
 /** Long enough for a controller failover and for the host's OSDs to be marked down. */

@@ -2,6 +2,17 @@
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { Command } from "commander";
+import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
+import { type JoinToken, parseToken } from "../../../agent/host/join-protocol.ts";
+import { requireLocalAddress } from "../../../agent/host/preflight.ts";
+import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
+import {
+  type HostLayout,
+  readHostLayout,
+  resolveHostDirectory,
+  s3UrlOf,
+} from "../../../agent/layout/host-layout.ts";
+import { caPath } from "../../../agent/layout/layout.ts";
 import { keyIdOf } from "../../../cluster/auth/certificate.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
@@ -10,17 +21,8 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
-import { withDirectoryErrors } from "../../data-directory/data-directory.ts";
-import {
-  type HostLayout,
-  readHostLayout,
-  resolveHostDirectory,
-  s3UrlOf,
-} from "../../data-directory/host-layout.ts";
-import { caPath } from "../../data-directory/layout.ts";
-import { findOwnAddress, requestJoin } from "../../host/join-client.ts";
-import { type JoinToken, parseToken } from "../../host/join-protocol.ts";
-import { requireLocalAddress } from "../../host/preflight.ts";
+import { print } from "../../output/output.ts";
+import { formatFields, sanitize } from "../../output/table.ts";
 import {
   addSetupOptions,
   describeRestart,
@@ -32,9 +34,7 @@ import {
   saveGrant,
   startHost,
   withMarker,
-} from "../../host/setup.ts";
-import { print } from "../../output/output.ts";
-import { formatFields, sanitize } from "../../output/table.ts";
+} from "./setup.ts";
 
 const TOKEN_VARIABLE = "KELP_TOKEN";
 

@@ -12,6 +12,7 @@ import {
   type AgentEndpoint,
   readAgents,
   requestAgent,
+  runAgentCommand,
 } from "../../../cluster/coordination/agent-requests.ts";
 import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
 import { readRegistrations } from "../../../cluster/coordination/registration.ts";
@@ -22,9 +23,8 @@ import { parseDuration } from "../../args/parsers.ts";
 import { type ControllerSession, withController } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { type ProbedMember, probeMember } from "../../connect/monitor-probe.ts";
-import { waitUntil } from "../../host/wait.ts";
-import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { print } from "../../output/output.ts";
+import { waitUntil } from "./wait.ts";
 
 const DEFAULT_TIMEOUT_MS = 600_000;
 const QUERY_TIMEOUT_MS = 10_000;

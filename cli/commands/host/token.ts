@@ -1,5 +1,7 @@
 /** `kelp token`: creates, lists and revokes the tokens with which hosts join. */
 import { type Command, InvalidArgumentError } from "commander";
+import { createToken, DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
+import { parseToken } from "../../../agent/host/join-protocol.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { HOST_ROLES, type HostRole } from "../../../cluster/coordination/host-store.ts";
@@ -8,8 +10,6 @@ import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { createToken, DEFAULT_TOKEN_LIFETIME_MS } from "../../host/admission.ts";
-import { parseToken } from "../../host/join-protocol.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 

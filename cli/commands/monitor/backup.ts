@@ -2,6 +2,7 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type Command, Option } from "commander";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import {
@@ -34,7 +35,6 @@ import { lastZxid } from "../../../monitor/tree/state.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseSize } from "../../args/parsers.ts";
 import { resolveCluster, withSession } from "../../connect/coordinator.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import type { ConnectionFlags } from "../../connect/zookeeper.ts";
 import { print } from "../../output/output.ts";

@@ -2,6 +2,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "commander";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { decodeUtf8Lossy } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
@@ -25,7 +26,6 @@ import {
   resolveCluster,
   withSession,
 } from "../../connect/coordinator.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 import { writeOut } from "../../output/output.ts";
 
 const RETRY_MS = 250;

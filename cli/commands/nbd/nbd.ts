@@ -1,6 +1,7 @@
 /** `kelp nbd`: runs an NBD server, and issues the certificates of its clients. */
 import { hostname } from "node:os";
 import { type Command, Option } from "commander";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { NBD_SESSION_TIMEOUT_MS, runNbdServer } from "../../../block/daemon/nbd-process.ts";
 import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
@@ -12,7 +13,6 @@ import {
   resolveCluster,
 } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type DaemonFlags, runInForeground } from "../../connect/foreground.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 import { registerCredential } from "./credential.ts";
 
 interface RunFlags extends CoordinatorFlags, DaemonFlags {

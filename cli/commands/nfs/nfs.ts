@@ -2,6 +2,7 @@
 import { hostname } from "node:os";
 import type { Command } from "commander";
 import { splitServerAddress } from "../../../admin/view/mount-command.ts";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
@@ -19,7 +20,6 @@ import {
   resolveCluster,
 } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type DaemonFlags, runInForeground } from "../../connect/foreground.ts";
-import { openKeyring } from "../../connect/keyring.ts";
 import type { ObjectName } from "../../connect/kubernetes.ts";
 import { maintainEndpoint, parseObjectName } from "./endpoint-slice.ts";
 

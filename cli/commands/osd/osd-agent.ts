@@ -10,6 +10,8 @@ import {
   AGENT_TIMEOUT_MS,
   type AgentLocation,
   readAgents,
+  requireDone,
+  runAgentCommand,
   selectAgent,
 } from "../../../cluster/coordination/agent-requests.ts";
 import { addDisk } from "../../../cluster/coordination/host-osds.ts";
@@ -25,7 +27,6 @@ import {
 } from "../../connect/controller.ts";
 import { type ClusterSession, withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { requireDone, runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { unknownOsdError } from "./osd-state.ts";

@@ -18,6 +18,7 @@ import {
   listAgentOsds,
   readAgents,
   requestAgent,
+  runAgentCommand,
 } from "../../../cluster/coordination/agent-requests.ts";
 import { CredentialStore, readCredential } from "../../../cluster/coordination/credential-store.ts";
 import { readJoinedHosts } from "../../../cluster/coordination/host-store.ts";
@@ -39,7 +40,6 @@ import {
   type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
-import { runAgentCommand } from "../../local-cluster/agent-client.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";

@@ -2,6 +2,12 @@
 
 import { hostname } from "node:os";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { DIRECTORY_VARIABLE } from "../../../agent/layout/data-directory.ts";
+import {
+  COORDINATOR_TLS_VARIABLE,
+  openKeyring,
+  TLS_VARIABLE,
+} from "../../../agent/layout/keyring.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { errorWithHint, toUsageError } from "../../../cluster/base/operation-error.ts";
@@ -26,9 +32,7 @@ import {
 } from "../../connect/coordinator.ts";
 import type { DaemonFlags } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
-import { COORDINATOR_TLS_VARIABLE, openKeyring, TLS_VARIABLE } from "../../connect/keyring.ts";
 import { CONNECT_TIMEOUT_VARIABLE } from "../../connect/zookeeper.ts";
-import { DIRECTORY_VARIABLE } from "../../data-directory/data-directory.ts";
 
 interface Flags
   extends CoordinatorFlags,

@@ -1,8 +1,8 @@
 /** `kelp env`: prints the variables that point the aws CLI and SDKs at the local cluster. */
 import type { Command } from "commander";
+import { DIRECTORY_HELP } from "../../../agent/layout/data-directory.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { DIRECTORY_HELP } from "../../data-directory/data-directory.ts";
-import { shellQuote } from "../../local-cluster/banner.ts";
+import { shellQuote } from "../../output/banner.ts";
 import { type OutputFlags, printJson, writeOut } from "../../output/output.ts";
 import { type EndpointFlags, resolveEndpoint } from "../../s3-client/endpoint.ts";
 

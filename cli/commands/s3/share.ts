@@ -3,7 +3,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { type PublicAccess, withPublicAccess } from "../../../admin/view/public-access.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
-import { shellQuote } from "../../local-cluster/banner.ts";
+import { shellQuote } from "../../output/banner.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
 import { ignoreStatus } from "../../s3-client/client-error.ts";
 import { type S3Client, textOf } from "../../s3-client/s3-client.ts";

@@ -9,9 +9,9 @@ import {
   S3Client,
 } from "@aws-sdk/client-s3";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
-import { readLayout } from "../../../cli/data-directory/data-directory.ts";
-import { osdDirectory } from "../../../cli/data-directory/layout.ts";
-import type { ConnectionInfo } from "../../../cli/local-cluster/banner.ts";
+import { readLayout } from "../../../agent/layout/data-directory.ts";
+import { osdDirectory } from "../../../agent/layout/layout.ts";
+import type { ConnectionInfo } from "../../../agent/local/local-cluster.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Impact } from "../../../cluster/message/command.ts";

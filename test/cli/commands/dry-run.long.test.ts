@@ -1,12 +1,12 @@
 import { join } from "node:path";
 import type { Command } from "commander";
 import { beforeAll, expect, test, vi } from "vitest";
-import { newLayout } from "../../../cli/data-directory/layout.ts";
+import { newLayout } from "../../../agent/layout/layout.ts";
 import { createProgram } from "../../../cli/program.ts";
+import { startStubAgent } from "../../agent/local/stub-agent.ts";
 import { freePorts } from "../../support/free-ports.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
-import { startStubAgent } from "../local-cluster/stub-agent.ts";
 
 const kelp = KelpCluster.use(beforeAll, { osds: 5 });
 const directory = useTemporaryDirectory(beforeAll);

@@ -2,14 +2,14 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { Command } from "commander";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { writeLayout } from "../../../agent/layout/data-directory.ts";
+import { newLayout } from "../../../agent/layout/layout.ts";
 import {
   addClusterOptions,
   type CoordinatorFlags,
   resolveCluster,
   withCluster,
 } from "../../../cli/connect/coordinator.ts";
-import { writeLayout } from "../../../cli/data-directory/data-directory.ts";
-import { newLayout } from "../../../cli/data-directory/layout.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { FakeFourLetterServer } from "../commands/monitor/fake-four-letter-server.ts";

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
+import { writeLayout } from "../../../agent/layout/data-directory.ts";
+import { newLayout } from "../../../agent/layout/layout.ts";
 import { withClient } from "../../../cli/connect/zookeeper.ts";
-import { writeLayout } from "../../../cli/data-directory/data-directory.ts";
-import { newLayout } from "../../../cli/data-directory/layout.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 import { FakeCoordinator, runInProcess } from "../kelp-command.ts";
 

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { openKeyring } from "../../../cli/connect/keyring.ts";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { withClient } from "../../../cli/connect/zookeeper.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";

@@ -1,8 +1,8 @@
 import type { Mutant } from "../mutant.ts";
 
-const JOIN = "test/cli/host/join.cluster.test.ts";
-const ADMISSION = "cli/host/admission.ts";
-const CLIENT = "cli/host/join-client.ts";
+const JOIN = "test/agent/host/join.cluster.test.ts";
+const ADMISSION = "agent/host/admission.ts";
+const CLIENT = "agent/host/join-client.ts";
 
 export const JOIN_MUTANTS: readonly Mutant[] = [
   {

@@ -4,7 +4,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll } from "vitest";
-import type { ConnectionInfo } from "../../../cli/local-cluster/banner.ts";
+import type { ConnectionInfo } from "../../../agent/local/local-cluster.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { KELP_SCRIPT } from "../kelp-script.ts";
 import { useTemporaryDirectory } from "../temporary-directory.ts";

@@ -4,8 +4,8 @@ import { existsSync } from "node:fs";
 import { copyFile, readFile, stat, writeFile } from "node:fs/promises";
 import { buffer } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { newLayout } from "../../../../agent/layout/layout.ts";
 import { EXIT_CODE } from "../../../../cli/args/errors.ts";
-import { newLayout } from "../../../../cli/data-directory/layout.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { requestAgent } from "../../../../cluster/coordination/agent-requests.ts";
 import {
@@ -16,6 +16,7 @@ import { unlockKeyring } from "../../../../cluster/coordination/credential-upkee
 import { DIRECTORIES, PATHS } from "../../../../cluster/coordination/paths.ts";
 import { BackupDownload } from "../../../../monitor/backup/backup-service.ts";
 import { decodeSnapshot } from "../../../../monitor/backup/snapshot-file.ts";
+import { startStubAgent } from "../../../agent/local/stub-agent.ts";
 import {
   credentialText,
   HOUR_MS,
@@ -25,7 +26,6 @@ import { SecureCluster } from "../../../cluster/auth/secure-cluster.ts";
 import { expectRejection } from "../../../support/expect-rejection.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { runInProcess } from "../../kelp-command.ts";
-import { startStubAgent } from "../../local-cluster/stub-agent.ts";
 
 let cluster: SecureCluster;
 beforeAll(async () => {

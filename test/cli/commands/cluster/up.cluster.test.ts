@@ -11,9 +11,9 @@ import {
   S3Client,
 } from "@aws-sdk/client-s3";
 import { beforeEach, describe, expect, test } from "vitest";
-import { writeLayout } from "../../../../cli/data-directory/data-directory.ts";
-import { newLayout } from "../../../../cli/data-directory/layout.ts";
-import type { ConnectionInfo } from "../../../../cli/local-cluster/banner.ts";
+import { writeLayout } from "../../../../agent/layout/data-directory.ts";
+import { newLayout } from "../../../../agent/layout/layout.ts";
+import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter-word.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";

@@ -1,14 +1,14 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { writeLayout } from "../../../../agent/layout/data-directory.ts";
+import { newLayout } from "../../../../agent/layout/layout.ts";
 import {
   findQuorumProblem,
   formatMembers,
   membersFromConfig,
 } from "../../../../cli/commands/monitor/quorum.ts";
 import type { ProbedMember } from "../../../../cli/connect/monitor-probe.ts";
-import { writeLayout } from "../../../../cli/data-directory/data-directory.ts";
-import { newLayout } from "../../../../cli/data-directory/layout.ts";
 import { parseZooCfg } from "../../../../monitor/config/zoo-cfg.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";

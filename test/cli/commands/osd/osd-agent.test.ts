@@ -1,9 +1,9 @@
 import { beforeEach, expect, test } from "vitest";
-import { newLayout } from "../../../../cli/data-directory/layout.ts";
+import { newLayout } from "../../../../agent/layout/layout.ts";
+import { startStubAgent } from "../../../agent/local/stub-agent.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { temporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
-import { startStubAgent } from "../../local-cluster/stub-agent.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 3 });
 

@@ -10,8 +10,8 @@ import {
   S3Client,
 } from "@aws-sdk/client-s3";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
-import { readLayout } from "../../../../cli/data-directory/data-directory.ts";
-import type { ConnectionInfo } from "../../../../cli/local-cluster/banner.ts";
+import { readLayout } from "../../../../agent/layout/data-directory.ts";
+import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";

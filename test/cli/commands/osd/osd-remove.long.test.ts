@@ -2,16 +2,16 @@ import { existsSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
+import { newLayout } from "../../../../agent/layout/layout.ts";
 import { countUndersizedWithout } from "../../../../cli/commands/osd/osd-remove.ts";
-import { newLayout } from "../../../../cli/data-directory/layout.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import { readLatestMap } from "../../../../cluster/coordination/map-reader.ts";
+import { startStubAgent } from "../../../agent/local/stub-agent.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { withOut } from "../../../monitor/controller/stats/stats-fixture.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { temporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
-import { startStubAgent } from "../../local-cluster/stub-agent.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 4 });
 

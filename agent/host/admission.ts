@@ -1,0 +1,179 @@
+/**
+ * Adds a host to the cluster, and issues the tokens that permit it. Every check precedes the first
+ * write, and every later step is idempotent, so a join is refused cleanly or can be repeated.
+ */
+import { randomBytes } from "node:crypto";
+import { keyIdOf } from "../../cluster/auth/certificate.ts";
+import { toHex } from "../../cluster/base/bytes.ts";
+import { formatTime } from "../../cluster/base/format.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
+import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { enrollOsd } from "../../cluster/coordination/host-osds.ts";
+import {
+  createHost,
+  type HostRecord,
+  type HostRole,
+  type Hosts,
+  hostCredentials,
+  MAX_JOINED_HOSTS,
+  readHostTotals,
+  readJoinedHosts,
+} from "../../cluster/coordination/host-store.ts";
+import {
+  findToken,
+  hashSecret,
+  storeToken,
+  tokenIdOf,
+} from "../../cluster/coordination/join-tokens.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { findIdByName } from "../../crush/map/map-draft.ts";
+import { DEFAULT_ROOT } from "../../monitor/controller/edit/crush-location.ts";
+import { isExpected } from "../supervisor/daemon-agent.ts";
+import {
+  type Applicant,
+  deriveStores,
+  formatToken,
+  type Grant,
+  type JoinRequest,
+  type JoinResult,
+  MAX_TOKEN_SERVERS,
+  SECRET_SIZE,
+} from "./join-protocol.ts";
+
+export const DEFAULT_TOKEN_LIFETIME_MS = 86_400_000;
+
+/** A session with the cluster key, and the settings that every host shares. */
+export type AdmissionContext = ControllerAccess &
+  Pick<Grant, "cluster" | "coordinator" | "externalTls">;
+
+/** The token lists hosts that hold the cluster key, those with a running agent first. */
+export async function createToken(
+  { client, keyring }: ControllerAccess,
+  roles: readonly HostRole[],
+  lifetimeMs: number,
+) {
+  const running = await readRegistrations(client, "agent");
+  const servers = [...(await readJoinedHosts(client))]
+    .filter(([, host]) => host.roles.includes("monitor") && !host.isLeaving)
+    .toSorted(([left], [right]) => Number(running.has(right)) - Number(running.has(left)))
+    .slice(0, MAX_TOKEN_SERVERS)
+    .map(([, { address }]) => address);
+  if (servers.length === 0) {
+    const hint = "Hosts can only join a cluster that kelp bootstrap created.";
+    throw errorWithHint("REJECTED", "this cluster has no host that accepts joins", hint);
+  }
+  const secret = randomBytes(SECRET_SIZE);
+  const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
+  await storeToken(client, secret, { roles, expiresAtMs });
+  const authority = Buffer.from(keyIdOf((await keyring.authority()).certificate.publicKey), "hex");
+  const token = formatToken({ authority, secret, roles, servers });
+  return { id: tokenIdOf(secret), token, roles, expiresAtMs };
+}
+
+export async function handleJoin(
+  context: AdmissionContext,
+  request: JoinRequest,
+  source: string,
+): Promise<JoinResult> {
+  try {
+    const message = await checkToken(context, request, source);
+    return message === undefined ? await admitHost(context, request) : { type: "refused", message };
+  } catch (error) {
+    if (!isExpected(error)) throw error;
+    return { type: "failed", message: error.message };
+  }
+}
+
+/** Returns the reason that the token does not permit the request (invariant S5). */
+async function checkToken({ client }: ControllerAccess, request: JoinRequest, source: string) {
+  const token = await findToken(client, request.token);
+  const advice = "get a new one with kelp token create";
+  if (token === undefined) return `the token is unknown, revoked or expired; ${advice}`;
+  if (token.expiresAtMs <= client.clock.wallMs()) {
+    return `the token expired at ${formatTime(token.expiresAtMs)} UTC; ${advice}`;
+  }
+  const needed: HostRole[] = [...request.roles, ...(request.disks > 0 ? (["osd"] as const) : [])];
+  const denied = needed.find((role) => !token.roles.includes(role));
+  if (denied !== undefined) return `the token does not grant the ${denied} role`;
+  // The address goes into the gateway's certificate, so it must be the source of the request.
+  if (request.address === source) return undefined;
+  return `the request came from ${source}, not from ${request.address}; hosts must not be behind NAT`;
+}
+
+export async function admitHost(
+  context: AdmissionContext,
+  applicant: Applicant,
+): Promise<JoinResult> {
+  const { client, keyring, cluster, coordinator, externalTls } = context;
+  const { name } = applicant;
+  const host = await withRetries(client, () => recordHost(context, applicant));
+  if (typeof host === "string") return { type: "refused", message: host };
+  const osds = [];
+  for (const uuid of host.stores) osds.push(await enrollOsd(context, name, uuid));
+  const store = new CredentialStore(context);
+  const names = hostCredentials(name);
+  const hasKey = host.roles.includes("monitor");
+  const hasGateway = host.roles.includes("gateway");
+  return {
+    type: "granted",
+    cluster,
+    id: host.id,
+    coordinator,
+    externalTls,
+    authority: (await keyring.authority()).certificate.toString(),
+    clusterKey: hasKey ? keyring.clusterKey : undefined,
+    agent: hasKey ? undefined : await store.issue(names.agent, "client"),
+    gateway: hasGateway ? await store.issue(names.gateway, "gateway", [host.address]) : undefined,
+    osds,
+  };
+}
+
+/** Returns the new or existing record of the applicant, or the reason for refusing it. */
+async function recordHost(access: ControllerAccess, applicant: Applicant) {
+  const { client } = access;
+  const { name, address, roles } = applicant;
+  const secretHash = toHex(hashSecret(applicant.hostSecret));
+  const fields = { address, roles, secretHash, stores: deriveStores(applicant), isLeaving: false };
+  for (;;) {
+    // The totals are read first, so that their version also guards the checks.
+    const totals = await readHostTotals(client);
+    const hosts = await readJoinedHosts(client);
+    const earlier = [...hosts].find(([, host]) => host.secretHash === secretHash);
+    if (earlier !== undefined) return checkRepeat(applicant, ...earlier);
+    const result =
+      (await findConflict(access, applicant, hosts)) ??
+      (await createHost(client, name, fields, totals));
+    if (result !== undefined) return result;
+  }
+}
+
+function checkRepeat(applicant: Applicant, name: string, host: HostRecord): HostRecord | string {
+  const isSame =
+    name === applicant.name &&
+    host.address === applicant.address &&
+    host.roles.join() === applicant.roles.join() &&
+    host.stores.length === applicant.disks;
+  if (isSame && !host.isLeaving) return host;
+  return `this host has already started to join as ${name} at ${host.address} with other options; repeat that command, or run kelp host rm ${name}`;
+}
+
+async function findConflict({ client }: ControllerAccess, applicant: Applicant, hosts: Hosts) {
+  const { name, address } = applicant;
+  const advice = "choose another name with --name";
+  if (hosts.has(name)) return `host ${name} already exists; ${advice}, or run kelp host rm ${name}`;
+  const [owner] = [...hosts].find(([, host]) => host.address === address) ?? [];
+  if (owner !== undefined) return `${address} belongs to host ${owner}; run kelp host rm ${owner}`;
+  if (hosts.size >= MAX_JOINED_HOSTS) return `the limit of ${MAX_JOINED_HOSTS} hosts is reached`;
+  const { crush } = await readLatestMap(client);
+  if (name === DEFAULT_ROOT || findIdByName(crush.itemNames, name) !== undefined) {
+    return `the CRUSH map already has an item named ${name}; ${advice}`;
+  }
+  for (const credential of Object.values(hostCredentials(name))) {
+    if ((await readCredential(client, credential)) === undefined) continue;
+    return `credential "${credential}" already exists; ${advice}`;
+  }
+  return undefined;
+}

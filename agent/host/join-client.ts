@@ -1,0 +1,74 @@
+/** The joining host's side of a join. It sends no secret to an unverified server (invariant S5). */
+import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
+import { connect, type TLSSocket } from "node:tls";
+import { keyIdOf, readPrincipal } from "../../cluster/auth/certificate.ts";
+import { toHex } from "../../cluster/base/bytes.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { formatAddress } from "../../cluster/net/tcp.ts";
+import { HOST_PORTS } from "../layout/host-layout.ts";
+import {
+  type Applicant,
+  frameMessage,
+  type JoinResult,
+  type JoinToken,
+  joinRequest,
+  joinResponse,
+  MAX_RESPONSE_SIZE,
+  readMessage,
+} from "./join-protocol.ts";
+
+const CONNECT_TIMEOUT_MS = 5_000;
+const RESPONSE_TIMEOUT_MS = 120_000;
+
+/** Returns the local address from which the cluster is reached. Sends nothing. */
+export async function findOwnAddress(token: JoinToken, preferred?: string): Promise<string> {
+  const socket = await connectToCluster(token, preferred);
+  const { localAddress = "" } = socket;
+  socket.destroy();
+  return localAddress;
+}
+
+/** Throws OperationError only if the request was not sent. */
+export async function requestJoin(token: JoinToken, applicant: Applicant): Promise<JoinResult> {
+  const socket = await connectToCluster(token, applicant.address);
+  socket.setTimeout(RESPONSE_TIMEOUT_MS, () => socket.destroy());
+  socket.write(frameMessage(joinRequest, { token: token.secret, ...applicant }));
+  const response = await readMessage(socket, joinResponse, MAX_RESPONSE_SIZE).catch(() => {});
+  socket.destroy();
+  return response?.result ?? { type: "failed", message: "the cluster did not respond" };
+}
+
+async function connectToCluster(token: JoinToken, localAddress?: string): Promise<TLSSocket> {
+  const problems: string[] = [];
+  for (const host of token.servers) {
+    const target = { host, port: HOST_PORTS.join, localAddress };
+    // The server is verified below, against the token instead of a trust store.
+    const socket = connect({ ...target, rejectUnauthorized: false, minVersion: "TLSv1.3" });
+    socket.on("error", () => {});
+    const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
+    const problem = await once(socket, "secureConnect", { signal }).then(
+      () => checkServer(socket, token),
+      ({ code }: NodeJS.ErrnoException) => (signal.aborted ? "no response" : `${code}`),
+    );
+    if (problem === undefined) return socket;
+    socket.destroy();
+    problems.push(`  ${formatAddress(host, target.port)}: ${problem}`);
+  }
+  const problem = ["cannot reach the token's cluster; nothing was changed", ...problems].join("\n");
+  const hint = "Check the network and firewall, or get a new token with kelp token create.";
+  throw errorWithHint("TIMEOUT", problem, hint);
+}
+
+function checkServer(socket: TLSSocket, { authority }: JoinToken): string | undefined {
+  const { raw, issuerCertificate } = socket.getPeerCertificate(true);
+  const wrongAuthority = "its CA is not the one that the token pins";
+  if (issuerCertificate === undefined) return wrongAuthority;
+  const certificate = new X509Certificate(raw);
+  const { publicKey } = new X509Certificate(issuerCertificate.raw);
+  if (keyIdOf(publicKey) !== toHex(authority)) return wrongAuthority;
+  if (!certificate.verify(publicKey)) return wrongAuthority;
+  // Every OSD and gateway has a certificate from this CA too.
+  if (readPrincipal(certificate)?.isSelfIssued !== true) return "it does not hold the cluster key";
+  return undefined;
+}

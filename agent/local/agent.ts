@@ -1,0 +1,211 @@
+/**
+ * The agent inside `kelp up`. It adds OSDs on simulated hosts and corrupts replicas, and registers
+ * once for each simulated host.
+ */
+import { randomInt } from "node:crypto";
+import { hostname } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { type OsdId, osdId } from "../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { emptiestHost, isUsableAsHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
+import { Shutdown } from "../../cluster/runtime/shutdown.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import type { CrushMap } from "../../crush/map/types.ts";
+import { type Daemon, listDaemons } from "../layout/daemons.ts";
+import { removeOsdDirectory, writeLayout } from "../layout/data-directory.ts";
+import { addressOf, type Layout, type OsdEntry, osdDirectory, withOsd } from "../layout/layout.ts";
+import {
+  type AgentResponse,
+  DaemonAgent,
+  type DaemonAgentOptions,
+  isExpected,
+  type PendingStart,
+  refuse,
+  unknownOsd,
+} from "../supervisor/daemon-agent.ts";
+import { LocalCredentials } from "./local-credentials.ts";
+
+const HOST_NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/i;
+const MAX_NONCE = 2 ** 48 - 1;
+const REPAIR_RETRY_MS = 1_000;
+const STILL_STARTING = "the cluster is still starting; try again shortly";
+
+/** Loaded on demand, because it needs LevelDB and the cluster client. */
+const loadCorruption = () => import("./replica-corruption.ts");
+
+export type AgentOptions = DaemonAgentOptions<Layout>;
+
+export class Agent extends DaemonAgent<Layout> {
+  readonly #registrations = new Map<string, Registration>();
+  readonly #closing = new AbortController();
+  readonly #upkeep = new Shutdown(SILENT_LOG);
+  #zookeeper: ZooKeeperClient | undefined;
+
+  constructor(options: AgentOptions) {
+    super(options, { uuid: options.layout.id, address: addressOf(options.layout, "agent") });
+  }
+
+  /** Registers the agent in ZooKeeper, where `kelp osd` commands look it up. */
+  register(zookeeper: ZooKeeperClient): void {
+    const { keyring, fail } = this.options;
+    this.#zookeeper = zookeeper;
+    // Without the revocation list, the agent would refuse every admin credential.
+    const upkeep = { keyring, fail, log: SILENT_LOG, shutdown: this.#upkeep };
+    if (!this.#closing.signal.aborted) startKeyringUpkeep(zookeeper, upkeep).catch(fail);
+    for (const { host } of this.layout.osds) this.#registerHost(host);
+    this.#startRepair(zookeeper);
+  }
+
+  override async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#upkeep.close();
+    await Promise.all([...this.#registrations.values()].map((each) => each.stop()));
+    await super.close();
+  }
+
+  protected override async handle(message: AgentMessage): Promise<AgentResponse | PendingStart> {
+    switch (message.type) {
+      case "addOsd": {
+        const isKnownHost = this.layout.osds.some(({ host }) => host === message.host);
+        const crush = isKnownHost ? undefined : await this.#readCrush();
+        return await this.enqueue(() => this.#addOsd(message.host, crush));
+      }
+      case "corruptReplica":
+        return await this.enqueue(() => this.#corruptReplica(message.osd));
+      case "checkDisk":
+        return refuse("the OSDs of kelp up are stored in its data directory; omit the disk");
+      default:
+        return await super.handle(message);
+    }
+  }
+
+  protected listDaemons(): Daemon[] {
+    return listDaemons(this.layout, this.options.directory);
+  }
+
+  protected async writeLayout(layout: Layout): Promise<void> {
+    await writeLayout(this.options.directory, layout);
+  }
+
+  protected async prepareOsd(osd: OsdId): Promise<void> {
+    await this.#credentials()?.ensure(`osd.${osd}`, this.layout);
+  }
+
+  protected async deleteOsd({ id }: OsdEntry): Promise<boolean> {
+    await this.#credentials()?.revoke(`osd.${id}`);
+    await removeOsdDirectory(this.options.directory, id);
+    return true;
+  }
+
+  /** Returns undefined if the cluster map is unreadable, so that an OSD can still be added. */
+  async #readCrush(): Promise<CrushMap | undefined> {
+    if (this.#zookeeper === undefined) return undefined;
+    try {
+      return (await readLatestMap(this.#zookeeper)).crush;
+    } catch (error) {
+      if (isClusterError(error) || isZooKeeperError(error)) return undefined;
+      throw error;
+    }
+  }
+
+  async #addOsd(requestedHost?: string, crush?: CrushMap): Promise<AgentResponse | PendingStart> {
+    const host = requestedHost ?? emptiestHost(this.layout.osds, crush && listEmptyHosts(crush));
+    if (!HOST_NAME.test(host)) {
+      const message = `invalid host name "${host}"; use letters, digits, ".", "_" and "-"`;
+      return { type: "agentError", message };
+    }
+    // The controller would reject the OSD's boot, and the OSD would be restarted forever.
+    if (crush !== undefined && !isUsableAsHost(crush, host)) {
+      const message = `CRUSH item "${host}" is not a host; choose another host name`;
+      return { type: "agentError", message };
+    }
+    const layout = withOsd(this.layout, host);
+    const osd = osdId(layout.osds.at(-1)?.id ?? 0);
+    await this.#credentials()?.ensure(`osd.${osd}`, layout);
+    await this.saveLayout(layout);
+    this.#registerHost(host);
+    return this.launch(`osd.${osd}`, `osd.${osd} added on ${host}`, osd);
+  }
+
+  async #corruptReplica(osd: OsdId): Promise<AgentResponse | PendingStart> {
+    const { supervisor, directory, keyring } = this.options;
+    const { chooseReplica, corruptStoredObject, describeReplica } = await loadCorruption();
+    const entry = this.findOsd(osd);
+    if (entry === undefined) return unknownOsd(osd);
+    if (entry.isKilled) return refuse(`osd.${osd} is stopped; start it with kelp osd start ${osd}`);
+    const { corruptReplica: earlier } = this.layout;
+    if (earlier !== undefined) {
+      return refuse(`${describeReplica(earlier)} has not been repaired yet; try again shortly`);
+    }
+    const client = this.#zookeeper;
+    if (client === undefined) return refuse(STILL_STARTING);
+    const { replica, key } = await chooseReplica({ client, keyring }, osd);
+    await this.saveLayout({ ...this.layout, corruptReplica: replica });
+    const text = `corrupted ${describeReplica(replica)}; a deep scrub will now detect and repair it`;
+    let start: PendingStart;
+    try {
+      await supervisor.stop(`osd.${osd}`);
+      await corruptStoredObject(osdDirectory(directory, osd), key);
+    } finally {
+      start = this.launch(`osd.${osd}`, text, osd);
+      this.#startRepair(client);
+    }
+    return start;
+  }
+
+  /** Repairs the layout's corrupt replica, if there is one, in the background. */
+  #startRepair(client: ZooKeeperClient): void {
+    this.#repair(client).catch((error: unknown) => {
+      if (!this.#closing.signal.aborted) this.options.fail(error);
+    });
+  }
+
+  async #repair(client: ZooKeeperClient): Promise<void> {
+    const { keyring, notify } = this.options;
+    const { signal } = this.#closing;
+    const { corruptReplica: replica } = this.layout;
+    if (replica === undefined) return;
+    const { repairReplica } = await loadCorruption();
+    for (;;) {
+      try {
+        await repairReplica({ client, keyring }, replica, { signal, notify });
+        break;
+      } catch (error) {
+        if (!isExpected(error)) throw error;
+        await delay(REPAIR_RETRY_MS, undefined, { signal });
+      }
+    }
+    await this.enqueue(() => this.saveLayout({ ...this.layout, corruptReplica: undefined }));
+  }
+
+  /** Returns undefined if the OSDs use the cluster key. */
+  #credentials(): LocalCredentials | undefined {
+    if (!this.layout.tls) return undefined;
+    const { keyring, directory } = this.options;
+    const client = this.#zookeeper;
+    if (client === undefined) throw new OperationError("REJECTED", STILL_STARTING);
+    return new LocalCredentials({ client, keyring }, directory);
+  }
+
+  #registerHost(host: string): void {
+    if (this.#zookeeper === undefined || this.#registrations.has(host)) return;
+    const daemon = {
+      address: addressOf(this.layout, "agent"),
+      nonce: randomInt(1, MAX_NONCE),
+      host: hostname(),
+      version: "",
+      uuid: this.layout.id,
+    };
+    const entry = { client: this.#zookeeper, kind: "agent", name: host } as const;
+    const onFailure = this.options.fail;
+    this.#registrations.set(host, registerDaemon({ ...entry, daemon, onFailure }));
+  }
+}

@@ -1,0 +1,246 @@
+/**
+ * Base class of the agent of `kelp up` and of a joined host. It serves agent requests, and
+ * starts, stops, restarts and removes daemons. Layout changes are serialized.
+ */
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
+import { agentName } from "../../cluster/coordination/agent-requests.ts";
+import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
+import {
+  createDeferredMessenger,
+  type DeferredMessenger,
+} from "../../cluster/runtime/deferred-messenger.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import type { Daemon } from "../layout/daemons.ts";
+import { type OsdEntry, withoutOsd, withStopped } from "../layout/layout.ts";
+import type { Supervisor } from "./supervisor.ts";
+
+/** A Supervisor in this process or in its parent. */
+export interface DaemonControl
+  extends Pick<Supervisor, "run" | "stop" | "kill" | "waitForStartup"> {
+  isRunning(name: string): boolean | Promise<boolean>;
+}
+
+export interface DaemonAgentOptions<Layout> {
+  readonly directory: string;
+  readonly layout: Layout;
+  readonly keyring: Keyring;
+  readonly supervisor: DaemonControl;
+  readonly notify: (text: string) => void;
+  /** Starts a graceful shutdown of all daemons and the agent. */
+  readonly shutdown: () => void;
+  readonly fail: (error: unknown) => void;
+}
+
+export type AgentResponse = Extract<
+  AgentMessage,
+  { readonly type: "agentDone" | "agentError" | "agent" | "daemons" }
+>;
+
+export interface PendingStart {
+  readonly type: "starting";
+  readonly name: string;
+  readonly osd: OsdId | undefined;
+  /** The message to report once the daemon is ready. */
+  readonly text: string;
+}
+
+export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEntry[] }> {
+  protected readonly options: DaemonAgentOptions<Layout>;
+  protected layout: Layout;
+  readonly #messenger: DeferredMessenger<AgentMessage>;
+  readonly #address: string;
+  #queue: Promise<unknown> = Promise.resolve();
+
+  constructor(options: DaemonAgentOptions<Layout>, endpoint: { uuid: string; address: string }) {
+    const { layout, keyring, fail } = options;
+    this.options = options;
+    this.layout = layout;
+    this.#address = endpoint.address;
+    this.#messenger = createDeferredMessenger({
+      name: agentName(endpoint.uuid),
+      keyring,
+      registry: agentRegistry,
+      log: SILENT_LOG,
+      fail,
+    });
+  }
+
+  /** Lists the daemons that should run. */
+  protected abstract listDaemons(): Daemon[];
+  protected abstract writeLayout(layout: Layout): Promise<void>;
+  /** Runs before a stopped OSD is started. */
+  protected abstract prepareOsd(osd: OsdId): Promise<void>;
+  /** Idempotently deletes a stopped OSD's data and credential. Returns false if it finds no data. */
+  protected abstract deleteOsd(entry: Layout["osds"][number]): Promise<boolean>;
+
+  /** Fails if the port is in use, for example by another agent for the same directory. */
+  async listen(): Promise<void> {
+    await this.#messenger.messenger.listen(this.#address);
+    this.#messenger.attach({
+      receive: () => {},
+      handleRequest: async ({ message }) => ({
+        message: await this.#awaitReady(await this.handle(message)),
+      }),
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.#messenger.messenger.close(0);
+  }
+
+  protected async handle(message: AgentMessage): Promise<AgentResponse | PendingStart> {
+    switch (message.type) {
+      case "queryAgent":
+        return { type: "agent", pid: process.pid };
+      case "queryDaemons":
+        return { type: "daemons", daemons: await this.#describeDaemons() };
+      case "shutdown":
+        this.options.shutdown();
+        return done("stopping the cluster");
+      case "stopOsd":
+        return await this.enqueue(() => this.#stopOsd(message.osd, "stop"));
+      case "killOsd":
+        await this.#killIfStopping(message.osd);
+        return await this.enqueue(() => this.#stopOsd(message.osd, "kill"));
+      case "startOsd":
+        return await this.enqueue(() => this.#startOsd(message.osd));
+      case "removeOsd":
+        return await this.enqueue(() => this.#removeOsd(message.osd));
+      case "restartDaemon":
+        return await this.enqueue(() => this.#restart(message.name));
+      default:
+        return refuse(`this agent does not support ${message.type}`);
+    }
+  }
+
+  protected enqueue<Result>(work: () => Promise<Result>): Promise<Result | AgentResponse> {
+    const done = this.#queue.then(work).catch(toErrorResponse);
+    this.#queue = done.catch(() => {});
+    return done;
+  }
+
+  protected launch(name: string, text: string, osd?: OsdId): PendingStart {
+    this.options.supervisor.run(assertDefined(this.#findDaemon(name), `the daemon ${name}`));
+    return { type: "starting", name, osd, text };
+  }
+
+  protected findOsd(osd: OsdId): Layout["osds"][number] | undefined {
+    return this.layout.osds.find(({ id }) => id === osd);
+  }
+
+  protected async saveLayout(layout: Layout): Promise<void> {
+    await this.writeLayout(layout);
+    this.layout = layout;
+  }
+
+  #findDaemon(name: string): Daemon | undefined {
+    return this.listDaemons().find((daemon) => daemon.name === name);
+  }
+
+  #describeDaemons() {
+    const { supervisor } = this.options;
+    return Promise.all(
+      this.listDaemons().map(async ({ name }) => ({
+        name,
+        isRunning: await supervisor.isRunning(name),
+      })),
+    );
+  }
+
+  /** The daemon is started again even if the client has disconnected in the meantime. */
+  async #restart(name: string): Promise<AgentResponse | PendingStart> {
+    if (this.#findDaemon(name) === undefined) return refuse(`this agent does not run ${name}`);
+    await this.options.supervisor.stop(name);
+    return this.launch(name, `${name} restarted`);
+  }
+
+  async #stopOsd(osd: OsdId, method: "stop" | "kill"): Promise<AgentResponse> {
+    const entry = this.findOsd(osd);
+    if (entry === undefined) return unknownOsd(osd);
+    if (entry.isKilled) return done(`osd.${osd} is already stopped`, osd);
+    await this.saveLayout(withStopped(this.layout, osd, true));
+    await this.options.supervisor[method](`osd.${osd}`);
+    const outcome = method === "stop" ? "stopped" : "killed";
+    const text = `osd.${osd} ${outcome}; restart it with kelp osd start ${osd}`;
+    this.options.notify(text);
+    return done(text, osd);
+  }
+
+  /** Kills an OSD that is still stopping. This bypasses the queue, which a hung stop would block. */
+  async #killIfStopping(osd: OsdId): Promise<void> {
+    const { supervisor } = this.options;
+    const name = `osd.${osd}`;
+    if (this.findOsd(osd)?.isKilled && (await supervisor.isRunning(name))) {
+      await supervisor.kill(name);
+    }
+  }
+
+  async #startOsd(osd: OsdId): Promise<AgentResponse | PendingStart> {
+    const entry = this.findOsd(osd);
+    if (entry === undefined) return unknownOsd(osd);
+    if (!entry.isKilled) return done(`osd.${osd} is already running`, osd);
+    await this.prepareOsd(osd);
+    await this.saveLayout(withStopped(this.layout, osd, false));
+    return this.launch(`osd.${osd}`, `osd.${osd} started`, osd);
+  }
+
+  async #removeOsd(osd: OsdId): Promise<AgentResponse> {
+    const entry = this.findOsd(osd);
+    if (entry === undefined) return unknownOsd(osd);
+    if (!entry.isKilled) {
+      return refuse(`osd.${osd} is running; use kelp osd rm ${osd} to remove it safely`);
+    }
+    // Delete the data before the layout entry. An interrupted removal can then be retried, and an
+    // OSD that reuses the ID never finds old data.
+    const isDeleted = await this.deleteOsd(entry);
+    await this.saveLayout(withoutOsd(this.layout, osd));
+    const text = isDeleted
+      ? `osd.${osd} removed and its data deleted`
+      : `osd.${osd} removed; its disk was not found, so no data was deleted`;
+    this.options.notify(text);
+    return done(text, osd);
+  }
+
+  /** Runs outside the queue, so that an OSD stuck in startup can be killed. */
+  async #awaitReady(response: AgentResponse | PendingStart): Promise<AgentResponse> {
+    if (response.type !== "starting") return response;
+    const { name, osd, text } = response;
+    const { supervisor, notify } = this.options;
+    const exitReason = await supervisor.waitForStartup(name);
+    if (exitReason !== undefined) {
+      // Another request may have stopped the daemon in the meantime.
+      const next = this.#findDaemon(name) ? "will be restarted" : "will not be restarted";
+      return refuse(`${name} failed to start: it exited with ${exitReason} and ${next}`);
+    }
+    notify(text);
+    return done(text, osd);
+  }
+}
+
+export function done(text: string, osd?: OsdId): AgentResponse {
+  return { type: "agentDone", text, osd };
+}
+
+export function refuse(message: string): AgentResponse {
+  return { type: "agentError", message };
+}
+
+export function unknownOsd(osd: OsdId): AgentResponse {
+  return refuse(`osd.${osd} is not managed by this agent; start or stop its process manually`);
+}
+
+/** Returns expected failures, such as a full disk, to the client as an error response. */
+function toErrorResponse(error: unknown): AgentResponse {
+  if (isExpected(error)) return refuse(error.message);
+  throw error;
+}
+
+export function isExpected(error: unknown): error is Error {
+  if (error instanceof OperationError || isSystemError(error)) return true;
+  return isClusterError(error) || isZooKeeperError(error);
+}

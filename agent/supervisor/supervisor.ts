@@ -1,0 +1,210 @@
+/** Spawns and signals the daemon processes of an agent, following the policy in supervision.ts. */
+import { type ChildProcess, spawn } from "node:child_process";
+import {
+  appendFileSync,
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  renameSync,
+  statSync,
+} from "node:fs";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
+import type { Daemon } from "../layout/daemons.ts";
+import {
+  createSupervision,
+  isAnyRunning,
+  nextDeadlineMs,
+  type SupervisionEffect,
+  type SupervisionEvent,
+  stepSupervision,
+} from "./supervision.ts";
+
+/** Size above which a log is rotated when its daemon starts. One old log is kept. */
+const MAX_LOG_BYTES = 8 << 20;
+const LOG_MODE = 0o600;
+
+export interface SupervisorOptions {
+  /** The executable and leading arguments, normally `node dist/cli/main.js`. */
+  readonly program: readonly [string, ...string[]];
+  readonly logDirectory: string;
+  readonly clock: Clock;
+  readonly notify: (text: string) => void;
+  /** Called for each process that is started. */
+  readonly onSpawn?: (name: string, child: ChildProcess) => void;
+}
+
+export class Supervisor {
+  readonly #options: SupervisorOptions;
+  readonly #state = createSupervision();
+  readonly #daemons = new Map<string, Daemon>();
+  readonly #children = new Map<string, ChildProcess>();
+  /** The first stdout line of each daemon, which signals that it is ready. */
+  readonly #readyLines = new Map<string, string>();
+  /** The last exit reason of each daemon since `run` was called for it. */
+  readonly #exitReasons = new Map<string, string>();
+  readonly #changes = new Waiters();
+  #timer: Timer | undefined;
+
+  constructor(options: SupervisorOptions) {
+    this.#options = options;
+    mkdirSync(options.logDirectory, { recursive: true });
+    // Do not leave daemons behind if this process exits abruptly.
+    process.once("exit", () => {
+      for (const child of this.#children.values()) child.kill("SIGKILL");
+    });
+  }
+
+  /** Starts the daemon and keeps it running. */
+  run(daemon: Daemon): void {
+    this.#daemons.set(daemon.name, daemon);
+    this.#exitReasons.delete(daemon.name);
+    this.#step({ type: "startRequested", name: daemon.name, layer: daemon.layer });
+  }
+
+  isRunning(name: string): boolean {
+    return this.#children.has(name);
+  }
+
+  /** Returns undefined if the daemon is not running. */
+  pidOf(name: string): number | undefined {
+    return this.#children.get(name)?.pid;
+  }
+
+  /** Stops the daemon gracefully and resolves when it has exited. It is not restarted. */
+  async stop(name: string): Promise<void> {
+    this.#step({ type: "stopped", name });
+    await this.#waitFor(() => !this.#children.has(name));
+  }
+
+  /** Like `stop`, but with SIGKILL. */
+  async kill(name: string): Promise<void> {
+    this.#step({ type: "killed", name });
+    await this.#waitFor(() => !this.#children.has(name));
+  }
+
+  /** Resolves with the daemon's ready line. */
+  async waitUntilReady(name: string): Promise<string> {
+    await this.#waitFor(() => this.#readyLines.has(name));
+    return assertDefined(this.#readyLines.get(name), "the ready line of a daemon");
+  }
+
+  /**
+   * Resolves with undefined once the daemon is ready, or with the exit reason if it exits first.
+   */
+  async waitForStartup(name: string): Promise<string | undefined> {
+    await this.#waitFor(() => this.#readyLines.has(name) || this.#exitReasons.has(name));
+    return this.#readyLines.has(name) ? undefined : this.#exitReasons.get(name);
+  }
+
+  async close(): Promise<void> {
+    this.#step({ type: "closing" });
+    await this.#waitFor(() => !isAnyRunning(this.#state));
+  }
+
+  #step(event: SupervisionEvent): void {
+    const { clock } = this.#options;
+    const nowMs = clock.nowMs();
+    for (const effect of stepSupervision(this.#state, event, nowMs)) this.#perform(effect);
+    this.#timer?.cancel();
+    const deadlineMs = nextDeadlineMs(this.#state);
+    if (deadlineMs === undefined) return;
+    this.#timer = clock.after(Math.max(0, deadlineMs - nowMs), () => this.#step({ type: "tick" }));
+  }
+
+  #perform(effect: SupervisionEffect): void {
+    switch (effect.type) {
+      case "start":
+        this.#start(assertDefined(this.#daemons.get(effect.name), effect.name));
+        return;
+      case "signal":
+        this.#children.get(effect.name)?.kill(effect.signal);
+        return;
+      case "notify":
+        this.#options.notify(effect.text);
+        return;
+    }
+  }
+
+  #start({ name, args }: Daemon): void {
+    const { program, logDirectory } = this.#options;
+    const [command, ...first] = program;
+    const logPath = join(logDirectory, `${name}.log`);
+    const log = this.#openLog(logPath);
+    const child = spawn(command, [...first, ...args], {
+      // Use a separate process group, so that Ctrl-C reaches only this process, which stops the
+      // daemons in order. A daemon exits when its IPC channel closes (see foreground.ts).
+      detached: true,
+      stdio: ["ignore", "pipe", log, "ipc"],
+    });
+    if (log !== "ignore") closeSync(log);
+    this.#children.set(name, child);
+    this.#options.onSpawn?.(name, child);
+    const onReady = (line: string): void => {
+      if (this.#children.get(name) !== child) return;
+      this.#readyLines.set(name, line);
+      this.#changes.wakeAll();
+    };
+    // A spawn that fails for lack of file descriptors leaves stdout undefined.
+    if (child.stdout) {
+      createInterface({ input: child.stdout })
+        .once("line", onReady)
+        .on("error", () => child.kill());
+    }
+    const onExit = (reason: string, hint = ""): void => {
+      if (this.#children.get(name) !== child) return;
+      this.#children.delete(name);
+      this.#readyLines.delete(name);
+      this.#logExit(logPath, { name, pid: child.pid, msg: `exited with ${reason}` });
+      const description = `${reason}${hint}`;
+      this.#exitReasons.set(name, description);
+      this.#step({ type: "exited", name, reason: description });
+      this.#changes.wakeAll();
+    };
+    child.once("exit", (code, signal) => {
+      if (signal === null) onExit(`exit code ${code}`, ` (${logPath})`);
+      else onExit(signal);
+    });
+    child.on("error", (error) => onExit(error.message));
+  }
+
+  /**
+   * Recreates a deleted log directory. If the log cannot be opened, the daemon runs without one.
+   */
+  #openLog(path: string): number | "ignore" {
+    const { logDirectory } = this.#options;
+    try {
+      // Not recursive, so that a deleted data directory is not recreated.
+      if (!existsSync(logDirectory)) mkdirSync(logDirectory);
+      return openLog(path);
+    } catch {
+      return "ignore";
+    }
+  }
+
+  /** Appends the exit reason to the daemon's log; a killed process cannot log that itself. */
+  #logExit(path: string, fields: Readonly<Record<string, unknown>>): void {
+    const time = new Date(this.#options.clock.wallMs()).toISOString();
+    try {
+      const line = `${JSON.stringify({ level: "info", time, ...fields })}\n`;
+      appendFileSync(path, line, { mode: LOG_MODE });
+    } catch {
+      // A full log disk must not crash the supervisor.
+    }
+  }
+
+  async #waitFor(condition: () => boolean): Promise<void> {
+    while (!condition()) await this.#changes.wait();
+  }
+}
+
+/** Opens a log for appending, rotating it first if it is too large. */
+export function openLog(path: string): number {
+  const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+  if (size > MAX_LOG_BYTES) renameSync(path, `${path}.1`);
+  return openSync(path, "a", LOG_MODE);
+}

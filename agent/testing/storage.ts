@@ -1,0 +1,117 @@
+/** Storage for a test cluster: in memory, or in a data directory compatible with `kelp up`. */
+import { randomBytes, randomUUID } from "node:crypto";
+import { join, resolve } from "node:path";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { MemoryStore } from "../../cluster/kv/memory-store.ts";
+import type { KvStore } from "../../cluster/kv/store.ts";
+import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
+import { identifyMember, parseZooCfg } from "../../monitor/config/zoo-cfg.ts";
+import { type MonitorConfig, readMonitorConfig } from "../../monitor/daemon/monitor-process.ts";
+import { directoryDisk, memoryDisk, type OsdDisk } from "../../osd/daemon/osd-disk.ts";
+import { formatZooCfg } from "../layout/daemons.ts";
+import { addressOf, HOST, keyPath, type Layout, monitorIds, newLayout } from "../layout/layout.ts";
+import { lockDirectory } from "../layout/lock.ts";
+import { assignPorts } from "../local/free-ports.ts";
+
+const UNUSED_PATH = "/nowhere";
+
+const OSDS = 3;
+
+interface Counts {
+  readonly osds?: number;
+  readonly monitors?: 1 | 3;
+}
+
+interface MonitorStorage {
+  readonly config: MonitorConfig;
+  readonly store?: KvStore;
+}
+
+export interface ClusterStorage {
+  readonly layout: Layout;
+  readonly keyring: Keyring;
+  readonly monitors: readonly MonitorStorage[];
+  /** Listen address of the gateway. */
+  readonly listen: string;
+  readonly diskOf: (osd: string) => OsdDisk;
+  /** Releases the directory lock. */
+  readonly release?: () => void;
+}
+
+export async function createMemoryStorage({
+  osds = OSDS,
+  monitors = 1,
+}: Counts): Promise<ClusterStorage> {
+  const layout = newLayout(randomUUID(), { monitors, osds, port: 0 });
+  const configs = monitors === 1 ? [standaloneConfig()] : await ensembleConfigs(layout);
+  return {
+    layout,
+    keyring: new Keyring(randomBytes(CLUSTER_KEY_SIZE)),
+    monitors: configs.map((config) => ({ config, store: new MemoryStore() })),
+    listen: `${HOST}:0`,
+    diskOf: memoryDisk,
+  };
+}
+
+/** A standalone monitor has no peers, so it can bind any free port. */
+function standaloneConfig(): MonitorConfig {
+  const text = `dataDir=${UNUSED_PATH}\nclientPort=2181\n`;
+  const cfg = parseZooCfg({ path: UNUSED_PATH, text });
+  return { cfg, member: { id: 1, client: { host: HOST, port: 0 } } };
+}
+
+/** Reserves all ports up front, because each monitor's configuration lists its peers. */
+async function ensembleConfigs(layout: Layout): Promise<MonitorConfig[]> {
+  const { ports } = await assignPorts(layout.ports);
+  return monitorIds(layout).map((id) => {
+    const text = formatZooCfg(id, { ...layout, ports }, UNUSED_PATH);
+    // The HTTP port collects process metrics, which would outlive an embedded cluster.
+    const cfg = { ...parseZooCfg({ path: UNUSED_PATH, text }), http: undefined };
+    return { cfg, member: identifyMember(cfg, { path: UNUSED_PATH, text: `${id}` }) };
+  });
+}
+
+/** Creates a cluster in the directory or reuses the existing one. */
+export async function openDirectoryStorage(path: string, counts: Counts): Promise<ClusterStorage> {
+  const lock = new AbortController();
+  const release = (): void => lock.abort();
+  try {
+    return { ...(await lockAndOpen(resolve(path), counts, lock.signal)), release };
+  } catch (error) {
+    release();
+    throw error;
+  }
+}
+
+async function lockAndOpen(
+  directory: string,
+  counts: Counts,
+  signal: AbortSignal,
+): Promise<ClusterStorage> {
+  // Loaded lazily, because in-memory clusters do not need these modules.
+  const { prepareDirectory } = await import("../local/prepare-directory.ts");
+  const { hasCluster, isKeyOfTlsCluster } = await import("../layout/data-directory.ts");
+  if (isKeyOfTlsCluster(keyPath(directory))) {
+    const problem = `the cluster in ${directory} uses TLS; run kelp up --no-tls on it first`;
+    throw new ClusterError("CONFIG_INVALID", problem);
+  }
+  const defaults = hasCluster(directory) ? {} : { osds: OSDS, monitors: 1 };
+  const { osds = defaults.osds, monitors = defaults.monitors } = counts;
+  const layout = await prepareDirectory(
+    directory,
+    { osds, monitors, port: 0 },
+    () => {},
+    () => lockDirectory(directory, signal),
+  );
+  const configs = monitorIds(layout).map((id) =>
+    readMonitorConfig(join(directory, `mon.${id}`, "zoo.cfg")),
+  );
+  return {
+    layout,
+    keyring: await Keyring.open(keyPath(directory)),
+    monitors: (await Promise.all(configs)).map((config) => ({ config })),
+    listen: addressOf(layout, "gateway.1"),
+    diskOf: (osd) => directoryDisk(join(directory, osd)),
+  };
+}

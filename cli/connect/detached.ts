@@ -1,0 +1,83 @@
+/** `--detach`: runs a command in a new session and waits until it reports that it is ready. */
+import { spawn } from "node:child_process";
+import { closeSync, fstatSync, readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { kelpProgram } from "../../agent/host/service.ts";
+import { withDirectoryErrors } from "../../agent/layout/data-directory.ts";
+import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
+import { openLog } from "../../agent/supervisor/supervisor.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
+import { errorCodeOfExit } from "../args/errors.ts";
+
+/** IPC messages from the detached process to its parent. */
+export type ChildMessage<Ready extends object = object> =
+  | { readonly type: "notice"; readonly text: string }
+  | { readonly type: "ready"; readonly ready: Ready };
+
+export interface DetachedOptions {
+  /** The executable and its arguments, without --detach. */
+  readonly command: readonly [string, ...string[]];
+  /** File that receives the detached process's stderr. */
+  readonly log: string;
+  readonly notify: (text: string) => void;
+}
+
+/** Resolves when the cluster is ready. Rejects with the child's error output if it exits first. */
+export async function startDetached<Ready extends object = ConnectionInfo>({
+  command,
+  log: path,
+  notify,
+}: DetachedOptions): Promise<Ready> {
+  const directory = dirname(path);
+  const log = await withDirectoryErrors(directory, async () => {
+    await createDirectory(directory);
+    // Append, because another detached process may already be writing to this log.
+    return openLog(path);
+  });
+  const from = fstatSync(log).size;
+  const [program, ...args] = command;
+  const child = spawn(program, args, { detached: true, stdio: ["ignore", "ignore", log, "ipc"] });
+  closeSync(log);
+  const relayed = new Set<string>();
+  const outcome = await new Promise<Ready | number | null>((resolve, reject) => {
+    child.on("message", (message: ChildMessage<Ready>) => {
+      if (message.type === "ready") resolve(message.ready);
+      else {
+        relayed.add(message.text);
+        notify(message.text);
+      }
+    });
+    child.once("close", resolve);
+    child.once("error", reject);
+  });
+  // Let this process exit while the child keeps running.
+  if (child.connected) child.disconnect();
+  child.unref();
+  if (typeof outcome === "object" && outcome !== null) return outcome;
+  const output = readFileSync(path).subarray(from).toString();
+  const unrelayed = output
+    .replaceAll(/^kelp: /gm, "")
+    .split("\n")
+    .filter((line) => !relayed.has(line));
+  // Exit code 0, for example after `kelp down`, is still a failure to start.
+  const code = errorCodeOfExit(outcome);
+  throw new OperationError(
+    code,
+    unrelayed.join("\n").trim() || "the cluster exited before it was ready",
+  );
+}
+
+export function sendToParent(message: ChildMessage): void {
+  // Ignore send errors: the parent may have exited.
+  if (process.connected) process.send?.(message, undefined, undefined, () => {});
+}
+
+export async function startService(directory: string): Promise<void> {
+  const command = [...kelpProgram(), "agent", "--dir", directory] as const;
+  await startDetached<object>({
+    command,
+    log: join(directory, "log", "service.log"),
+    notify: () => {},
+  });
+}

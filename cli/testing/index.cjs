@@ -1,6 +1,0 @@
-// CommonJS entry point of `kelp/testing`. The library uses top-level await, so it cannot be
-// loaded with require().
-exports.startCluster = async (options) => {
-  const { startCluster } = await import("../../dist/cli/testing/index.js");
-  return startCluster(options);
-};

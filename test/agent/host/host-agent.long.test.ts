@@ -1,0 +1,143 @@
+/** Removing OSDs and hosts, with a real controller and a host agent that runs no processes. */
+import { readdirSync } from "node:fs";
+import { mkdir, rename } from "node:fs/promises";
+import { join } from "node:path";
+import { beforeEach, expect, test } from "vitest";
+import { HostAgent } from "../../../agent/host/host-agent.ts";
+import {
+  HOST_FORMAT,
+  type HostLayout,
+  listHostDaemons,
+} from "../../../agent/layout/host-layout.ts";
+import { osdId } from "../../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
+import {
+  createHost,
+  type HostRole,
+  readHostTotals,
+  readJoinedHosts,
+} from "../../../cluster/coordination/host-store.ts";
+import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { CONFIG_PATH } from "../../../cluster/zookeeper/client/ensemble-config.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { claimDirectory, recordOsd, storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import { CLUSTER_ID, KelpCluster } from "../../cli/kelp-cluster.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { uuidOf } from "../../support/uuid-of.ts";
+
+const kelp = KelpCluster.use(beforeEach, { osds: 4 });
+const root = useTemporaryDirectory(beforeEach);
+/** Agents use a fixed port, so this one gets a loopback address that no other test has. */
+const address = `127.77.${process.pid % 250}.1`;
+const diskOf = (osd: number): string => join(root, `disk${osd}`);
+
+async function addHost(name: string, roles: HostRole[], stores: string[] = []): Promise<void> {
+  for (const path of [HOSTS_PATH, CONFIG_PATH]) await ensurePath(kelp.client, path);
+  const fields = { address, roles, stores, secretHash: name, isLeaving: false };
+  await createHost(kelp.client, name, fields, await readHostTotals(kelp.client));
+}
+
+function layoutOf(ids: readonly number[]): HostLayout {
+  const osds = ids.map((id) => ({ id, host: "h3", isKilled: false, disk: diskOf(id), port: 0 }));
+  const cluster = { cluster: CLUSTER_ID, coordinator: kelp.coordinator.address };
+  return {
+    format: HOST_FORMAT,
+    ...cluster,
+    id: 1,
+    name: "h3",
+    address,
+    roles: [],
+    s3Port: 0,
+    osds,
+  };
+}
+
+/** Starts the agent of h3, with a disk for each of the OSDs. */
+async function startAgent(ids: readonly number[]): Promise<void> {
+  for (const id of ids) {
+    const identity = await claimDirectory(diskOf(id), CLUSTER_ID, undefined, uuidOf(id));
+    await mkdir(storeDirectory(diskOf(id)));
+    await recordOsd(diskOf(id), identity, osdId(id));
+  }
+  const ignore = async () => undefined;
+  const agent = new HostAgent({
+    directory: root,
+    layout: layoutOf(ids),
+    keyring: kelp.keyring,
+    supervisor: {
+      run: ignore,
+      stop: ignore,
+      kill: ignore,
+      waitForStartup: ignore,
+      isRunning: () => false,
+    },
+    version: "",
+    log: SILENT_LOG,
+    notify: ignore,
+    restart: ignore,
+    shutdown: ignore,
+    fail: (error) => expect.unreachable(String(error)),
+  });
+  await agent.listen();
+  kelp.onStop(() => agent.close());
+}
+
+test("osd rm does not empty another OSD's disk that is mounted in its place", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3, 4]);
+  await rename(diskOf(3), join(root, "unmounted"));
+  await rename(diskOf(4), diskOf(3));
+  await kelp.reportStats();
+  const out = await kelp.out("osd", "rm", "3", "--drain");
+  expect(readdirSync(diskOf(3))).toEqual(["osd.json", "store"]);
+  expect(out).toContain("no data was deleted");
+});
+
+test("osd rm has the agent delete an OSD that has never booted", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3, 4]);
+  await kelp.out("osd", "new", uuidOf(4), "--id", "4");
+  await kelp.reportStats();
+  expect(await kelp.out("osd", "rm", "4")).toBe("osd.4 removed and its data deleted\n");
+  expect(readdirSync(diskOf(4))).toEqual([]);
+});
+
+test("host rm stops a purged OSD that the agent still runs, and keeps its data", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3, 4]);
+  await kelp.reportStats();
+  expect(await kelp.out("host", "rm", "h3", "--timeout", "10s")).toBe("removed h3 and 1 OSD\n");
+  expect([3, 4].map((osd) => readdirSync(diskOf(osd)))).toEqual([[], ["osd.json", "store"]]);
+});
+
+test("host rm does not destroy an OSD that was added while it waited", async () => {
+  await addHost("h3", ["osd"], [uuidOf(4)]);
+  await startAgent([3, 4]);
+  await kelp.out("pool", "create", "images", "8");
+  await kelp.reportStats();
+  await kelp.out("osd", "out", "3");
+  const removing = kelp.run("host", "rm", "h3", "--timeout", "20s");
+  const isLeaving = async () => (await readJoinedHosts(kelp.client)).get("h3")?.isLeaving;
+  await expect.poll(isLeaving).toBe(true);
+  await executeCommand(kelp, "test", { type: "osdNew", uuid: uuidOf(4) });
+  await kelp.reportStats();
+  const { err } = await removing;
+  expect(readdirSync(diskOf(4))).toEqual(["osd.json", "store"]);
+  expect(err).toContain("osd.4 was added to h3");
+});
+
+test("host rm refuses a key holder whose only successor is down", async () => {
+  await addHost("first", ["monitor"]);
+  await addHost("second", ["monitor"]);
+  const { err } = await kelp.run("host", "rm", "first", "--timeout", "1s");
+  expect(err).toContain("no other host with the monitor role is running");
+  expect((await readJoinedHosts(kelp.client)).get("first")?.isLeaving).toBe(false);
+});
+
+test("a host's OSD creates no store on an empty mount point", async () => {
+  await mkdir(diskOf(3));
+  const [osd] = listHostDaemons(layoutOf([3]), root);
+  expect((await kelp.run(...(osd?.args ?? []))).err).toMatch(/holds no OSD\s+Mount its disk/);
+  expect(readdirSync(diskOf(3))).toEqual([]);
+});

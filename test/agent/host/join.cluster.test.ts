@@ -1,0 +1,297 @@
+/** Joins against a real monitor and controller in this process (invariant S5). */
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { connect, createServer } from "node:net";
+import { join } from "node:path";
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { admitHost, createToken, handleJoin } from "../../../agent/host/admission.ts";
+import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
+import {
+  type Applicant,
+  formatToken,
+  type Grant,
+  type JoinResult,
+  type JoinToken,
+  parseToken,
+} from "../../../agent/host/join-protocol.ts";
+import { JoinServer, MAX_CONNECTIONS_PER_WINDOW } from "../../../agent/host/join-server.ts";
+import { parseCredential } from "../../../cluster/auth/credential.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
+import { peerName } from "../../../cluster/base/ids.ts";
+import { mayUseName } from "../../../cluster/base/principal.ts";
+import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
+import {
+  HOST_ROLES,
+  type HostRole,
+  readJoinedHosts,
+} from "../../../cluster/coordination/host-store.ts";
+import { storeToken } from "../../../cluster/coordination/join-tokens.ts";
+import { HOSTS_PATH, TOKENS_PATH } from "../../../cluster/coordination/paths.ts";
+import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { runInProcess, unwrap } from "../../cli/kelp-command.ts";
+import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+
+const JOIN_PORT = 6787;
+const directory = useTemporaryDirectory(beforeEach);
+let cluster: SecureCluster;
+let server: JoinServer;
+let count = 0;
+/** Replaces the server's result, after the request has taken effect. */
+let intercept: (result: JoinResult) => JoinResult;
+
+/** Hosts use fixed ports, so each gets a loopback address that no other test has. */
+const newAddress = (): string => `127.79.${process.pid % 250}.${++count}`;
+const FIRST = newAddress();
+const context = () => ({ ...cluster.owner, cluster: "id", coordinator: cluster.coordinator });
+const fail = (error: unknown) => expect.unreachable(String(error));
+
+function newApplicant(fields: Partial<Applicant> = {}): Applicant {
+  const address = newAddress();
+  const hostSecret = randomBytes(16);
+  return { name: `host${count}`, address, roles: ["osd"], disks: 1, hostSecret, ...fields };
+}
+
+async function newToken(roles: readonly HostRole[] = HOST_ROLES): Promise<JoinToken> {
+  const { token } = await createToken(cluster.owner, roles, 600_000);
+  return { ...assertDefined(parseToken(token), "a token"), servers: [FIRST] };
+}
+
+async function grantOf(token: JoinToken, applicant: Applicant): Promise<Grant> {
+  const result = await requestJoin(token, applicant);
+  assert(result.type === "granted", JSON.stringify(result));
+  return result;
+}
+
+async function readState() {
+  return {
+    epoch: cluster.map.epoch,
+    hosts: await readJoinedHosts(cluster.owner.client),
+    credentials: await new CredentialStore(cluster.owner).list(),
+    files: readdirSync(directory, { recursive: true }),
+  };
+}
+
+const kelp = (...args: string[]) =>
+  runInProcess([
+    ...args,
+    "--coordinator",
+    cluster.coordinator,
+    "--key-file",
+    cluster.pathOf("key"),
+  ]);
+
+function runJoin(token: JoinToken | string, ...args: string[]) {
+  const text = typeof token === "string" ? token : formatToken(token);
+  const defaults = ["--dir", join(directory, "host"), "--name", "new", "--address", newAddress()];
+  return runInProcess(["join", text, ...defaults, "--disk", join(directory, "disk"), ...args]);
+}
+
+async function expectRefusal(message: RegExp, token: JoinToken | string, ...args: string[]) {
+  const before = await readState();
+  // A join that is wrongly granted must not go on to start daemons from this process.
+  intercept = (result) =>
+    result.type === "granted" ? { type: "failed", message: "granted" } : result;
+  const { err, exitCode } = await runJoin(token, ...args);
+  intercept = (result) => result;
+  expect(unwrap(err)).toMatch(message);
+  expect(exitCode).not.toBe(0);
+  expect(await readState()).toEqual(before);
+}
+
+beforeAll(async () => {
+  cluster = await SecureCluster.start();
+  await ensurePath(cluster.owner.client, HOSTS_PATH);
+  await admitHost(context(), newApplicant({ name: "first", address: FIRST, roles: HOST_ROLES }));
+  server = new JoinServer({
+    keyring: cluster.owner.keyring,
+    admit: async (request, source) => intercept(await handleJoin(context(), request, source)),
+    fail,
+  });
+  await server.listen(FIRST, JOIN_PORT);
+});
+
+afterAll(async () => {
+  server.close();
+  await cluster.close();
+});
+
+beforeEach(() => {
+  intercept = (result) => result;
+  mkdirSync(join(directory, "disk"));
+});
+
+describe("a join changes nothing", () => {
+  test("with a malformed or unknown token", async () => {
+    const token = await newToken();
+    await expectRefusal(/token is malformed/, formatToken(token).slice(0, -4));
+    await expectRefusal(/token is unknown/, { ...token, secret: randomBytes(16) });
+  });
+
+  test("with an expired token", async () => {
+    const token = { ...(await newToken()), secret: randomBytes(16) };
+    await storeToken(cluster.owner.client, token.secret, { roles: HOST_ROLES, expiresAtMs: 1 });
+    await expectRefusal(/token expired at 1970/, token);
+  });
+
+  test("with a revoked token", async () => {
+    const { id, token } = JSON.parse((await kelp("token", "create", "--json")).out);
+    expect((await kelp("token", "ls")).out).toContain(`${id}  monitor,osd,gateway`);
+    expect(await kelp("token", "revoke", id)).toMatchObject({ exitCode: 0 });
+    await expectRefusal(/unknown, revoked/, token);
+    expect(await kelp("token", "revoke", token)).toMatchObject({ exitCode: 3 });
+  });
+
+  test("with roles that the token does not grant", async () => {
+    const token = await newToken(["osd"]);
+    await expectRefusal(/does not grant the monitor role/, { ...token, roles: HOST_ROLES });
+    const result = await requestJoin(await newToken(["gateway"]), newApplicant({ roles: [] }));
+    expect(result).toEqual({ type: "refused", message: "the token does not grant the osd role" });
+  });
+
+  test("with an unreachable cluster, a foreign address or a port in use", async () => {
+    const token = await newToken();
+    await expectRefusal(/cannot reach.*ECONNREFUSED/, { ...token, servers: [newAddress()] });
+    await expectRefusal(/not an address of this host/, token, "--address", "192.0.2.1");
+    const address = newAddress();
+    const other = createServer().listen(9000, address);
+    onTestFinished(() => void other.close());
+    await expectRefusal(/:9000: the port is in use/, token, "--address", address);
+  });
+
+  test("with an unusable disk", async () => {
+    const token = await newToken();
+    const path = (name: string) => join(directory, name);
+    symlinkSync(path("disk"), path("alias"));
+    mkdirSync(path("used"));
+    writeFileSync(path("used/file"), "");
+    await expectRefusal(/repeats or overlaps/, token, path("alias"));
+    await expectRefusal(/not empty/, token, path("used"));
+    await expectRefusal(/not a directory/, token, path("used/file"));
+    await expectRefusal(/does not exist/, token, path("missing"));
+    await expectRefusal(/not writable/, token, "/proc/sys/kernel");
+  });
+
+  test("with a name or address that is taken", async () => {
+    const token = await newToken();
+    await cluster.issue("gateway.manual", "gateway");
+    await expectRefusal(/host first already exists/, token, "--name", "first");
+    await expectRefusal(/CRUSH map already has/, token, "--name", "default");
+    await expectRefusal(/"gateway.manual" already exists/, token, "--name", "manual");
+    expect(await requestJoin(token, newApplicant({ address: FIRST }))).toMatchObject({
+      message: expect.stringContaining("belongs to host first"),
+    });
+  });
+
+  test("with an address that the host does not have", async () => {
+    const request = { ...newApplicant(), token: (await newToken()).secret };
+    expect(await handleJoin(context(), request, newAddress())).toMatchObject({ type: "refused" });
+  });
+});
+
+describe("the token is not sent", () => {
+  async function expectSilence(keyring: Keyring, message: RegExp): Promise<void> {
+    const requests: unknown[] = [];
+    const admit = async (request: unknown): Promise<JoinResult> => {
+      requests.push(request);
+      return { type: "refused", message: "thank you" };
+    };
+    const [impostor, address] = [new JoinServer({ keyring, admit, fail }), newAddress()];
+    await impostor.listen(address, JOIN_PORT);
+    onTestFinished(() => impostor.close());
+    const token = await newToken();
+    await expectRefusal(message, { ...token, servers: [address] });
+    // The next server in the token is tried.
+    await grantOf({ ...token, servers: [address, FIRST] }, newApplicant());
+    expect(requests).toEqual([]);
+  }
+
+  test("to another cluster", () =>
+    expectSilence(new Keyring(randomBytes(32)), /CA is not the one/));
+
+  test("to a daemon without the cluster key", async () => {
+    await cluster.issue("thief", "osd");
+    await expectSilence(await cluster.open("thief"), /does not hold the cluster key/);
+  });
+});
+
+test("the cluster stores only the hash of a token", async () => {
+  const { secret } = await newToken();
+  const nodes = await readChildNodes(cluster.owner.client, TOKENS_PATH);
+  expect(nodes.size).toBeGreaterThan(0);
+  expect(Buffer.concat([...nodes.values()]).includes(Buffer.from(secret))).toBe(false);
+});
+
+test("without the monitor role, a host gets no way to the cluster key", async () => {
+  const roles = ["osd", "gateway"] as const;
+  const applicant = newApplicant({ roles });
+  const { clusterKey, agent, gateway, osds } = await grantOf(await newToken(roles), applicant);
+  expect(clusterKey).toBeUndefined();
+  const credentials = [agent, gateway, osds[0]?.credential].map((text) =>
+    assertDefined(parseCredential(text ?? ""), "a credential"),
+  );
+  expect(
+    credentials.map(({ principal, escrowKeys }) => [
+      principal.role,
+      principal.name,
+      escrowKeys.size,
+    ]),
+  ).toEqual([
+    ["client", `agent.${applicant.name}`, 0],
+    ["gateway", `gateway.${applicant.name}`, 0],
+    ["osd", `osd.${osds[0]?.osd}`, 0],
+  ]);
+  const mayActAs = (name: string) =>
+    credentials.map(({ principal }) => mayUseName(principal, peerName(name)));
+  expect(mayActAs(`agent.${applicant.name}`)).toEqual([true, false, false]);
+  expect(mayActAs("agent.first")).toEqual([false, false, false]);
+});
+
+test("concurrent joins get distinct IDs, and only one gets a contested name", async () => {
+  const token = await newToken();
+  const names = ["a", "b", "c", "twin", "twin"];
+  const results = await Promise.all(
+    names.map((name) => requestJoin(token, newApplicant({ name, disks: 2 }))),
+  );
+  const grants = results.flatMap((result) => (result.type === "granted" ? [result] : []));
+  expect(results.filter(({ type }) => type === "refused")).toHaveLength(1);
+  expect(new Set(grants.map(({ id }) => id)).size).toBe(4);
+  expect(new Set(grants.flatMap(({ osds }) => osds.map(({ osd }) => osd))).size).toBe(8);
+});
+
+test("a repeated join gets the same host and OSD", async () => {
+  const grants: unknown[] = [];
+  intercept = (result) => {
+    if (result.type !== "granted") return result;
+    grants.push([result.id, result.osds.map(({ osd }) => osd)]);
+    return { type: "failed", message: "lost" };
+  };
+  const [token, address] = [await newToken(), newAddress()];
+  for (let run = 0; run < 2; run++) {
+    expect(await runJoin(token, "--address", address)).toMatchObject({ exitCode: 75 });
+  }
+  expect(grants).toEqual([expect.anything(), grants[0]]);
+  await expectRefusal(/with other options/, token, "--address", address, "--name", "other");
+});
+
+test("the join port limits the connections of each address", async () => {
+  const [limited, address] = [
+    new JoinServer({ keyring: cluster.owner.keyring, admit: fail, fail }),
+    newAddress(),
+  ];
+  await limited.listen(address, JOIN_PORT);
+  onTestFinished(() => limited.close());
+  const token = { ...(await newToken()), servers: [address] };
+  const localAddress = newAddress();
+  for (let index = 0; index < MAX_CONNECTIONS_PER_WINDOW; index++) {
+    const socket = connect({ host: address, port: JOIN_PORT, localAddress });
+    await once(socket, "connect");
+    socket.destroy();
+  }
+  await expect(findOwnAddress(token, localAddress)).rejects.toThrow(/cannot reach/);
+  const other = newAddress();
+  expect(await findOwnAddress(token, other)).toBe(other);
+});

@@ -1,0 +1,21 @@
+/** Root installs the unit from a host.json that the unprivileged service can write. */
+import { expect, test } from "vitest";
+import { formatUnit, listOsdDisks } from "../../../agent/host/systemd.ts";
+import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+const layoutOf = (...disks: string[]) => ({
+  s3Port: 9000,
+  osds: disks.map((disk, id) => ({ id, host: "a", isKilled: false, disk, port: 0 })),
+});
+
+test("a disk path cannot add a line to the unit", () => {
+  const layout = layoutOf("/mnt/a\nExecStartPre=+/bin/sh /var/lib/kelp/script\n#");
+  expect(() => formatUnit(["kelp"], "/var/lib/kelp", layout)).toThrow(/control character/);
+});
+
+test("only directories that hold an OSD change their owner", async () => {
+  const disk = temporaryDirectory();
+  await claimDirectory(disk, "cluster");
+  expect(listOsdDisks(layoutOf("/etc", `${disk}/missing`, disk))).toEqual([disk]);
+});

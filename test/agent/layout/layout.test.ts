@@ -1,0 +1,194 @@
+import { describe, expect, test } from "vitest";
+import {
+  formatZooCfg,
+  listDaemons,
+  minimumMemory,
+  osdMemory,
+  serverDaemon,
+} from "../../../agent/layout/daemons.ts";
+import {
+  connectStringOf,
+  findLayoutConflict,
+  formatLayout,
+  type Layout,
+  nbdUrlOf,
+  newLayout,
+  parseLayout,
+  updateLayout,
+  withOsd,
+  withStopped,
+} from "../../../agent/layout/layout.ts";
+import { assignPorts } from "../../../agent/local/free-ports.ts";
+import { emptiestHost } from "../../../cluster/map/osd-hosts.ts";
+import { buildConnectString, parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
+import { MIN_OSD_MEMORY } from "../../../osd/config/osd-memory.ts";
+
+const hostsOf = ({ osds }: ReturnType<typeof newLayout>) => osds.map(({ host }) => host);
+
+describe("a new cluster", () => {
+  test("has three monitors, an OSD on each of four hosts, and a gateway", () => {
+    const layout = newLayout("x", {});
+    expect(hostsOf(layout)).toEqual(["h0", "h1", "h2", "h3"]);
+    expect(connectStringOf(layout)).toBe("127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183");
+    expect(layout.ports).toMatchObject({ "gateway.1": 9000, "gateway.1 admin": 9001 });
+  });
+
+  test("spreads OSDs over the requested hosts", () => {
+    expect(hostsOf(newLayout("x", { osds: 5, hosts: 2 }))).toEqual(["h0", "h1", "h0", "h1", "h0"]);
+    expect(hostsOf(newLayout("x", { osds: 2 }))).toEqual(["h0", "h1"]);
+  });
+
+  test("uses distinct ports, or 0 for all with --port 0", () => {
+    const ports = Object.values(newLayout("x", { monitors: 5, gateways: 3 }).ports);
+    expect(new Set(ports).size).toBe(ports.length);
+    expect(new Set(Object.values(newLayout("x", { port: 0 }).ports))).toEqual(new Set([0]));
+  });
+});
+
+describe("an existing cluster", () => {
+  const layout = { ...newLayout("x", {}), ports: { ...newLayout("x", {}).ports, "mon.1": 7 } };
+
+  test("keeps its blob store and passes it to added OSDs", () => {
+    expect(findLayoutConflict(layout, { blobStore: "leveldb" })).toBeUndefined();
+    expect(findLayoutConflict(layout, { blobStore: "files" })).toContain("--blob-store leveldb");
+    const grown = withOsd(updateLayout(newLayout("x", { blobStore: "files" }), {}), "h0");
+    const added = listDaemons(grown, "/data").find(({ name }) => name === "osd.4");
+    expect(added?.args.join(" ")).toContain("--blob-store files");
+  });
+
+  test("keeps its layout", () => {
+    expect(updateLayout(layout, {})).toEqual(layout);
+    expect(parseLayout(formatLayout(layout))).toEqual(layout);
+  });
+
+  test.each([
+    ["nbd", 10_809],
+    ["nfs", 2_049],
+  ])("gains an %s server, which stays off once disabled and keeps its port", (kind, port) => {
+    const name = `${kind}.1`;
+    const find = (changed: Layout) => listDaemons(changed, "/d").find((each) => each.name === name);
+    const { ports } = newLayout("x", { [kind]: false });
+    expect(updateLayout({ ...layout, ports }, {}).ports[name]).toBe(port);
+    const off = updateLayout({ ...layout, ports: { ...ports, [name]: 8 } }, { [kind]: false });
+    expect(find(updateLayout(off, {}))).toBeUndefined();
+    expect(find(updateLayout(off, { [kind]: true, port: 0 }))?.args).toContain("127.0.0.1:8");
+  });
+
+  test("accepts more OSDs, more gateways and a new port", () => {
+    const grown = updateLayout(layout, { osds: 5, gateways: 2, port: 8000 });
+    expect(grown.osds.at(-1)).toEqual({ id: 4, host: "h0", isKilled: false });
+    expect(grown.ports).toMatchObject({ "mon.1": 7, "gateway.1": 8000, "gateway.2": 8002 });
+  });
+
+  test.each([
+    [{ osds: 3 }, /4 OSDs/],
+    [{ monitors: 1 }, /3 monitors/],
+    [{ hosts: 2 }, /4 hosts/],
+  ])("rejects %o", (options, why) => {
+    expect(findLayoutConflict(layout, options)).toMatch(why);
+  });
+
+  test("accepts the options that created it", () => {
+    expect(
+      findLayoutConflict(layout, { osds: 4, monitors: 3, hosts: 4, gateways: 1 }),
+    ).toBeUndefined();
+    const options = { osds: 2, hosts: 9 };
+    expect(findLayoutConflict(newLayout("x", options), options)).toBeUndefined();
+  });
+});
+
+test("an added OSD gets the next ID and can be marked as killed", () => {
+  const one = withOsd(newLayout("x", { osds: 2 }), "h9");
+  expect(one.osds.at(-1)).toEqual({ id: 2, host: "h9", isKilled: false });
+  expect(withStopped(one, 2, true).osds.map(({ isKilled }) => isKilled)).toEqual([
+    false,
+    false,
+    true,
+  ]);
+  expect(emptiestHost(withOsd(one, "h0").osds)).toBe("h1");
+});
+
+test("parseLayout rejects invalid text and other format versions", () => {
+  for (const text of ["", "{}", "null", '{"format":2}']) expect(parseLayout(text)).toBeUndefined();
+});
+
+test("the S3 port takes precedence over a monitor's default port", async () => {
+  const { ports } = await assignPorts(newLayout("x", { port: 2181 }).ports, async () => true);
+  expect(ports).toMatchObject({ "gateway.1": 2181, "gateway.1 admin": 2182, "mon.3": 2183 });
+  expect(new Set(Object.values(ports)).size).toBe(Object.values(ports).length);
+});
+
+describe("the daemons of a layout", () => {
+  const layout = newLayout("x", {});
+
+  test("lists all daemons except killed OSDs", () => {
+    const names = listDaemons(withStopped(layout, 2, true), "/d").map(({ name }) => name);
+    expect(names.join(" ")).toBe("mon.1 mon.2 mon.3 osd.0 osd.1 osd.3 gateway.1 nbd.1 nfs.1");
+  });
+
+  test.each([
+    [{}, "nbd://127.0.0.1:10809"],
+    [{ tls: true }, "nbds://127.0.0.1:10809"],
+    [{ addresses: { "nbd.1": "10.0.0.1" } }, "nbds://10.0.0.1:10809"],
+  ])("with %j, the NBD server is at %s", (change, url) => {
+    const changed = { ...layout, ...change };
+    expect(nbdUrlOf(changed)).toBe(url);
+    expect(serverDaemon("nbd", changed, "/d").args.includes("--tls")).toBe(url.startsWith("nbds:"));
+  });
+
+  test("every daemon uses a four-second session timeout", () => {
+    const timeouts = listDaemons(layout, "/d").map(({ args }) => {
+      return args[args.indexOf("--session-timeout") + 1];
+    });
+    expect(timeouts).toEqual(Array(10).fill("4000ms"));
+  });
+
+  test("command lines pass the key by path and use only loopback addresses", () => {
+    const args = listDaemons(layout, "/d").flatMap((daemon) => daemon.args);
+    expect(args).toContain("/d/key");
+    const addresses = args.filter((word) => /:\d+$/.test(word)).flatMap((word) => word.split(","));
+    expect(addresses.filter((address) => !address.startsWith("127.0.0.1:"))).toEqual([]);
+  });
+
+  test("uses per-daemon addresses from the layout", () => {
+    const addresses = { "mon.1": "10.0.0.1", "osd.2": "10.0.0.2", "gateway.1": "10.0.0.3" };
+    const daemons = listDaemons({ ...layout, addresses }, "/d");
+    const argsOf = (name: string) => daemons.find((daemon) => daemon.name === name)?.args;
+    expect(argsOf("osd.2")).toContain("10.0.0.2:0");
+    expect(argsOf("gateway.1")).toContain("10.0.0.3:9000");
+    expect(argsOf("osd.0")).toContain("10.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183");
+    const cfg = parseZooCfg({
+      path: "zoo.cfg",
+      text: formatZooCfg(1, { ...layout, addresses }, "/d"),
+    });
+    expect(cfg.controller).toEqual({ host: "10.0.0.1", port: 6789 });
+  });
+
+  test.each([1, 3])("generates a valid zoo.cfg for %i monitors", (monitors) => {
+    const cfg = parseZooCfg({
+      path: "zoo.cfg",
+      text: formatZooCfg(1, newLayout("x", { monitors }), "/d"),
+    });
+    expect(cfg.warnings).toEqual([]);
+    expect(cfg.controller).toEqual({ host: "127.0.0.1", port: 6789 });
+    const self = { id: 1, client: { host: "127.0.0.1", port: 2181 } };
+    expect(buildConnectString(cfg, self).split(",").length).toBe(monitors);
+  });
+
+  const GIB = 2 ** 30;
+
+  test("OSDs share the remaining memory budget, subject to a minimum", () => {
+    expect(osdMemory(minimumMemory(layout), layout)).toBe(MIN_OSD_MEMORY);
+    const budget = minimumMemory(layout) + 4 * GIB;
+    expect(osdMemory(budget, { ...layout, nbd: false, nfs: false })).toBe(MIN_OSD_MEMORY + GIB);
+    expect(osdMemory(budget, layout)).toBe(MIN_OSD_MEMORY + GIB - (32 << 20));
+    expect(osdMemory(0, layout)).toBe(MIN_OSD_MEMORY);
+  });
+
+  test("passes --memory to OSDs only if a budget is set", () => {
+    const countWithMemory = (memory?: number): number =>
+      listDaemons(newLayout("x", { memory }), "/d").filter(({ args }) => args.includes("--memory"))
+        .length;
+    expect([countWithMemory(), countWithMemory(2 * GIB)]).toEqual([0, 4]);
+  });
+});

@@ -1,0 +1,131 @@
+import { once } from "node:events";
+import { mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { readLayout } from "../../../agent/layout/data-directory.ts";
+import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
+import { findRunningAgent } from "../../../agent/local/agent-client.ts";
+import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { startStubAgent } from "./stub-agent.ts";
+
+const directory = useTemporaryDirectory(beforeEach);
+
+const notify = (text: string): never => expect.unreachable(text);
+
+test("creates a cluster and reuses it on the next start", async () => {
+  const first = await prepareDirectory(directory, { port: 0 }, notify);
+  expect(Object.values(first.ports)).not.toContain(0);
+  expect(await prepareDirectory(directory, {}, notify)).toEqual(first);
+  expect((await stat(join(directory, "key"))).mode & 0o777).toBe(0o600);
+});
+
+test("regenerates an existing zoo.cfg, allowing ruok", async () => {
+  await prepareDirectory(directory, { port: 0 }, notify);
+  const path = join(directory, "mon.1", "zoo.cfg");
+  await writeFile(path, "# from an older version\n");
+  await prepareDirectory(directory, {}, notify);
+  expect(await readFile(path, "utf8")).toMatch(/^4lw\.commands\.whitelist=.*ruok/m);
+});
+
+test("replaces a busy port and reports the change", async () => {
+  const { ports } = await prepareDirectory(directory, { port: 0, gateways: 1 }, notify);
+  const port = ports["gateway.1"];
+  const server = createServer().listen(port, "127.0.0.1");
+  await once(server, "listening");
+  try {
+    const output: string[] = [];
+    const second = await prepareDirectory(directory, {}, (text) => output.push(text));
+    expect(second.ports["gateway.1"]).not.toBe(port);
+    const other = second.ports["gateway.1"];
+    expect(output).toEqual([`port ${port} unavailable; using ${other} instead`]);
+  } finally {
+    server.close();
+  }
+});
+
+test("--fresh creates a new ID and key, even if cluster.json is corrupt", async () => {
+  const first = await prepareDirectory(directory, { port: 0 }, notify);
+  const key = (await Keyring.open(join(directory, "key"))).clusterKey;
+  await writeFile(join(directory, "cluster.json"), "{");
+  await expect(prepareDirectory(directory, {}, notify)).rejects.toThrow(RESTORE_ADVICE);
+  const second = await prepareDirectory(directory, { port: 0, fresh: true }, notify);
+  expect(second.id).not.toBe(first.id);
+  expect((await Keyring.open(join(directory, "key"))).clusterKey).not.toEqual(key);
+});
+
+test.each([
+  ["cluster.json", "mon.2/kelp"],
+  ["cluster.json", "osd.0/store"],
+  ["key", "mon.2/kelp"],
+])("does not create a new %s beside %s", async (file, store) => {
+  await prepareDirectory(directory, { port: 0 }, notify);
+  await mkdir(join(directory, store), { recursive: true });
+  await rm(join(directory, file));
+  await expect(prepareDirectory(directory, { port: 0 }, notify)).rejects.toThrow(RESTORE_ADVICE);
+  expect(await readdir(directory)).not.toContain(file);
+});
+
+test("--fresh deletes nothing in a directory without a cluster", async () => {
+  const log = join(directory, "log");
+  await writeFile(log, "unrelated");
+  await writeFile(join(directory, "thesis.txt"), "");
+  const preparing = prepareDirectory(directory, { port: 0, fresh: true }, notify);
+  await expect(preparing).rejects.toThrow(/contains other files \(thesis\.txt\)/);
+  expect(await readFile(log, "utf8")).toBe("unrelated");
+});
+
+test("--fresh keeps unrelated files next to a cluster", async () => {
+  const first = await prepareDirectory(directory, { port: 0 }, notify);
+  const note = join(directory, "note.txt");
+  await writeFile(note, "");
+  const second = await prepareDirectory(directory, { port: 0, fresh: true }, notify);
+  expect(second.id).not.toBe(first.id);
+  expect(await readFile(note, "utf8")).toBe("");
+});
+
+test("does not modify a running cluster, even with --fresh", async () => {
+  const layout = await prepareDirectory(directory, { port: 0 }, notify);
+  expect(await findRunningAgent(directory)).toBeUndefined();
+  const keyring = await Keyring.open(join(directory, "key"));
+  const agent = await startStubAgent({ directory, layout, keyring, notify });
+  onTestFinished(() => agent.close());
+  expect(await findRunningAgent(directory)).toMatchObject({ pid: process.pid, uuid: layout.id });
+  await expect(prepareDirectory(directory, { fresh: true }, notify)).rejects.toThrow(
+    /is already running/,
+  );
+  expect(readLayout(directory)).toEqual(layout);
+});
+
+test("does not modify a locked directory", async () => {
+  const layout = await prepareDirectory(directory, { port: 0 }, notify);
+  for (const fresh of [{}, { fresh: true } as const]) {
+    const preparing = prepareDirectory(directory, { port: 0, ...fresh }, notify, async () => false);
+    await expect(preparing).rejects.toThrow(/is not responding/);
+  }
+  expect(readLayout(directory)).toEqual(layout);
+});
+
+test("rejects too small a memory budget before deleting anything", async () => {
+  const layout = await prepareDirectory(directory, { port: 0, memory: 2 ** 31 }, notify);
+  for (const fresh of [{}, { fresh: true } as const]) {
+    const preparing = prepareDirectory(directory, { memory: 100 * 2 ** 20, ...fresh }, notify);
+    await expect(preparing).rejects.toThrow(/100 MiB .* 4 OSDs\n {2}Use at least --memory 928MiB/);
+  }
+  expect(await prepareDirectory(directory, {}, notify)).toEqual(layout);
+});
+
+test.each(["{", '{"nodes":3}', '{"format":1}'])(
+  "never deletes another program's cluster.json containing %s",
+  async (text) => {
+    const names = ["cluster.json", "key", "log"];
+    for (const name of names) await writeFile(join(directory, name), text);
+    for (const fresh of [{ fresh: true } as const, {}]) {
+      const preparing = prepareDirectory(directory, { port: 0, ...fresh }, notify);
+      await expect(preparing).rejects.toThrow(/was not created by Kelp; use another directory$/);
+    }
+    for (const name of names) expect(await readFile(join(directory, name), "utf8")).toBe(text);
+  },
+);

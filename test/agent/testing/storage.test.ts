@@ -1,0 +1,33 @@
+import { expect, test } from "vitest";
+import { findLocalCluster } from "../../../agent/layout/data-directory.ts";
+import { createMemoryStorage, openDirectoryStorage } from "../../../agent/testing/storage.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+test("in-memory clusters have distinct IDs and keys", async () => {
+  const [one, other] = [
+    await createMemoryStorage({ osds: 2 }),
+    await createMemoryStorage({ osds: 2 }),
+  ];
+  expect(one.layout.osds).toEqual(other.layout.osds);
+  expect(one.layout.id).not.toBe(other.layout.id);
+  expect(one.keyring.clusterKey).not.toEqual(other.keyring.clusterKey);
+});
+
+test("a directory uses the kelp up format, so other commands can find the cluster", async () => {
+  const directory = temporaryDirectory();
+  const first = await openDirectoryStorage(directory, { osds: 2 });
+  first.release?.();
+  const next = await openDirectoryStorage(directory, { osds: 3 });
+  next.release?.();
+  const last = await openDirectoryStorage(directory, {});
+  last.release?.();
+  expect(last.layout.osds).toEqual(next.layout.osds);
+  expect([next.layout.id, next.keyring.clusterKey]).toEqual([
+    first.layout.id,
+    first.keyring.clusterKey,
+  ]);
+  expect(next.layout.osds.map(({ host }) => host)).toEqual(["h0", "h1", "h0"]);
+  const clients = next.monitors.map(({ config }) => config.member.client);
+  const addresses = clients.map(({ host, port }) => `${host}:${port}`);
+  expect(addresses).toEqual([findLocalCluster(directory)?.coordinator]);
+});
