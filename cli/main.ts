@@ -4,9 +4,11 @@
  * instead of calling exit(), so that buffered output is flushed.
  */
 import { fstatSync, readFileSync, writeFileSync } from "node:fs";
+import { isatty } from "node:tty";
 import { OperationError } from "../cluster/base/operation-error.ts";
 import { describeFailure } from "./args/errors.ts";
-import { createProgram } from "./program.ts";
+import { wrapHanging } from "./output/text.ts";
+import { runProgram } from "./program.ts";
 
 /** Resolved relative to dist/cli/main.js, both in a checkout and in an installed package. */
 function packageVersion(): string {
@@ -46,9 +48,21 @@ process.once("uncaughtException", (error) => {
   process.exit();
 });
 
+/** Asks on the terminal. Ctrl-D counts as no. */
+async function ask(consequence: string): Promise<boolean> {
+  const { createInterface } = await import("node:readline");
+  process.stderr.write(
+    `${wrapHanging(`kelp: ${consequence}`, process.stderr.columns || 80)}\nProceed? [y/N] `,
+  );
+  const lines = createInterface({ input: process.stdin });
+  const { value = "" } = await lines[Symbol.asyncIterator]().next();
+  lines.close();
+  return /^y(?:es)?$/i.test(value.trim());
+}
+
 try {
-  const program = await createProgram(packageVersion(), {}, process.argv[2]);
-  await program.parseAsync();
+  const isInteractive = isatty(0) && isatty(2);
+  await runProgram(packageVersion(), process.argv.slice(2), isInteractive ? ask : undefined);
 } catch (error) {
   fail(error);
 }

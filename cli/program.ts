@@ -1,5 +1,11 @@
 /** Builds the `kelp` command tree, loading only the command modules that an invocation needs. */
-import { Command, type HelpConfiguration, type OutputConfiguration } from "commander";
+import {
+  Command,
+  type CommandUnknownOpts,
+  type HelpConfiguration,
+  type OutputConfiguration,
+} from "@commander-js/extra-typings";
+import { errorWithHint, isOperationError } from "../cluster/base/operation-error.ts";
 import { EXIT_CODE_HELP } from "./args/errors.ts";
 import { wrapHanging } from "./output/text.ts";
 
@@ -125,6 +131,28 @@ export async function createProgram(
   return program;
 }
 
+/**
+ * Runs a command. If it needs confirmation and `ask` obtains it, the command runs again with --yes,
+ * so no session or lock is held while the user decides.
+ */
+export async function runProgram(
+  version: string,
+  args: readonly string[],
+  ask?: (consequence: string) => Promise<boolean>,
+): Promise<void> {
+  const program = await createProgram(version, {}, args[0]);
+  try {
+    await program.parseAsync(args, { from: "user" });
+  } catch (error) {
+    if (ask === undefined || !isOperationError(error, "UNCONFIRMED")) throw error;
+    if (!(await ask(error.message))) {
+      throw errorWithHint("REJECTED", "cancelled", "Nothing was changed.", error);
+    }
+    program.hook("preAction", (_, command) => void command.setOptionValue("yes", true));
+    await program.parseAsync(args, { from: "user" });
+  }
+}
+
 /** Returns the loaders to run, each with its help heading. */
 function selectLoaders(firstArg: string | undefined): Map<CommandLoader, string> {
   const all = Object.entries(COMMANDS).flatMap(([heading, commands]) =>
@@ -150,7 +178,7 @@ function formatUsageError(text: string): string {
 }
 
 /** Makes each usage error point to the help of the command that failed. */
-function addHelpHints(command: Command, path: string): void {
+function addHelpHints(command: CommandUnknownOpts, path: string): void {
   const topic = command.commands.length > 0 ? "a list of commands" : "usage";
   command.showHelpAfterError(`(run ${path} --help for ${topic})`);
   for (const child of command.commands) addHelpHints(child, `${path} ${child.name()}`);

@@ -22,7 +22,7 @@ const OUTAGE_TIMEOUT_MS = 2_000;
 const REQUEST_TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 200;
 
-/** The fields of `kelp pg query` that a check uses. */
+/** The fields of `kelp pg info` that a check uses. */
 export interface PgStatus {
   readonly state: string;
   readonly intervalSince: number;
@@ -74,7 +74,7 @@ export class CheckClient implements Methods {
     const code = result.type === "failed" && result.failure.code;
     if (code === "UNFOUND" || (code === "NOT_FOUND" && defect === "inconsistent")) {
       const problem = code === "UNFOUND" ? "unfound" : "inconsistent";
-      const hint = `see kelp pg query ${formatPgId(pg)}`;
+      const hint = `see kelp pg info ${formatPgId(pg)}`;
       throw new ClusterError("UNAVAILABLE", `object ${object} is ${problem}; ${hint}`);
     }
     return result;

@@ -1,6 +1,6 @@
 /** Checks the documentation against the code. structure.test.ts checks its links. */
 import { readdirSync, readFileSync } from "node:fs";
-import { CommanderError } from "commander";
+import { CommanderError } from "@commander-js/extra-typings";
 import { describe, expect, test } from "vitest";
 import { createProgram } from "../cli/program.ts";
 import { assertDefined } from "../cluster/base/assert.ts";
@@ -61,7 +61,7 @@ test("docs/invariants.md defines every invariant that the code cites", () => {
   );
   const defined = new Set([...headings].map(([, id]) => id));
   const cited = [...tree].flatMap(([path, text]) =>
-    path.endsWith(".ts") ? [...text.matchAll(/invariants?[\s*/]+([RMCOGBAS]\d+)\b/g)] : [],
+    path.endsWith(".ts") ? [...text.matchAll(/invariants?[\s*/]+([A-Z]\d+)\b/g)] : [],
   );
   expect(cited).not.toEqual([]);
   expect(cited.map(([, id]) => id).filter((id) => !defined.has(id))).toEqual([]);

@@ -86,7 +86,7 @@ export class Access {
     }
     if (audience === "admin" && !caller.user.isAdmin) {
       throw accessDenied(
-        `User ${caller.user.name} is not an admin. To change that, run kelp user modify --admin.`,
+        `User ${caller.user.name} is not an admin. To change that, run kelp user set --admin.`,
       );
     }
   }

@@ -12,6 +12,7 @@ const RESPONSES: Readonly<Record<OperationErrorCode, readonly [status: number, c
   DENIED: [403, "AccessDenied"],
   NOT_FOUND: [404],
   REJECTED: [409, "Rejected"],
+  UNCONFIRMED: [409],
   EXISTS: [409],
   ID_RETIRED: [409],
   BUSY: [409],

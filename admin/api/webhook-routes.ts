@@ -1,6 +1,6 @@
 /**
  * Admin API routes for webhooks. No route sets a URL: that would let an S3 admin make the gateways
- * send requests to any address in their network. Only `kelp webhook add` can.
+ * send requests to any address in their network. Only `kelp webhook create` can.
  */
 import { Type } from "typebox";
 import { OperationError } from "../../cluster/base/operation-error.ts";

@@ -49,7 +49,7 @@ interface Clients {
   readonly osds: ClusterClient;
 }
 
-/** The fields of `kelp pg query` that show the progress and the result of a scrub. */
+/** The fields of `kelp pg info` that show the progress and the result of a scrub. */
 interface ScrubStatus {
   readonly intervalSince: number;
   readonly isScrubRequested: boolean;

@@ -213,9 +213,8 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
     progress("trimming and removing");
     const peakBytes = kelp.osdBytes();
     await runFio(`${url}/plain`, { mode: "trim", blockSize: slice, size });
-    for (let count = 1; count <= sizes.snapshots; count++)
-      await volume(`rm clone${count} --yes-i-really-mean-it`);
-    await volume("rm layered --yes-i-really-mean-it");
+    for (let count = 1; count <= sizes.snapshots; count++) await volume(`rm clone${count} --yes`);
+    await volume("rm layered --yes");
     const percentOfPeak = () => (100 * kelp.osdBytes()) / peakBytes;
     for (
       let waitedMs = 0;

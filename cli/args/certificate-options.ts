@@ -1,18 +1,15 @@
 /** The options that name the operator's certificate for an HTTPS port. */
-import type { Command } from "commander";
 import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
+import { type FlagsOf, optionGroup } from "./subcommand.ts";
 
-export interface CertificateFlags {
-  readonly tlsCert?: string;
-  readonly tlsKey?: string;
-}
+export type CertificateFlags = FlagsOf<typeof addCertificateOptions>;
 
-export function addCertificateOptions(command: Command): Command {
-  return command
+export const addCertificateOptions = optionGroup((command) =>
+  command
     .option("--tls-cert <file>", "serve HTTPS with this PEM certificate or chain")
-    .option("--tls-key <file>", "PEM private key for --tls-cert");
-}
+    .option("--tls-key <file>", "PEM private key for --tls-cert"),
+);
 
 export function readCertificatePaths(flags: CertificateFlags): CertificatePaths | undefined {
   const { tlsCert: certFile, tlsKey: keyFile } = flags;

@@ -1,5 +1,5 @@
 /** Exit codes, and the messages that failed commands print. Only bugs get a stack trace. */
-import { CommanderError, InvalidArgumentError } from "commander";
+import { CommanderError, InvalidArgumentError } from "@commander-js/extra-typings";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { isOperationError, type OperationErrorCode } from "../../cluster/base/operation-error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
@@ -38,6 +38,7 @@ export const EXIT_CODE_HELP = `Exit codes:
 const OPERATION_EXIT_CODES: Readonly<Record<OperationErrorCode, ExitCode>> = {
   INVALID: EXIT_CODE.usage,
   REJECTED: EXIT_CODE.rejected,
+  UNCONFIRMED: EXIT_CODE.rejected,
   TIMEOUT: EXIT_CODE.noResponse,
   INTERRUPTED: EXIT_CODE.interrupted,
   FAILED: EXIT_CODE.failure,
@@ -81,8 +82,9 @@ export function describeFailure(error: unknown, columns = DEFAULT_COLUMNS): Fail
     return { text: "", exitCode: error.exitCode === 0 ? EXIT_CODE.ok : EXIT_CODE.usage };
   }
   if (isOperationError(error)) {
+    const hint = error.code === "UNCONFIRMED" ? ["  Add --yes to proceed."] : [];
     return {
-      text: format(prefixedLines(error.message)),
+      text: format([...prefixedLines(error.message), ...hint]),
       exitCode: OPERATION_EXIT_CODES[error.code],
     };
   }

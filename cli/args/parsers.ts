@@ -1,14 +1,12 @@
 /** Parsers for command-line arguments and option values. */
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "@commander-js/extra-typings";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { duration, size } from "../../cluster/config/config-value.ts";
+import * as units from "../../cluster/base/units.ts";
 import { MAX_OSD_COUNT } from "../../cluster/map/osd-info.ts";
 import { type PgId, parsePgId } from "../../cluster/map/pg-id.ts";
 import { MAX_OSDS_PER_COMMAND } from "../../cluster/message/command.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/runtime/pino-log.ts";
-
-const SIZE = size({ about: "" });
 
 /** Accepts `3` or `osd.3`. */
 export function parseOsd(text: string): OsdId {
@@ -56,47 +54,23 @@ export function integerParser(max: number): (text: string) => number {
   };
 }
 
-/** Accepts a size with a unit (`10GiB`) or a number of bytes. */
 export function parseSize(text: string): number {
-  const value = SIZE.parse(text);
-  if (value !== undefined) return value;
-  throw new InvalidArgumentError(`Expected ${SIZE.expects}.`);
-}
-
-/** Accepts bytes, or a binary unit as qemu-img and rbd write it: `1G` and `1GiB` are equal. */
-export function parseBinarySize(text: string): number {
-  const [, digits, unit = ""] =
-    /^(\d{1,16}(?:\.\d{1,9})?)(?:([KMGT])(?:iB)?|B)?$/i.exec(text) ?? [];
-  const size = Number(digits) * 1024 ** (unit === "" ? 0 : "KMGT".indexOf(unit.toUpperCase()) + 1);
-  if (Number.isSafeInteger(size)) return size;
-  if (size % 1 > 0) throw new InvalidArgumentError("Expected a whole number of bytes.");
-  throw new InvalidArgumentError("Expected a size such as 512M, 1.5G or 2TiB.");
+  const bytes = units.parseSize(text);
+  if (bytes !== undefined) return bytes;
+  throw new InvalidArgumentError("Expected a size such as 512M, 1.5GiB or 8TB.");
 }
 
 export function parseBoolean(text: string): boolean {
-  const value = BOOLEANS.get(text.toLowerCase());
+  const value = units.parseBoolean(text);
   if (value !== undefined) return value;
   throw new InvalidArgumentError("Expected true or false.");
 }
 
-const BOOLEANS = new Map([
-  ["true", true],
-  ["yes", true],
-  ["on", true],
-  ["1", true],
-  ["false", false],
-  ["no", false],
-  ["off", false],
-  ["0", false],
-]);
-
-const DURATION = duration({ about: "" });
-
 /** Returns milliseconds. */
 export function parseDuration(text: string): number {
-  const value = DURATION.parse(text);
-  if (value !== undefined) return value;
-  throw new OperationError("INVALID", `"${text}" is not ${DURATION.expects}`);
+  const durationMs = units.parseDuration(text);
+  if (durationMs !== undefined) return durationMs;
+  throw new OperationError("INVALID", `"${text}" is not a duration such as "250ms" or "10m"`);
 }
 
 export function parseLogLevel(text: string): LogLevel {

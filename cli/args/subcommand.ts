@@ -1,24 +1,64 @@
-/** Helpers for declaring subcommands. */
-import type { Command } from "commander";
-import { errorWithHint } from "../../cluster/base/operation-error.ts";
+/** Helpers for declaring subcommands. The compiler infers their arguments and flags. */
+import {
+  type Command,
+  type CommandUnknownOpts,
+  Option,
+  type OptionValues,
+} from "@commander-js/extra-typings";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 
-export const CONFIRM_FLAG = "--yes-i-really-mean-it";
+/** Other spellings that every command with a standard verb accepts. */
+export const VERB_ALIASES: Readonly<Record<string, readonly string[]>> = {
+  ls: ["list"],
+  info: ["show", "stat"],
+  create: ["add"],
+  // `add` is for members of something that exists, such as the monitors of an ensemble.
+  add: ["create"],
+  set: ["modify"],
+  rm: ["remove", "delete"],
+};
 
-export interface ConfirmFlags {
-  readonly yesIReallyMeanIt?: true;
-}
-
-export function subcommand(parent: Command, name: string, summary: string): Command {
+export function subcommand(parent: CommandUnknownOpts, name: string, summary: string): Command {
   const sentence = `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`;
-  return parent.command(name).summary(summary).description(sentence);
+  return parent
+    .command(name)
+    .aliases(VERB_ALIASES[name] ?? [])
+    .summary(summary)
+    .description(sentence);
 }
 
-/** Adds the confirmation flag that irreversible commands require. */
-export function addConfirmOption(command: Command): Command {
-  return command.option(CONFIRM_FLAG, "confirm an irreversible operation");
+/** The flags of the command that a function declares, or of an option group. */
+export type FlagsOf<Declare> = Declare extends { readonly flags?: infer Flags extends OptionValues }
+  ? Flags
+  : Declare extends (...args: never) => { opts(): infer Flags }
+    ? Flags
+    : never;
+
+export interface OptionGroup<Added, Settings extends unknown[]> {
+  <Args extends unknown[], Flags extends OptionValues>(
+    command: Command<Args, Flags>,
+    ...settings: Settings
+  ): Command<Args, Flags & Added>;
+  /** Never set. It carries the type for `FlagsOf`. */
+  readonly flags?: Added;
 }
 
-export function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, consequence: string): void {
-  if (yesIReallyMeanIt) return;
-  throw errorWithHint("REJECTED", consequence, `Add ${CONFIRM_FLAG} to proceed.`);
+/** Declares shared options. Adding them to a command keeps the types inferred for it so far. */
+export function optionGroup<Added, Settings extends unknown[]>(
+  add: (command: Command, ...settings: Settings) => { opts(): Added },
+): OptionGroup<Added, Settings> {
+  return add as unknown as OptionGroup<Added, Settings>;
+}
+
+/** Adds `--yes` to an irreversible command, with Ceph's spelling as a hidden alias. */
+export const addConfirmOption = optionGroup((command) => {
+  command.addOption(new Option("--yes-i-really-mean-it").hideHelp().implies({ yes: true }));
+  return command.option("-y, --yes", "do not ask for confirmation");
+});
+
+export type ConfirmFlags = FlagsOf<typeof addConfirmOption>;
+
+/** Call this before changing anything: once the user has confirmed, the command runs again. */
+export function requireConfirmation({ yes }: ConfirmFlags, consequence: string): void {
+  if (!yes) throw new OperationError("UNCONFIRMED", consequence);
 }

@@ -1,5 +1,5 @@
 /** `kelp completion`: generates bash, zsh and fish completion scripts from the command tree. */
-import { Argument, type Command } from "commander";
+import { Argument, type Command, type CommandUnknownOpts } from "@commander-js/extra-typings";
 import { subcommand } from "../args/subcommand.ts";
 import { writeOut } from "../output/output.ts";
 
@@ -20,9 +20,9 @@ can be found without options: through KELP_COORDINATOR and KELP_KEY_FILE, or in
 
 export function registerCompletion(program: Command): void {
   subcommand(program, "completion", "print a shell completion script")
-    .addArgument(new Argument("<shell>", "target shell").choices(Object.keys(SHELLS)))
+    .addArgument(new Argument("<shell>", "target shell").choices(["bash", "zsh", "fish"] as const))
     .addHelpText("after", HELP)
-    .action(async (shell: keyof typeof SHELLS) => {
+    .action(async (shell) => {
       await writeOut(process.stdout, [SHELLS[shell](flattenCommands(program))]);
     });
 }
@@ -76,7 +76,7 @@ export function flattenCommands(program: Command): CommandNode[] {
 }
 
 function collectNodes(
-  command: Command,
+  command: CommandUnknownOpts,
   { path, spellings }: Pick<CommandNode, "path" | "spellings">,
 ): CommandNode[] {
   const help = command.createHelp();

@@ -7,7 +7,6 @@
 import { randomBytes } from "node:crypto";
 import { hostname, userInfo } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
-import type { Command } from "commander";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
@@ -23,6 +22,7 @@ import {
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
 import { suggestNames } from "../args/did-you-mean.ts";
 import { parseDuration } from "../args/parsers.ts";
+import { optionGroup } from "../args/subcommand.ts";
 import { type DryRunReport, printDryRun } from "../output/impact.ts";
 import { print } from "../output/output.ts";
 import { sanitize } from "../output/table.ts";
@@ -42,29 +42,26 @@ export interface ControllerFlags extends MapFlags {
   readonly dryRun?: true;
 }
 
-export function addControllerOptions(command: Command): Command {
-  return addQueryOptions(command).option(
+export const addControllerOptions = optionGroup((command) =>
+  addQueryOptions(command).option(
     "--timeout <duration>",
     "how long to wait for the controller (default: 15s)",
     parseDuration,
-  );
-}
+  ),
+);
 
 /** Like `addControllerOptions`, plus --dry-run for commands that change the cluster map. */
-export function addChangeOptions(command: Command): Command {
-  return addControllerOptions(command).option(
+export const addChangeOptions = optionGroup((command) =>
+  addControllerOptions(command).option(
     "--dry-run",
     "show what would move, without changing anything",
-  );
-}
+  ),
+);
 
 /** Like `addChangeOptions`, plus --force for commands that can endanger a pool. */
-export function addForceOptions(command: Command): Command {
-  return addChangeOptions(command).option(
-    "--force",
-    "proceed even if a pool could become unavailable",
-  );
-}
+export const addForceOptions = optionGroup((command) =>
+  addChangeOptions(command).option("--force", "proceed even if a pool could become unavailable"),
+);
 
 export type ResponseOf<Type extends ControllerMessage["type"]> = Extract<
   ControllerMessage,
@@ -157,7 +154,7 @@ export class ControllerSession {
   ): Promise<OperationError> {
     const suggestion = code === "NOT_FOUND" ? suggestNames(await this.map(), command) : undefined;
     const hint = suggestion === undefined ? "" : `\n  Did you mean ${suggestion}?`;
-    return new OperationError("REJECTED", `${message}${hint}`);
+    return new OperationError(code === "UNCONFIRMED" ? code : "REJECTED", `${message}${hint}`);
   }
 
   map(): Promise<OsdMap> {

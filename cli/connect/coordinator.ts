@@ -3,7 +3,7 @@
  * the environment, a `kelp up` data directory or this host's directory, and opens an authenticated
  * session.
  */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
 import type { HostLayout } from "../../agent/layout/host-layout.ts";
 import { openKeyring } from "../../agent/layout/keyring.ts";
@@ -20,6 +20,7 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { optionGroup } from "../args/subcommand.ts";
 import { waitForSession } from "./zookeeper.ts";
 
 export const COORDINATOR_VARIABLE = "KELP_COORDINATOR";
@@ -42,19 +43,20 @@ export interface ClusterLocation {
   readonly host?: HostLayout;
 }
 
-export function addClusterOptions(command: Command): Command {
+export const addClusterOptions = optionGroup((command) => {
   // Commands such as `osd run` already use --dir for the OSD's data directory.
-  if (!command.options.some(({ long }) => long === "--dir")) {
-    command.option("--dir <path>", DIRECTORY_HELP);
-  }
-  return command
+  const hasDir = command.options.some(({ long }) => long === "--dir");
+  const withDir: Command<[], { dir?: string }> = hasDir
+    ? command
+    : command.option("--dir <path>", DIRECTORY_HELP);
+  return withDir
     .option(
       "--coordinator <list>",
       "connect string of the monitors or ZooKeeper, host:port,host:port/path " +
         `(default: $${COORDINATOR_VARIABLE})`,
     )
     .option("--key-file <path>", `credential or cluster key (default: $${KEY_FILE_VARIABLE})`);
-}
+});
 
 /**
  * Order of precedence: --coordinator, --dir, KELP_COORDINATOR, the default data directory. Throws a

@@ -1,7 +1,7 @@
 /** Shared startup code for the commands that run a daemon: logging, signals and fatal errors. */
 
 import { lookup } from "node:dns/promises";
-import { type Command, Option } from "commander";
+import { Option } from "@commander-js/extra-typings";
 import type { Log } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
@@ -11,6 +11,7 @@ import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { describeFailure, EXIT_CODE } from "../args/errors.ts";
 import { parseDuration, parseLogLevel } from "../args/parsers.ts";
+import { optionGroup } from "../args/subcommand.ts";
 
 export interface DaemonFlags {
   readonly sessionTimeout: number;
@@ -18,18 +19,16 @@ export interface DaemonFlags {
 }
 
 /** Adds --session-timeout, with the daemon's own default, and --log-level. */
-export function addDaemonOptions(
-  command: Command,
-  defaultTimeoutMs: number,
-  timeoutHelp = "ZooKeeper session timeout",
-): Command {
-  const sessionTimeout = new Option("--session-timeout <duration>", timeoutHelp)
-    .argParser(parseDuration)
-    .default(defaultTimeoutMs, `${defaultTimeoutMs / 1000}s`);
-  return command
-    .addOption(sessionTimeout)
-    .option("--log-level <level>", `log level: ${LOG_LEVELS.join(", ")}`, parseLogLevel, "info");
-}
+export const addDaemonOptions = optionGroup(
+  (command, defaultTimeoutMs: number, timeoutHelp: string = "ZooKeeper session timeout") => {
+    const sessionTimeout = new Option("--session-timeout <duration>", timeoutHelp)
+      .argParser(parseDuration)
+      .default(defaultTimeoutMs, `${defaultTimeoutMs / 1000}s`);
+    return command
+      .addOption(sessionTimeout)
+      .option("--log-level <level>", `log level: ${LOG_LEVELS.join(", ")}`, parseLogLevel, "info");
+  },
+);
 
 export interface Foreground {
   readonly log: Log;

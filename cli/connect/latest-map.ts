@@ -1,9 +1,10 @@
 /**
  * Reads the cluster map directly from the coordinator, for commands that do not need a controller.
  */
-import type { Command } from "commander";
+
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { optionGroup } from "../args/subcommand.ts";
 import type { OutputFlags } from "../output/output.ts";
 import {
   addClusterOptions,
@@ -14,9 +15,9 @@ import {
 
 export interface MapFlags extends CoordinatorFlags, OutputFlags {}
 
-export function addQueryOptions(command: Command): Command {
-  return addClusterOptions(command).option("--json", "print the result as JSON");
-}
+export const addQueryOptions = optionGroup((command) =>
+  addClusterOptions(command).option("--json", "print the result as JSON"),
+);
 
 export async function withMap<T>(
   flags: MapFlags,

@@ -1,6 +1,5 @@
 /** Connects a command to the OSDs through the cluster client. */
 
-import type { Command } from "commander";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { withClusterClient } from "../../client/service-connection.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
@@ -8,6 +7,7 @@ import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { parseDuration } from "../args/parsers.ts";
+import { optionGroup } from "../args/subcommand.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags } from "./latest-map.ts";
 
@@ -18,13 +18,13 @@ export interface OsdFlags extends MapFlags {
   readonly timeout?: number;
 }
 
-export function addOsdOptions(command: Command): Command {
-  return addQueryOptions(command).option(
+export const addOsdOptions = optionGroup((command) =>
+  addQueryOptions(command).option(
     "--timeout <duration>",
     "how long to wait for an OSD (default: 30s)",
     parseDuration,
-  );
-}
+  ),
+);
 
 export interface OsdAccess {
   readonly zookeeper: ClusterSession["client"];

@@ -1,6 +1,6 @@
 /** The TLS options of commands that work with any ZooKeeper server. */
 import { access, constants } from "node:fs/promises";
-import { type Command, Option } from "commander";
+import { Option } from "@commander-js/extra-typings";
 import { openKeyring, readAuthorities } from "../../agent/layout/keyring.ts";
 import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
 import { describeVerifyError } from "../../cluster/auth/tls-policy.ts";
@@ -9,15 +9,11 @@ import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { type StreamNetwork, withTls } from "../../cluster/net/stream.ts";
 import type { TlsPolicy } from "../../cluster/net/tls.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
 
-export interface TlsFlags {
-  readonly keyFile?: string;
-  readonly tlsCa?: string;
-  readonly tlsCert?: string;
-  readonly tlsKey?: string;
-}
+export type TlsFlags = FlagsOf<typeof addTlsOptions>;
 
-export function addTlsOptions(command: Command): Command {
+export const addTlsOptions = optionGroup((command) => {
   const caHelp = "use TLS, and trust the CAs in this PEM file";
   return command
     .option(
@@ -27,7 +23,7 @@ export function addTlsOptions(command: Command): Command {
     .addOption(new Option("--tls-ca <file>", caHelp).conflicts("keyFile"))
     .option("--tls-cert <file>", "with --tls-ca: PEM client certificate")
     .option("--tls-key <file>", "its private key (default: in the --tls-cert file)");
-}
+});
 
 /**
  * Returns the network on which to reach the servers. A key file supplies only certificates: the

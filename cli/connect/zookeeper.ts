@@ -2,7 +2,6 @@
 
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import type { Command } from "commander";
 import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
 import { OperationError, toUsageError } from "../../cluster/base/operation-error.ts";
 import type { StreamNetwork } from "../../cluster/net/stream.ts";
@@ -11,6 +10,7 @@ import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { parseDuration } from "../args/parsers.ts";
+import { optionGroup } from "../args/subcommand.ts";
 import {
   describeQuorumLoss,
   describeTlsFailure,
@@ -32,10 +32,11 @@ export interface ServerFlags extends TlsFlags {
   readonly dir?: string | undefined;
 }
 
-export function addServerOptions(command: Command): Command {
-  command.option("-s, --server <list>", SERVER_HELP).option("--dir <path>", DIRECTORY_HELP);
-  return addTlsOptions(command);
-}
+export const addServerOptions = optionGroup((command) =>
+  addTlsOptions(
+    command.option("-s, --server <list>", SERVER_HELP).option("--dir <path>", DIRECTORY_HELP),
+  ),
+);
 
 export interface ServerLocation {
   readonly server: string;

@@ -7,7 +7,7 @@ import { type Cell, formatTable, type TableOptions } from "./table.ts";
 const MAX_WIDTH = 80;
 
 export interface DryRunReport extends Impact {
-  /** The warning of a command that needs --yes-i-really-mean-it. */
+  /** The warning of a command that needs --yes. */
   readonly confirmation?: string;
 }
 

@@ -1,6 +1,6 @@
 /** Finds the server and credentials for `kelp s3`, `kelp env` and `kelp bench s3`. */
 import { randomBytes } from "node:crypto";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import {
   DIRECTORY_HELP,
   findHost,
@@ -17,6 +17,7 @@ import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
+import { optionGroup } from "../args/subcommand.ts";
 import { withCluster } from "../connect/coordinator.ts";
 
 export interface EndpointFlags {
@@ -31,8 +32,8 @@ export interface EndpointFlags {
 type Credentials = Pick<Required<S3Endpoint>, "accessKey" | "secretKey" | "sessionToken">;
 
 /** `fallback` describes the server that is used without --endpoint. */
-export function addEndpointOptions(command: Command, fallback: string): Command {
-  return command
+export const addEndpointOptions = optionGroup((command, fallback: string) =>
+  command
     .addOption(
       new Option("--endpoint <url>", `S3 server (default: ${fallback})`)
         .argParser((text) => parseEndpointUrl(text))
@@ -42,8 +43,8 @@ export function addEndpointOptions(command: Command, fallback: string): Command 
     .option("--access-key <key>", "access key (default with an endpoint: $AWS_ACCESS_KEY_ID)")
     .option("--secret-key <key>", "secret key (default with an endpoint: $AWS_SECRET_ACCESS_KEY)")
     .option("--region <name>", "region (default with an endpoint: $AWS_REGION or us-east-1)")
-    .option("--ca-bundle <file>", "CAs to trust (default with an endpoint: $AWS_CA_BUNDLE)");
-}
+    .option("--ca-bundle <file>", "CAs to trust (default with an endpoint: $AWS_CA_BUNDLE)"),
+);
 
 function parseEndpointUrl(text: string, prefix = ""): URL {
   const url = URL.canParse(text) ? new URL(text) : undefined;

@@ -1,5 +1,5 @@
 /** Addresses of the form `s3://bucket/key`. Keys are literal: they are not percent-encoded. */
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "@commander-js/extra-typings";
 import { sanitize } from "../output/table.ts";
 
 const SCHEME = "s3://";

@@ -6,6 +6,8 @@ export type OperationErrorCode =
   | "INVALID"
   /** The input is valid, but the cluster's state does not allow it. Nothing was changed. */
   | "REJECTED"
+  /** The operation is irreversible, and the message says what would be lost. Nothing was changed. */
+  | "UNCONFIRMED"
   | "NOT_FOUND"
   | "EXISTS"
   /** The ID belonged to a removed user. */

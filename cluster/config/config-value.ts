@@ -1,12 +1,10 @@
 /**
  * Setting types. Every source supplies text, so a type consists of a parser, which also checks the
  * range, and a formatter.
- *
- * Durations and sizes are written with a unit ("10m", "64MiB") and parsed to integer milliseconds
- * or bytes. A duration without a unit is rejected as ambiguous.
  */
 import { inspect } from "node:util";
 import { assert } from "../base/assert.ts";
+import { DURATION_UNITS, parseBoolean, parseDuration, parseSize } from "../base/units.ts";
 
 /** A string that is masked in logs, JSON and errors. Use `reveal` to read it. */
 export class Secret {
@@ -94,16 +92,13 @@ export function ratio<const O extends RangeOptions<number>>(
   );
 }
 
-const DURATION_UNITS = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
-
 /** Parses "250ms", "4s", "10m", "6h" or "7d" to milliseconds. */
 export function duration<const O extends RangeOptions<string>>(
   options: O,
 ): Setting<ValueWith<number, O>> {
-  const parse = (text: string): number | undefined => parseUnits(text, DURATION_UNITS);
   const format = (value: number): string => formatUnits(value, DURATION_UNITS);
   return setting(
-    numericType('a duration such as "250ms" or "10m"', parse, format, options),
+    numericType('a duration such as "250ms" or "10m"', parseDuration, format, options),
     options,
   );
 }
@@ -121,27 +116,19 @@ const SIZE_UNITS = {
 export function size<const O extends RangeOptions<string>>(
   options: O,
 ): Setting<ValueWith<number, O>> {
-  const parse = (text: string): number | undefined =>
-    /^\d+$/.test(text) ? parseInteger(text) : parseUnits(text, SIZE_UNITS);
   const format = (value: number): string => formatUnits(value, SIZE_UNITS);
-  return setting(numericType('a size such as "64MiB" or "4096"', parse, format, options), options);
+  return setting(
+    numericType('a size such as "64MiB" or "4096"', parseSize, format, options),
+    options,
+  );
 }
-
-const BOOLEANS = new Map([
-  ["true", true],
-  ["yes", true],
-  ["on", true],
-  ["false", false],
-  ["no", false],
-  ["off", false],
-]);
 
 export function boolean<const O extends SettingOptions<boolean>>(
   options: O,
 ): Setting<ValueWith<boolean, O>> {
   const type: SettingType<boolean> = {
     expects: "true or false (or yes, no, on, off)",
-    parse: (text) => BOOLEANS.get(text),
+    parse: parseBoolean,
     format: String,
   };
   return setting(type, options);
@@ -221,13 +208,6 @@ function parseInteger(text: string): number | undefined {
 
 function parseNumber(text: string): number | undefined {
   return /^-?\d+(\.\d+)?(e[+-]?\d+)?$/.test(text) ? toFinite(Number(text)) : undefined;
-}
-
-function parseUnits(text: string, units: Readonly<Record<string, number>>): number | undefined {
-  const match = /^(\d+) ?([A-Za-z]+)$/.exec(text);
-  const unit = match?.[2] ?? "";
-  if (match === null || !Object.hasOwn(units, unit)) return undefined;
-  return toSafeInteger(Number(match[1]) * (units[unit] as number));
 }
 
 /** Uses the largest unit that divides `value`. `units` must be in descending order, ending in 1. */

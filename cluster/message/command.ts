@@ -42,7 +42,7 @@ const ruleType = oneOf("replicated", "erasure");
 
 /**
  * All commands with their wire IDs, which must never be reused. `confirm` corresponds to
- * --yes-i-really-mean-it.
+ * --yes.
  */
 const COMMANDS = {
   /** `osd` defaults to the lowest free ID. */

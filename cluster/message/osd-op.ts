@@ -168,7 +168,7 @@ export const CLIENT_MESSAGES = {
     body: messageBody({ pg: pgIdCodec, epoch: epochCodec, cursor: optional(bytes), limit: u32 }),
   },
 
-  /** Returns the primary's view of a PG as JSON (`kelp pg query`). */
+  /** Returns the primary's view of a PG as JSON (`kelp pg info`). */
   describePg: { id: 0x0402, body: messageBody({ pg: pgIdCodec, epoch: epochCodec }) },
   /** Runs an operator command on a PG. */
   pgCommand: {

@@ -1,8 +1,8 @@
 /** Editing and showing the quota of a user, a pool or a file system. */
 import { formatBytes, formatCount, formatPercent } from "../../cluster/base/format.ts";
+import { parseSize } from "../../cluster/base/units.ts";
 import { Field, useInput } from "./controls.tsx";
 import { Meter, type Tone } from "./layout.tsx";
-import { formatExactSize, parseSize } from "./size.ts";
 
 /** An undefined limit means unlimited. */
 export interface Quota {
@@ -32,7 +32,10 @@ function useLimit(initial: string, parse: (text: string) => number) {
 
 /** `quota` is undefined while a field is invalid. */
 export function useQuotaFields({ bytesMax, objectsMax }: Quota, countLabel = "Object limit") {
-  const size = useLimit(bytesMax ? formatExactSize(bytesMax) : "", parseSize);
+  const size = useLimit(
+    bytesMax ? formatExactSize(bytesMax) : "",
+    (text) => parseSize(text) ?? Number.NaN,
+  );
   const count = useLimit(objectsMax ? formatCount(objectsMax) : "", parseCount);
   const problem = (text: string) => <strong class="bad">{text}</strong>;
   const sizeHint = size.limit
@@ -84,4 +87,10 @@ export function UsageMeter(props: {
       <Meter label={label} fraction={ratio} tone={toneOfUsage(ratio)} />
     </div>
   );
+}
+
+/** Does not round, so that saving a form leaves an untouched size unchanged. */
+export function formatExactSize(bytes: number): string {
+  const text = formatBytes(bytes);
+  return parseSize(text) === bytes ? text : String(bytes);
 }

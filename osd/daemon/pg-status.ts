@@ -1,6 +1,6 @@
 /**
  * PG status as seen by the primary: statistics for the controller, and the output of
- * `kelp pg query`.
+ * `kelp pg info`.
  */
 
 import { utf8Size } from "../../cluster/base/bytes.ts";
@@ -157,7 +157,7 @@ function hashPrefix(position: Uint8Array): number {
 /** Size limit of each of the two object lists, so that the description fits in one message. */
 const MAX_LIST_BYTES = 1 << 20;
 
-/** Builds the JSON output of `kelp pg query`. */
+/** Builds the JSON output of `kelp pg info`. */
 export function describePg(pg: PrimaryPg): object {
   const { local, primary } = pg;
   const { info } = local;

@@ -1,4 +1,4 @@
-import { type Command, CommanderError } from "commander";
+import { CommanderError, type CommandUnknownOpts } from "@commander-js/extra-typings";
 import { describe, expect, test } from "vitest";
 import { describeFailure, EXIT_CODE } from "../../cli/args/errors.ts";
 import { createProgram } from "../../cli/program.ts";
@@ -28,7 +28,7 @@ async function kelp(...args: string[]): Promise<Outcome> {
   return { out, err, error };
 }
 
-function commandPaths(command: Command, args: readonly string[]): string[][] {
+function commandPaths(command: CommandUnknownOpts, args: readonly string[]): string[][] {
   return command.commands.flatMap((each) => {
     const path = [...args, each.name()];
     return [path, ...commandPaths(each, path)];
@@ -100,7 +100,7 @@ describe("help", () => {
   });
 
   test("describes every command, argument and option", async () => {
-    const undescribed = (command: Command): string[] => [
+    const undescribed = (command: CommandUnknownOpts): string[] => [
       ...(command.description() === "" ? [command.name()] : []),
       ...[...command.registeredArguments, ...command.options]
         .filter(({ description }) => description === "")
@@ -122,7 +122,7 @@ describe("help", () => {
 
 describe("lazy loading", () => {
   /** Returns the help of a command and of all its descendants. */
-  const collectHelp = (command: Command | undefined): string[] =>
+  const collectHelp = (command: CommandUnknownOpts | undefined): string[] =>
     command === undefined
       ? []
       : [command.helpInformation(), ...command.commands.flatMap(collectHelp)];

@@ -1,6 +1,6 @@
 /** Generates the CLI and configuration references. `npm run docs` writes them to docs/reference. */
 
-import type { Command } from "commander";
+import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { describeSettings } from "../../admin/view/settings.ts";
 import { EXIT_CODE_HELP } from "../../cli/args/errors.ts";
 import { createProgram } from "../../cli/program.ts";
@@ -33,13 +33,13 @@ export async function renderCliReference(): Promise<string> {
   return `${blocks.filter((block) => block !== "").join("\n\n")}\n`;
 }
 
-function listSubcommands(command: Command): Command[] {
+function listSubcommands(command: CommandUnknownOpts): CommandUnknownOpts[] {
   const visible = command.createHelp().visibleCommands(command);
   return visible.filter((child) => child.name() !== "help");
 }
 
 /** Returns one list item per documented argument and option. */
-function listParameters(command: Command): string[] {
+function listParameters(command: CommandUnknownOpts): string[] {
   const help = command.createHelp();
   const options = help.visibleOptions(command).filter(({ long }) => long !== "--help");
   return [
@@ -48,7 +48,7 @@ function listParameters(command: Command): string[] {
   ].map(([term, description = ""]) => `- \`${term}\`: ${escapeMarkdown(description)}`);
 }
 
-function renderCommand(command: Command, parents: string[], common: string[]): string[] {
+function renderCommand(command: CommandUnknownOpts, parents: string[], common: string[]): string[] {
   const path = [...parents, command.name()];
   const usage = `\`${path.join(" ")} ${command.usage()}\``;
   return [

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { isIP } from "node:net";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -100,6 +100,7 @@ export function registerAuth(program: Command): void {
     .option("--grace <duration>", "how long the old key stays valid (default: 1h)", parseDuration)
     .action(rotate);
   addQueryOptions(subcommand(auth, "revoke", "revoke a credential and close its connections"))
+    .alias("rm")
     .argument("<name>", "name of the credential", parseName)
     .option("--force", "revoke a name that is not listed, e.g. after disaster recovery")
     .action(revoke);

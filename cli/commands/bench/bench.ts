@@ -3,7 +3,7 @@
  */
 
 import { appendFileSync } from "node:fs";
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import {
   analyzeRule,
   type Cluster,

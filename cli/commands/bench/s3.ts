@@ -1,5 +1,5 @@
 /** `kelp bench s3`: measures the throughput and latency of an S3 server. */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { figure } from "../../../bench/placement/figure.ts";
 import { S3RequestError } from "../../../bench/s3-load/connection.ts";
 import {
@@ -56,8 +56,12 @@ interface Flags extends EndpointFlags, OutputFlags {
 }
 
 export function registerS3Bench(bench: Command): void {
-  const option = <T>(flags: string, help: string, parse: (text: string) => T, fallback: string) =>
-    new Option(flags, help).argParser(parse).default(parse(fallback), fallback);
+  const option = <Usage extends string, T>(
+    flags: Usage,
+    help: string,
+    parse: (text: string) => T,
+    fallback: string,
+  ) => new Option(flags, help).argParser(parse).default(parse(fallback), fallback);
   addEndpointOptions(bench.command("s3"), "the local cluster")
     .summary("measure the throughput and latency of an S3 server")
     .description(

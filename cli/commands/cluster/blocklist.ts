@@ -1,14 +1,10 @@
 /** `kelp blocklist`: manages the list of clients that OSDs reject. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatDuration } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import {
-  addChangeOptions,
-  type ControllerFlags,
-  runControllerCommand,
-} from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addChangeOptions, runControllerCommand } from "../../connect/controller.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
@@ -24,25 +20,22 @@ export function registerBlocklist(program: Command): void {
       "how long to block the client, e.g. 10m (default: 1h)",
       parseDuration,
     )
-    .action((address: string, flags: ControllerFlags & { readonly for?: number }) =>
+    .action((address, flags) =>
       runControllerCommand(flags, { type: "blocklistAdd", address, durationMs: flags.for }),
     );
   addChangeOptions(subcommand(blocklist, "rm", "remove a client from the blocklist"))
     .argument("<address>", "client address, as shown by kelp blocklist ls")
-    .action((address: string, flags: ControllerFlags) =>
-      runControllerCommand(flags, { type: "blocklistRemove", address }),
-    );
-  addQueryOptions(subcommand(blocklist, "ls", "list blocklisted clients")).action(
-    (flags: MapFlags) =>
-      withMap(flags, async (map) => {
-        const nowMs = Date.now();
-        const entries = [...map.blocklist]
-          .map(([address, untilMs]) => ({ address, untilMs, leftMs: untilMs - nowMs }))
-          .filter(({ leftMs }) => leftMs > 0)
-          .toSorted((left, right) => left.untilMs - right.untilMs);
-        const rows = entries.map(({ address, leftMs }) => [address, formatDuration(leftMs)]);
-        const columns = [{ title: "ADDRESS" }, { title: "EXPIRES IN" }];
-        await print(flags, entries, (_, options) => formatTable(columns, rows, options));
-      }),
+    .action((address, flags) => runControllerCommand(flags, { type: "blocklistRemove", address }));
+  addQueryOptions(subcommand(blocklist, "ls", "list blocklisted clients")).action((flags) =>
+    withMap(flags, async (map) => {
+      const nowMs = Date.now();
+      const entries = [...map.blocklist]
+        .map(([address, untilMs]) => ({ address, untilMs, leftMs: untilMs - nowMs }))
+        .filter(({ leftMs }) => leftMs > 0)
+        .toSorted((left, right) => left.untilMs - right.untilMs);
+      const rows = entries.map(({ address, leftMs }) => [address, formatDuration(leftMs)]);
+      const columns = [{ title: "ADDRESS" }, { title: "EXPIRES IN" }];
+      await print(flags, entries, (_, options) => formatTable(columns, rows, options));
+    }),
   );
 }

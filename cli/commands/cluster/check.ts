@@ -1,6 +1,6 @@
 /** `kelp check`: lists damaged data, and salvages what survived. */
 import { hostname } from "node:os";
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import {
   type CheckAccess,
   type CheckOptions,
@@ -24,7 +24,6 @@ import { APPLICATION_BY_ROLE } from "../../../cluster/map/pool-info.ts";
 import { parsePg } from "../../args/parsers.ts";
 import {
   addConfirmOption,
-  CONFIRM_FLAG,
   type ConfirmFlags,
   requireConfirmation,
   subcommand,
@@ -68,9 +67,8 @@ export function registerCheck(program: Command): void {
       ),
     )
     .addHelpText("after", HELP)
-    .action(async (flags: CheckFlags) => {
-      if (flags.yesIReallyMeanIt && !flags.repair)
-        throw usageError(`${CONFIRM_FLAG} requires --repair`);
+    .action(async (flags) => {
+      if (flags.yes && !flags.repair) throw usageError("--yes requires --repair");
       await withService(flags, "kelp check", CheckConnection, async (session) => {
         const { connection, cluster } = session;
         if (flags.pg !== undefined) requireServicePg(await connection.client.ready(), flags.pg);
@@ -99,7 +97,7 @@ export async function runCheck(
       count > 0 ? `(${formatCount(count)} items)` : "",
     );
   const options = { pg: flags.pg, subject, onProgress, report: printer.print };
-  const run = flags.yesIReallyMeanIt ? repairAndPrint : checkAndPrint;
+  const run = flags.yes ? repairAndPrint : checkAndPrint;
   const summary = await withControllerClient(cluster, (client) => {
     const controller = new ControllerSession(cluster, client, CONTROLLER_TIMEOUT_MS);
     const access = { zookeeper: cluster.client, client: connection.client, controller, checkers };

@@ -5,7 +5,7 @@
 
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { CONFIG_TABLES } from "../../../admin/view/settings.ts";
 import { openKeyring, readTlsSettings } from "../../../agent/layout/keyring.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";

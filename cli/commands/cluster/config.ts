@@ -1,5 +1,5 @@
 /** `kelp config`: reads and changes the central configuration. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import {
   CONFIG_TABLES,
   describeSettings,
@@ -25,8 +25,8 @@ import {
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { type OutputFlags, print } from "../../output/output.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
+import { print } from "../../output/output.ts";
 import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
 import { wrapText } from "../../output/text.ts";
 
@@ -91,7 +91,7 @@ function registerChanges(config: Command): void {
     .argument("<who>", SCOPE_HELP)
     .argument("<name>", NAME_HELP, parseSettingName)
     .argument("<value>", "new value")
-    .action((who: string, name: string, text: string, flags: MapFlags) =>
+    .action((who, name, text, flags) =>
       withCluster(flags, async ({ client }) => {
         if (!hasSetting(requireTable(who), name)) throw unknownSettingError(name);
         await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch(
@@ -110,7 +110,7 @@ function registerChanges(config: Command): void {
   addQueryOptions(subcommand(config, "rm", "remove a setting, restoring the inherited value"))
     .argument("<who>", SCOPE_HELP)
     .argument("<name>", NAME_HELP, parseSettingName)
-    .action((who: string, name: string, flags: MapFlags) =>
+    .action((who, name, flags) =>
       withCluster(flags, async ({ client }) => {
         const isRemoved = await removeCentral(client, { who, name });
         const table = findTable(who);
@@ -131,7 +131,7 @@ function registerViews(config: Command): void {
   addQueryOptions(subcommand(config, "get", "print the effective value of a setting"))
     .argument("<who>", SCOPE_HELP)
     .argument("<name>", NAME_HELP, parseSettingName)
-    .action((who: string, name: string, flags: MapFlags) =>
+    .action((who, name, flags) =>
       withCluster(flags, async ({ client }) => {
         const settings = resolveSettings(requireTable(who), await listCentralConfig(client), who);
         const setting = settings.find((entry) => entry.name === name);
@@ -140,10 +140,10 @@ function registerViews(config: Command): void {
       }),
     );
   addQueryOptions(
-    subcommand(config, "show", "show all stored settings, or a daemon's effective settings"),
+    subcommand(config, "info", "show all stored settings, or a daemon's effective settings"),
   )
     .argument("[who]", SCOPE_HELP)
-    .action((who: string | undefined, flags: MapFlags) =>
+    .action((who, flags) =>
       withCluster(flags, async ({ client }) => {
         const entries = await listCentralConfig(client);
         if (who === undefined || who === GLOBAL) {
@@ -158,7 +158,7 @@ function registerViews(config: Command): void {
   subcommand(config, "ls", "describe all available settings, or one")
     .argument("[name]", NAME_HELP, parseSettingName)
     .option("--json", "print the result as JSON")
-    .action(async (name: string | undefined, flags: OutputFlags) => {
+    .action(async (name, flags) => {
       const helps = describeSettings(CONFIG_TABLES);
       const selected = helps.filter((help) => name === undefined || help.name === name);
       if (selected.length === 0) throw unknownSettingError(name ?? "");

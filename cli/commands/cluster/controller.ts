@@ -1,7 +1,7 @@
 /** `kelp controller`: runs a standalone controller against Kelp's monitors or any ZooKeeper. */
 
 import { hostname } from "node:os";
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";

@@ -1,6 +1,6 @@
 /** `kelp down`: stops the cluster that `kelp up` started, or the daemons of a joined host. */
 import { setTimeout as delay } from "node:timers/promises";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { findServicePid, SERVICE_STOP_TIMEOUT_MS } from "../../../agent/host/service.ts";
 import {
   DEFAULT_DIRECTORY,
@@ -27,7 +27,7 @@ export function registerDown(program: Command): void {
       "--dir <path>",
       `data directory (default: $${DIRECTORY_VARIABLE} or ./${DEFAULT_DIRECTORY})`,
     )
-    .action(async ({ dir }: { readonly dir?: string }) => {
+    .action(async ({ dir }) => {
       const host = findHost(dir);
       if (host !== undefined) return await stopHost(host.directory, host.layout.name);
       const directory = resolveDirectory(dir);

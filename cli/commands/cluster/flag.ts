@@ -1,13 +1,9 @@
 /** `kelp flag`: sets and clears cluster-wide flags, like `ceph osd set`. */
-import { Argument, type Command } from "commander";
+import { Argument, type Command } from "@commander-js/extra-typings";
 import { MAP_FLAGS, type MapFlag } from "../../../cluster/map/osd-map.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import {
-  addChangeOptions,
-  type ControllerFlags,
-  runControllerCommand,
-} from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addChangeOptions, runControllerCommand } from "../../connect/controller.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { type Cell, formatTable } from "../../output/table.ts";
 
@@ -29,19 +25,20 @@ export function registerFlag(program: Command): void {
     .command("flag")
     .summary("set or clear cluster flags such as noout")
     .description("Set or clear cluster-wide flags that suspend I/O or automatic actions.");
-  const flagsArgument = (): Argument => new Argument("<flags...>", "flag names").choices(MAP_FLAGS);
+  const flagsArgument = () => new Argument("<flags...>", "flag names").choices(MAP_FLAGS);
   addChangeOptions(subcommand(flag, "set", "set cluster flags"))
     .addArgument(flagsArgument())
-    .action((flags: readonly MapFlag[], options: ControllerFlags) =>
+    .action((flags, options) =>
       runControllerCommand(options, { type: "flagSet", flags: [...new Set(flags)] }),
     );
   addChangeOptions(subcommand(flag, "unset", "clear cluster flags"))
+    .alias("rm")
     .addArgument(flagsArgument())
-    .action((flags: readonly MapFlag[], options: ControllerFlags) =>
+    .action((flags, options) =>
       runControllerCommand(options, { type: "flagUnset", flags: [...new Set(flags)] }),
     );
   addQueryOptions(subcommand(flag, "ls", "list all flags and show which are set")).action(
-    (options: MapFlags) =>
+    (options) =>
       withMap(options, async ({ flags }) => {
         const columns = [{ title: "FLAG" }, { title: "SET" }, { title: "EFFECT" }];
         const rows = MAP_FLAGS.map((name) => [name, setCell(flags.has(name)), FLAG_EFFECTS[name]]);

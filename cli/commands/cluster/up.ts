@@ -3,7 +3,7 @@ import { closeSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import {
   DEFAULT_DIRECTORY,
   DETACHED_LOG,

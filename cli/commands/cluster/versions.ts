@@ -1,5 +1,5 @@
 /** `kelp versions`: shows the builds that the daemons run, and enables cluster features. */
-import { Argument, type Command } from "commander";
+import { Argument, type Command } from "@commander-js/extra-typings";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { surveyBuilds } from "../../../cluster/coordination/build-survey.ts";
 import {
@@ -17,8 +17,8 @@ import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../../monitor/controller/commands/format.ts";
 import {
   addConfirmOption,
-  CONFIRM_FLAG,
   type ConfirmFlags,
+  requireConfirmation,
   subcommand,
 } from "../../args/subcommand.ts";
 import {
@@ -28,7 +28,7 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
 
@@ -67,7 +67,7 @@ export function registerVersions(program: Command): void {
   addQueryOptions(versions.command("ls", { isDefault: true }))
     .summary("list the builds and features")
     .description("List the builds of each kind of daemon, and the state of each feature.")
-    .action((flags: MapFlags) =>
+    .action((flags) =>
       withMap(flags, async (map, session) =>
         print(flags, await readVersions(session, map), formatVersions),
       ),
@@ -139,10 +139,10 @@ async function enable(feature: Feature, flags: ControllerFlags & ConfirmFlags): 
       const hint = `Upgrade, start or remove ${formatList(blockers)}.`;
       throw errorWithHint("REJECTED", problem, hint);
     }
-    if (flags.yesIReallyMeanIt !== true) {
-      const problem = `once ${feature} is enabled, builds without it cannot run in this cluster`;
-      throw errorWithHint("REJECTED", problem, `Add ${CONFIRM_FLAG} to proceed.`);
-    }
+    requireConfirmation(
+      flags,
+      `once ${feature} is enabled, builds without it cannot run in this cluster`,
+    );
     await executeOrPreview(controller, flags, { type: "featureEnable", feature });
   });
 }

@@ -1,5 +1,5 @@
 /** `kelp crush add-host`: puts a host bucket in its zone before the host's OSDs boot. */
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";

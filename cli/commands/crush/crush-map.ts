@@ -1,11 +1,9 @@
 /** The `kelp crush` subcommands that read or edit the CRUSH map of a running cluster. */
 
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatBytes } from "../../../cluster/base/format.ts";
-import type { OsdId } from "../../../cluster/base/ids.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { encodeCephOsdMap } from "../../../cluster/map/ceph/ceph-osdmap.ts";
-import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { MESSAGE_LIMITS } from "../../../cluster/net/transport.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
@@ -16,10 +14,9 @@ import { subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
   addForceOptions,
-  type ControllerFlags,
   runControllerCommand,
 } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print, writeOut } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import {
@@ -50,7 +47,7 @@ export function registerCrushMap(crush: Command): void {
 function registerListing(crush: Command): void {
   addQueryOptions(subcommand(crush, "ls", "list all buckets, or the items in one bucket"))
     .argument("[bucket]", "bucket name")
-    .action((name: string | undefined, flags: MapFlags) =>
+    .action((name, flags) =>
       withMap(flags, async (map) => {
         const items = listCrushItems(map.crush, name);
         await print(flags, items, formatItems);
@@ -63,23 +60,20 @@ function registerBuckets(crush: Command): void {
     .argument("<name>", "bucket name")
     .argument("<type>", "bucket type, e.g. host or rack")
     .argument("[parent]", PARENT, parseParent)
-    .action(
-      (name: string, bucketType: string, parent: string | undefined, flags: ControllerFlags) =>
-        runControllerCommand(flags, { type: "crushAddBucket", name, bucketType, parent }),
+    .action((name, bucketType, parent, flags) =>
+      runControllerCommand(flags, { type: "crushAddBucket", name, bucketType, parent }),
     );
-  addBinaryCommand(crush, "rename", {
-    summary: "rename a bucket",
-    operands: { bucket: "current name", name: "new name" },
-    toCommand: (from, to) => ({ type: "crushRename", from, to }),
-  });
-  addBinaryCommand(crush, "swap", {
-    summary: "swap the positions of two buckets",
-    operands: { first: "bucket name", second: "bucket name" },
-    toCommand: (first, second) => ({ type: "crushSwap", first, second }),
-  });
+  addForceOptions(subcommand(crush, "rename", "rename a bucket"))
+    .argument("<bucket>", "current name")
+    .argument("<name>", "new name")
+    .action((from, to, flags) => runControllerCommand(flags, { type: "crushRename", from, to }));
+  addForceOptions(subcommand(crush, "swap", "swap the positions of two buckets"))
+    .argument("<first>", "bucket name")
+    .argument("<second>", "bucket name")
+    .action((first, second, flags) =>
+      runControllerCommand(flags, { type: "crushSwap", first, second }),
+    );
 }
-
-type AddFlags = ControllerFlags & { readonly class?: string };
 
 function registerItems(crush: Command): void {
   addForceOptions(subcommand(crush, "add", "add an OSD to the CRUSH map"))
@@ -87,7 +81,7 @@ function registerItems(crush: Command): void {
     .argument("<weight>", "CRUSH weight, usually the size in TiB", parseNumber)
     .argument("<parent>", PARENT, parseParent)
     .option("--class <name>", "device class, e.g. ssd")
-    .action((osd: OsdId, weight: number, parent: string, flags: AddFlags) =>
+    .action((osd, weight, parent, flags) =>
       runControllerCommand(flags, {
         type: "crushAdd",
         osd,
@@ -96,66 +90,48 @@ function registerItems(crush: Command): void {
         deviceClass: flags.class,
       }),
     );
-  addBinaryCommand(crush, "move", {
-    summary: "move an item and its subtree to another bucket",
-    operands: { item: ITEM, parent: PARENT },
-    toCommand: (item, parent) => ({ type: "crushMove", item, parent: parseParent(parent) }),
-  });
-  addBinaryCommand(crush, "link", {
-    summary: "link an item into an additional bucket",
-    operands: { item: ITEM, parent: PARENT },
-    toCommand: (item, parent) => ({ type: "crushLink", item, parent: parseParent(parent) }),
-  });
-  addBinaryCommand(crush, "unlink", {
-    summary: "unlink an item from a bucket",
-    operands: { item: ITEM, parent: PARENT },
-    toCommand: (item, parent) => ({ type: "crushUnlink", item, parent: parseParent(parent) }),
-  });
-  addForceOptions(subcommand(crush, "remove", "remove an item from the CRUSH map"))
-    .alias("rm")
+  addForceOptions(subcommand(crush, "move", "move an item and its subtree to another bucket"))
     .argument("<item>", ITEM)
-    .action((item: string, flags: ControllerFlags) =>
-      runControllerCommand(flags, { type: "crushRemove", item }),
+    .argument("<parent>", PARENT, parseParent)
+    .action((item, parent, flags) =>
+      runControllerCommand(flags, { type: "crushMove", item, parent }),
     );
+  addForceOptions(subcommand(crush, "link", "link an item into an additional bucket"))
+    .argument("<item>", ITEM)
+    .argument("<parent>", PARENT, parseParent)
+    .action((item, parent, flags) =>
+      runControllerCommand(flags, { type: "crushLink", item, parent }),
+    );
+  addForceOptions(subcommand(crush, "unlink", "unlink an item from a bucket"))
+    .argument("<item>", ITEM)
+    .argument("<parent>", PARENT, parseParent)
+    .action((item, parent, flags) =>
+      runControllerCommand(flags, { type: "crushUnlink", item, parent }),
+    );
+  addForceOptions(subcommand(crush, "rm", "remove an item from the CRUSH map"))
+
+    .argument("<item>", ITEM)
+    .action((item, flags) => runControllerCommand(flags, { type: "crushRemove", item }));
   addForceOptions(
     subcommand(crush, "reweight", "set the weight of a device or of all devices in a bucket"),
   )
     .argument("<item>", ITEM)
     .argument("<weight>", "new weight of each device", parseNumber)
-    .action((item: string, weight: number, flags: ControllerFlags) =>
+    .action((item, weight, flags) =>
       runControllerCommand(flags, { type: "crushReweight", item, weight }),
     );
-}
-
-interface BinaryCommand {
-  readonly summary: string;
-  /** The names and descriptions of the two arguments. */
-  readonly operands: Readonly<Record<string, string>>;
-  readonly toCommand: (first: string, second: string) => ControllerCommand;
-}
-
-function addBinaryCommand(crush: Command, name: string, definition: BinaryCommand): void {
-  const { summary, operands, toCommand } = definition;
-  const command = addForceOptions(subcommand(crush, name, summary));
-  for (const [operand, description] of Object.entries(operands))
-    command.argument(`<${operand}>`, description);
-  command.action((one: string, other: string, flags: ControllerFlags) =>
-    runControllerCommand(flags, toCommand(one, other)),
-  );
 }
 
 function registerClasses(crush: Command): void {
   addForceOptions(subcommand(crush, "set-device-class", "set the device class of OSDs"))
     .argument("<class>", "device class, e.g. ssd")
     .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)
-    .action((deviceClass: string, osds: readonly OsdId[], flags: ControllerFlags) =>
+    .action((deviceClass, osds, flags) =>
       runControllerCommand(flags, { type: "crushSetDeviceClass", osds, deviceClass }),
     );
   addForceOptions(subcommand(crush, "rm-device-class", "clear the device class of OSDs"))
     .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)
-    .action((osds: readonly OsdId[], flags: ControllerFlags) =>
-      runControllerCommand(flags, { type: "crushRemoveDeviceClass", osds }),
-    );
+    .action((osds, flags) => runControllerCommand(flags, { type: "crushRemoveDeviceClass", osds }));
 }
 
 function registerRules(crush: Command): void {
@@ -163,15 +139,16 @@ function registerRules(crush: Command): void {
     .command("rule")
     .summary("list, create and remove CRUSH rules")
     .description("List, create and remove the CRUSH rules that place pools.");
-  addQueryOptions(subcommand(rule, "ls", "list rules")).action((flags: MapFlags) =>
+  addQueryOptions(subcommand(rule, "ls", "list rules")).action((flags) =>
     withMap(flags, async (map) => {
       const names = listCrushRules(map.crush).map(({ name }) => name);
       await print(flags, names, () => names.map((name) => `${name}\n`));
     }),
   );
-  addQueryOptions(subcommand(rule, "dump", "print the steps of all rules, or of one"))
+  addQueryOptions(subcommand(rule, "info", "print the steps of all rules, or of one"))
+    .alias("dump")
     .argument("[rule]", "rule name")
-    .action((name: string | undefined, flags: MapFlags) =>
+    .action((name, flags) =>
       withMap(flags, async (map) => {
         const rules = listCrushRules(map.crush, name);
         await print(flags, rules, formatRules);
@@ -184,22 +161,20 @@ function registerRules(crush: Command): void {
       .argument("<root>", "root bucket, e.g. default")
       .argument("<type>", "failure domain type, e.g. host")
       .argument("[class]", "use only devices of this class, e.g. ssd")
-      .action((name, root, failureDomain, deviceClass, flags: ControllerFlags) => {
+      .action((name, root, failureDomain, deviceClass, flags) => {
         const settings = { name, ruleType, root, failureDomain, deviceClass };
         return runControllerCommand(flags, { type: "crushCreateRule", ...settings });
       });
   }
   addChangeOptions(subcommand(rule, "rm", "remove a rule that no pool uses"))
     .argument("<rule>", "rule name")
-    .action((name: string, flags: ControllerFlags) =>
-      runControllerCommand(flags, { type: "crushRemoveRule", name }),
-    );
+    .action((name, flags) => runControllerCommand(flags, { type: "crushRemoveRule", name }));
 }
 
 function registerTunables(crush: Command): void {
   addForceOptions(subcommand(crush, "tunables", "show or set the CRUSH tunables"))
     .argument("[profile]", `profile to apply: ${[...TUNABLES_PROFILES.keys()].join(", ")}`)
-    .action((profile: string | undefined, flags: ControllerFlags) => {
+    .action((profile, flags) => {
       if (profile !== undefined)
         return runControllerCommand(flags, { type: "crushTunables", profile });
       return withMap(flags, async ({ crush: { tunables } }) => {
@@ -212,16 +187,11 @@ function registerTunables(crush: Command): void {
     });
 }
 
-interface GetMapFlags extends MapFlags {
-  readonly outfn?: string;
-  readonly text?: true;
-}
-
 function registerImportExport(crush: Command): void {
   addQueryOptions(subcommand(crush, "get-map", "export the cluster's CRUSH map"))
     .option("-o, --outfn <file>", "output file (default: standard output)")
     .option("--text", "write text instead of binary")
-    .action((flags: GetMapFlags) =>
+    .action((flags) =>
       withMap(flags, async ({ crush: map }) => {
         const isText = flags.text === true || (flags.outfn === undefined && process.stdout.isTTY);
         if (flags.outfn !== undefined) {
@@ -232,12 +202,12 @@ function registerImportExport(crush: Command): void {
     );
   addForceOptions(subcommand(crush, "set-map", "replace the cluster's CRUSH map"))
     .argument("<map>", "CRUSH map file, text or binary; - for standard input")
-    .action((file: string, flags: ControllerFlags) =>
+    .action((file, flags) =>
       runControllerCommand(flags, { type: "crushSetMap", map: readMapBytes(file) }),
     );
   addQueryOptions(subcommand(crush, "export", "export the cluster map in Ceph's OSDMap format"))
     .requiredOption("--osdmap <file>", "output file, readable by osdmaptool from Ceph 16")
-    .action((flags: MapFlags & { readonly osdmap: string }) =>
+    .action((flags) =>
       withMap(flags, async (map, { cluster }) => {
         const bytes = encodeCephOsdMap(map, { fsid: cluster.id });
         writeOutput(flags.osdmap, bytes);

@@ -4,7 +4,7 @@
  */
 
 import { createInterface } from "node:readline";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
@@ -57,7 +57,7 @@ function registerConversions(crush: Command): void {
     .description("Compile a text CRUSH map to the binary format.")
     .argument("<text>", "text map file; - for standard input")
     .requiredOption("-o, --outfn <file>", "output file")
-    .action((file: string, { outfn }: { outfn: string }) => {
+    .action((file, { outfn }) => {
       const text = readInput(file).toString("utf8");
       writeOutput(
         outfn,
@@ -70,7 +70,7 @@ function registerConversions(crush: Command): void {
     .description("Decompile a CRUSH map to text.")
     .argument("<map>", MAP_FILE)
     .option("-o, --outfn <file>", "output file (default: standard output)")
-    .action(async (file: string, { outfn }: { outfn?: string }) => {
+    .action(async (file, { outfn }) => {
       const map = readMapFile(file);
       if (outfn === undefined) await writeOut(process.stdout, [printText(map)]);
       else writeOutput(outfn, printText(map));
@@ -129,7 +129,7 @@ function registerTest(crush: Command): void {
     .option("--show-statistics", "count mappings by result size")
     .option("--show-utilization", "print the number of replicas on each device")
     .option("--show-utilization-all", "like --show-utilization, including empty devices")
-    .action(async (flags: TestFlags) => {
+    .action(async (flags) => {
       const map = readMapFile(flags.infn);
       const weights = deviceWeights(map, toWeightPairs(flags.weight ?? []));
       const options = testOptions(flags);
@@ -165,13 +165,6 @@ function toRange(only = -1, min = -1, max = -1): Range | undefined {
   return min >= 0 && max >= 0 ? { min, max } : undefined;
 }
 
-interface DiffFlags {
-  readonly moved?: true;
-  readonly minX: number;
-  readonly maxX: number;
-  readonly numRep: number;
-}
-
 function registerViews(crush: Command): void {
   crush
     .command("tree")
@@ -179,7 +172,7 @@ function registerViews(crush: Command): void {
     .description("Show the bucket hierarchy of a map file.")
     .argument("<map>", MAP_FILE)
     .option("--show-shadow", "include the shadow trees of device classes")
-    .action(async (file: string, { showShadow }: { showShadow?: true }) => {
+    .action(async (file, { showShadow }) => {
       const lines = formatCrushTree(readMapFile(file), { withShadows: showShadow ?? false });
       await writeOut(process.stdout, lines);
     });
@@ -193,7 +186,7 @@ function registerViews(crush: Command): void {
     .option("--min-x <x>", "first input for --moved", parseInteger, DEFAULT_X.min)
     .option("--max-x <x>", "last input for --moved", parseInteger, DEFAULT_X.max)
     .option("--num-rep <n>", "number of replicas for --moved", parseReplicaCount, 3)
-    .action(async (before: string, after: string, { moved, minX, maxX, numRep }: DiffFlags) => {
+    .action(async (before, after, { moved, minX, maxX, numRep }) => {
       const [left, right] = [readMapFile(before), readMapFile(after)];
       await writeOut(process.stdout, formatDiff(left, right));
       if (!moved) return;

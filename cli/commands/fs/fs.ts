@@ -1,13 +1,14 @@
 /** `kelp fs`: creates, changes and removes file systems. */
-import { type Command, InvalidArgumentError } from "commander";
+import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import type { Changes } from "../../../fs/catalog/file-systems.ts";
 import type { Settings } from "../../../fs/catalog/record.ts";
-import { parseBinarySize, parseCount } from "../../args/parsers.ts";
+import { parseCount, parseSize } from "../../args/parsers.ts";
 import {
   addConfirmOption,
   type ConfirmFlags,
+  optionGroup,
   requireConfirmation,
   subcommand,
 } from "../../args/subcommand.ts";
@@ -59,8 +60,8 @@ export function registerFs(program: Command): void {
   registerMountCommand(fs);
 }
 
-function addSettingOptions(command: Command): Command {
-  return addQueryOptions(command)
+const addSettingOptions = optionGroup((command) =>
+  addQueryOptions(command)
     .option(
       "--clients <list>",
       'all IP addresses and CIDR ranges that have access, comma-separated, or "none"',
@@ -68,10 +69,10 @@ function addSettingOptions(command: Command): Command {
     )
     .option("--read-only", "refuse all changes")
     .option("--root-squash", "treat user and group 0 as 65534")
-    .option("--quota <size>", "maximum file data, e.g. 10G; 0 means no limit", parseBinarySize)
+    .option("--quota <size>", "maximum file data, e.g. 10G; 0 means no limit", parseSize)
     .option("--max-files <n>", "maximum files and directories; 0 means no limit", parseCount)
-    .option("--group <name>", "the group of NFS servers that exports it");
-}
+    .option("--group <name>", "the group of NFS servers that exports it"),
+);
 
 function toChanges(flags: SettingFlags): Changes<Settings> {
   const { group, clients, readOnly, rootSquash, quota, maxFiles } = flags;
@@ -137,7 +138,7 @@ function parseClients(text: string, previous: readonly string[] = []): readonly 
   return text === "none" ? [] : [...previous, ...text.split(",").map((each) => each.trim())];
 }
 
-function parseOwner(text: string): CreateFlags["owner"] {
+function parseOwner(text: string) {
   const [, uid, gid] = /^(\d{1,10}):(\d{1,10})$/.exec(text) ?? [];
   if (uid !== undefined) return { uid: Number(uid), gid: Number(gid) };
   throw new InvalidArgumentError("Expected numeric IDs such as 1000:1000.");

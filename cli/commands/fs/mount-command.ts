@@ -1,5 +1,5 @@
 /** `kelp fs mount-command`. */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import {
   formatMountCommand,

@@ -1,5 +1,5 @@
 /** `kelp fs ls`, `info` and `check`. */
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { checkNotRemoving } from "../../../fs/catalog/record.ts";
@@ -26,7 +26,7 @@ export function registerReports(fs: Command): void {
     .action(list);
   addQueryOptions(subcommand(fs, "info", "show a file system's usage, settings and servers"))
     .argument("<fs>", "file system name")
-    .action(async (name: string, flags: MapFlags) => {
+    .action(async (name, flags) => {
       const entry = await withFileSystems(flags, async ({ fileSystems, describe }) =>
         describe(await fileSystems.require(name)),
       );

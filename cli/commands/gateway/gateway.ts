@@ -5,7 +5,7 @@
 
 import cluster, { type Worker } from "node:cluster";
 import { hostname } from "node:os";
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import {
@@ -36,8 +36,8 @@ import {
   type Foreground,
   runInForeground,
 } from "../../connect/foreground.ts";
-import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
-import { type GcFlags, runGc } from "./gc.ts";
+import { addOsdOptions, withOsds } from "../../connect/osd-access.ts";
+import { runGc } from "./gc.ts";
 import { registerStorageClass } from "./storage-class.ts";
 
 const RESTART_DELAY_MS = 1_000;
@@ -178,11 +178,11 @@ export function registerGateway(program: Command): void {
         "tlsCert",
       ),
     )
-    .action((flags: Flags) => run(flags, program.version() ?? ""));
+    .action((flags) => run(flags, program.version() ?? ""));
   addCertificateOptions(runCommand);
   addOsdOptions(subcommand(gateway, "gc", "collect deleted and overwritten S3 data"))
     .option("--now", "skip the 10-minute grace period for data that is not being read")
-    .action((flags: OsdFlags & GcFlags) => withOsds(flags, (access) => runGc(access, flags)));
+    .action((flags) => withOsds(flags, (access) => runGc(access, flags)));
   registerStorageClass(gateway);
 }
 

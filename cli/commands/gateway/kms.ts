@@ -1,6 +1,6 @@
 /** `kelp kms`: manages the master keys of server-side encryption. */
 import { randomBytes } from "node:crypto";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -23,13 +23,13 @@ const COLUMNS = [
 
 export function registerKms(program: Command): void {
   const kms = subcommand(program, "kms", "manage the keys that encrypt S3 objects");
-  addOsdOptions(subcommand(kms, "ls", "list the master keys")).action((flags: OsdFlags) =>
+  addOsdOptions(subcommand(kms, "ls", "list the master keys")).action((flags) =>
     withKeyStore(flags, async (store) => print(flags, await store.list(), formatKeys)),
   );
   const addChange = (name: string, summary: string, change: Change, done: string) =>
     addOsdOptions(subcommand(kms, name, summary))
       .argument("<key>", "key name, or TENANT:NAME for the buckets of a tenant")
-      .action((key: string, flags: OsdFlags) =>
+      .action((key, flags) =>
         withKeyStore(flags, async (store) => {
           const changed = await change(store, key).catch((error) => explain(error, store, key));
           await print(flags, changed, () => [`${done} key ${key}\n`]);

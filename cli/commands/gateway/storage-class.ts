@@ -1,5 +1,5 @@
 /** `kelp gateway class`: edits the gateways' storage-classes setting, and prepares the pools. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { CONFIG_TABLES } from "../../../admin/view/settings.ts";
 import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import {
@@ -20,7 +20,7 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
@@ -30,7 +30,7 @@ const CLASS_HELP = "class name in capitals, as clients send it in x-amz-storage-
 
 export function registerStorageClass(gateway: Command): void {
   const group = subcommand(gateway, "class", "define storage classes as names for data pools");
-  addQueryOptions(subcommand(group, "ls", "list the storage classes")).action((flags: MapFlags) =>
+  addQueryOptions(subcommand(group, "ls", "list the storage classes")).action((flags) =>
     withCluster(flags, async ({ client }) => {
       const classes = [...(await readClasses(client))].map(([name, pool]) => ({ name, pool }));
       const rows = classes.map(({ name, pool }) => [name, pool]);
@@ -47,7 +47,7 @@ export function registerStorageClass(gateway: Command): void {
     .action(setClass);
   addQueryOptions(subcommand(group, "rm", "remove a class; its objects stay readable"))
     .argument("<class>", CLASS_HELP)
-    .action((name: string, flags: MapFlags) =>
+    .action((name, flags) =>
       withCluster(flags, async ({ client }) => {
         const classes = await readClasses(client);
         if (!classes.delete(name)) {

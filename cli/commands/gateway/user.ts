@@ -1,7 +1,7 @@
 /** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { compactIdentityPolicy } from "../../../gateway/s3/access/identity-policy.ts";
@@ -23,8 +23,9 @@ import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import {
   addConfirmOption,
-  CONFIRM_FLAG,
   type ConfirmFlags,
+  optionGroup,
+  requireConfirmation,
   subcommand,
 } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
@@ -192,7 +193,7 @@ export function registerUser(program: Command): void {
   registerChanges(user);
 }
 
-function addUserCommand(user: Command, name: string, summary: string): Command {
+function addUserCommand(user: Command, name: string, summary: string) {
   return addQueryOptions(subcommand(user, name, summary)).argument("<user>", "user name or ID");
 }
 
@@ -203,28 +204,19 @@ interface KeyFlags extends MapFlags {
   readonly policy?: string;
 }
 
-function addKeyOptions(command: Command): Command {
-  return command
+const addKeyOptions = optionGroup((command) =>
+  command
     .option("--access-key <key>", "access key ID (default: generated)")
     .option(
       "--secret-key <key>",
       "secret key; - reads it from standard input (default: generated)",
-    );
-}
+    ),
+);
 
 function createKey({ accessKey, secretKey: argument }: KeyFlags): UserKey {
   // Read stdin here and not in an option parser, so that parsing arguments never blocks.
   const secretKey = argument && readSecret(argument);
   return createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
-}
-
-interface CreateFlags extends KeyFlags {
-  readonly id?: string;
-  readonly reuseId?: true;
-  readonly displayName?: string;
-  readonly email?: string;
-  readonly tenant?: string;
-  readonly admin?: true;
 }
 
 function registerCreate(user: Command): void {
@@ -241,7 +233,7 @@ function registerCreate(user: Command): void {
     .option("--tenant <name>", "tenant; each tenant has its own bucket namespace")
     .option("--admin", "allow access to the admin API")
     .option("--policy <file>", "restrict the user with this JSON policy")
-    .action(async (name: string, flags: CreateFlags) => {
+    .action(async (name, flags) => {
       const { id, displayName, email, tenant, admin: isAdmin } = flags;
       const key = createKey(flags);
       const policy = readPolicy(flags.policy, MAX_USER_POLICY_BYTES);
@@ -265,7 +257,7 @@ async function printKey(flags: MapFlags, user: User, key: UserKey): Promise<void
 function registerViews(user: Command): void {
   addQueryOptions(subcommand(user, "ls", "list users"))
     .option("--detail", "include state and quotas")
-    .action((flags: MapFlags & { readonly detail?: true }) =>
+    .action((flags) =>
       withUsers(flags, undefined, async (store) => {
         const users = await store.list(({ message }) => {
           process.stderr.write(`kelp: ${message}\n`);
@@ -281,7 +273,7 @@ function registerViews(user: Command): void {
     );
   addUserCommand(user, "info", "show a user's details")
     .option("--secrets", "include secret keys")
-    .action((name: string, flags: MapFlags & { readonly secrets?: true }) =>
+    .action((name, flags) =>
       withUsers(flags, name, async (users) => {
         const found = await users.get(name);
         const withSecrets = flags.secrets;
@@ -297,9 +289,9 @@ function registerKeys(user: Command): void {
     .command("key")
     .summary("add or remove access keys")
     .description("Add or remove a user's access keys.");
-  addKeyOptions(addUserCommand(key, "add", "add an access key and print it with its secret key"))
+  addKeyOptions(addUserCommand(key, "create", "add an access key and print it with its secret key"))
     .option("--policy <file>", "restrict the key with this JSON policy")
-    .action((name: string, flags: KeyFlags) =>
+    .action((name, flags) =>
       withUsers(flags, name, async (users) => {
         const added = {
           ...createKey(flags),
@@ -314,7 +306,7 @@ function registerKeys(user: Command): void {
     );
   addUserCommand(key, "rm", "revoke an access key")
     .argument("<access-key>", "access key ID, as shown by kelp user info")
-    .action((name: string, accessKey: string, flags: MapFlags) =>
+    .action((name, accessKey, flags) =>
       updateUser(
         flags,
         name,
@@ -347,14 +339,16 @@ function registerPolicies(user: Command): void {
     withPolicy(current, accessKey, policy) ?? throwNoSuchKey(current, accessKey);
   addCommand("set", "set the policy of a user or an access key")
     .argument("<file>", "JSON policy; - reads it from standard input")
-    .action((name: string, file: string, { accessKey, ...flags }: PolicyFlags) => {
+    .action((name, file, { accessKey, ...flags }) => {
       const maxBytes = accessKey === undefined ? MAX_USER_POLICY_BYTES : MAX_KEY_POLICY_BYTES;
       const edit = replace(accessKey, readPolicy(file, maxBytes));
       return updateUser({ ...flags, policy: file }, name, edit);
     });
-  addCommand("get", "print the policy of a user or an access key").action(printPolicy);
-  addCommand("rm", "remove the policy of a user or an access key").action(
-    (name: string, flags: PolicyFlags) => updateUser(flags, name, replace(flags.accessKey)),
+  addCommand("get", "print the policy of a user or an access key")
+    .alias("info")
+    .action(printPolicy);
+  addCommand("rm", "remove the policy of a user or an access key").action((name, flags) =>
+    updateUser(flags, name, replace(flags.accessKey)),
   );
 }
 
@@ -374,34 +368,20 @@ function printPolicy(name: string, { accessKey, ...flags }: PolicyFlags): Promis
   });
 }
 
-interface ModifyFlags extends MapFlags {
-  readonly displayName?: string;
-  readonly email?: string;
-  readonly admin?: boolean;
-  readonly maxBuckets?: number;
-}
-
-interface QuotaFlags extends MapFlags {
-  readonly bytes?: number;
-  readonly objects?: number;
-}
-
 function registerChanges(user: Command): void {
-  addUserCommand(user, "suspend", "suspend a user, disabling all its keys").action(
-    (name: string, flags: MapFlags) =>
-      updateUser(flags, name, (current) => ({ ...current, isSuspended: true })),
+  addUserCommand(user, "suspend", "suspend a user, disabling all its keys").action((name, flags) =>
+    updateUser(flags, name, (current) => ({ ...current, isSuspended: true })),
   );
-  addUserCommand(user, "resume", "re-enable a suspended user").action(
-    (name: string, flags: MapFlags) =>
-      updateUser(flags, name, (current) => ({ ...current, isSuspended: false })),
+  addUserCommand(user, "resume", "re-enable a suspended user").action((name, flags) =>
+    updateUser(flags, name, (current) => ({ ...current, isSuspended: false })),
   );
-  addUserCommand(user, "modify", "change a user's attributes")
+  addUserCommand(user, "set", "change a user's attributes")
     .option("--display-name <text>", "display name")
     .option("--email <address>", 'email address, usable in ACL grants; "" removes it')
     .option("--admin", "allow access to the admin API")
     .option("--no-admin", "deny access to the admin API")
     .option("--max-buckets <n>", "maximum number of buckets", parseCount)
-    .action((name: string, flags: ModifyFlags) =>
+    .action((name, flags) =>
       updateUser(flags, name, (current) => ({
         ...current,
         displayName: flags.displayName ?? current.displayName,
@@ -413,7 +393,7 @@ function registerChanges(user: Command): void {
   addUserCommand(user, "quota", "set the quota for all of a user's buckets combined")
     .option("--bytes <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
     .option("--objects <n>", "maximum number of objects; 0 for no limit", parseCount)
-    .action((name: string, { bytes, objects, ...flags }: QuotaFlags) => {
+    .action((name, { bytes, objects, ...flags }) => {
       if (bytes === undefined && objects === undefined) {
         throw new OperationError("INVALID", "specify a limit with --bytes or --objects");
       }
@@ -444,12 +424,10 @@ async function updateUser(
 async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<void> {
   await withUsers(flags, name, async (users) => {
     const user = await users.get(name);
-    if (flags.yesIReallyMeanIt !== true) {
-      const message =
-        `this permanently removes ${user.name} and its keys and orphans its buckets; add ` +
-        `${CONFIRM_FLAG} to proceed, or use kelp user suspend instead`;
-      throw new OperationError("REJECTED", message);
-    }
+    requireConfirmation(
+      flags,
+      `removing ${user.name} deletes its keys and orphans its buckets, unlike kelp user suspend`,
+    );
     await users.remove(name);
     await print(flags, { name: user.name, removed: true }, () => []);
   });

@@ -1,6 +1,6 @@
 /** `kelp webhook`: manages the destinations of bucket notifications. */
 import { randomBytes, randomUUID } from "node:crypto";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { withClusterClient } from "../../../client/service-connection.ts";
 import { deriveGatewaySecret } from "../../../cluster/auth/secrets.ts";
 import { formatCount, formatDuration } from "../../../cluster/base/format.ts";
@@ -25,8 +25,8 @@ import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { readInput } from "../../args/map-file.ts";
 import {
   addConfirmOption,
-  CONFIRM_FLAG,
   type ConfirmFlags,
+  requireConfirmation,
   subcommand,
 } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
@@ -56,7 +56,7 @@ export function registerWebhook(program: Command): void {
     .description("Manage webhooks, the destinations of bucket notifications.");
   const addCommand = (name: string, summary: string) =>
     addQueryOptions(subcommand(webhook, name, summary));
-  addCommand("add", "add a webhook and print its ARN")
+  addCommand("create", "add a webhook and print its ARN")
     .argument("<name>", "webhook name: letters, digits, - and _")
     .argument("<url>", "HTTP or HTTPS URL to post events to")
     .requiredOption("--allow <owner...>", "bucket owners that may use it: ID, TENANT$* or *")
@@ -65,7 +65,7 @@ export function registerWebhook(program: Command): void {
     .option("--ca-file <file>", "trust only the CA certificates in this PEM file")
     .option("--replace", "replace all settings of an existing webhook, keeping its events")
     .action(addWebhook);
-  addCommand("ls", "list webhooks and their undelivered events").action((flags: MapFlags) =>
+  addCommand("ls", "list webhooks and their undelivered events").action((flags) =>
     withWebhooks(flags, async (store) => {
       const states = (await store.list()) ?? [];
       const summaries = states.map(({ webhook, backlog }) => summarizeWebhook(webhook, backlog));
@@ -123,10 +123,7 @@ function testWebhook(name: string, flags: MapFlags): Promise<void> {
 }
 
 async function removeWebhook(name: string, flags: MapFlags & ConfirmFlags): Promise<void> {
-  if (flags.yesIReallyMeanIt !== true) {
-    const message = `this discards the undelivered events of ${name}; add ${CONFIRM_FLAG} to proceed`;
-    throw new OperationError("REJECTED", message);
-  }
+  requireConfirmation(flags, `removing webhook ${name} discards its undelivered events`);
   await withWebhooks(flags, async (store) => {
     if (!(await store.remove(name))) throw await unknownWebhook(store, name);
     await print(flags, { name, removed: true }, () => []);

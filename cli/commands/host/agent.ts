@@ -1,5 +1,5 @@
 /** `kelp agent`: runs the daemons of a host that `kelp bootstrap` or `kelp join` has set up. */
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { findServicePid, ParentSupervisor, runService } from "../../../agent/host/service.ts";
 import { installUnit, requireSystemd } from "../../../agent/host/systemd.ts";
 import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
@@ -33,7 +33,7 @@ export function registerAgent(program: Command): void {
     .option("--detach", "run in the background")
     .addOption(new Option("--systemd", "install and start a systemd service").conflicts("detach"))
     .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp())
-    .action((flags: Flags) => run(flags, program.version() ?? ""));
+    .action((flags) => run(flags, program.version() ?? ""));
 }
 
 async function run(flags: Flags, version: string): Promise<void> {

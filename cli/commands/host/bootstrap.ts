@@ -1,7 +1,7 @@
 /** `kelp bootstrap`: creates a cluster with this machine as its first host. */
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatSignInLink, SignIns } from "../../../admin/api/sign-ins.ts";
 import {
   admitHost,

@@ -2,7 +2,7 @@
  * `kelp host rm`: permanently removes a host that is drained or dead. Nothing is deleted until its
  * OSDs are safe to destroy. The host record is deleted last, so an interrupted run can be repeated.
  */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
@@ -60,7 +60,7 @@ export function registerHostRemove(host: Command): void {
     .option("--dry-run", "check that the host can be removed, without changing anything")
     .option("--timeout <duration>", "how long to wait for recovery (default: 24h)", parseDuration)
     .addHelpText("after", HELP)
-    .action((name: string, flags: Flags) =>
+    .action((name, flags) =>
       withController({ ...flags, timeout: SETTLE_TIMEOUT_MS }, (controller) =>
         removeHost(controller, name, flags),
       ),

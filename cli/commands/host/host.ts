@@ -1,5 +1,5 @@
 /** `kelp host`: lists, drains and removes hosts, and puts them into maintenance. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -30,7 +30,7 @@ export function registerHost(program: Command): void {
     .summary("list, drain and remove hosts, or put them into maintenance")
     .description("Manage hosts: the machines that run OSDs and other daemons.");
   addControllerOptions(subcommand(host, "ls", "list the hosts, their daemons and usage")).action(
-    (flags: ControllerFlags) =>
+    (flags) =>
       withController(flags, async (controller) =>
         print(flags, await readHostReports(controller), formatHosts),
       ),

@@ -1,7 +1,7 @@
 /** `kelp join`: adds this machine to a cluster that `kelp bootstrap` created. */
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
 import { type JoinToken, parseToken } from "../../../agent/host/join-protocol.ts";
 import { requireLocalAddress } from "../../../agent/host/preflight.ts";

@@ -4,7 +4,7 @@
  * Each restart waits until the daemon is safe to stop. The command keeps no state and sets no
  * flag, and an agent finishes a restart that it has begun, so the command may be interrupted.
  */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
@@ -58,7 +58,7 @@ export function registerRestart(program: Command): void {
     .option("--dry-run", "list the restarts, without changing anything")
     .option("--force", "restart OSDs even if that makes PGs unavailable")
     .option("--timeout <duration>", "how long to wait at each step (default: 10m)", parseDuration)
-    .action((flags: Flags) =>
+    .action((flags) =>
       withController({ ...flags, timeout: QUERY_TIMEOUT_MS }, (controller) =>
         restartAll(controller, flags),
       ),

@@ -12,7 +12,7 @@ import { connect } from "node:net";
 import { hostname } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { type Command, InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "@commander-js/extra-typings";
 import {
   type Applicant,
   deriveStores,
@@ -57,6 +57,7 @@ import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { integerParser } from "../../args/parsers.ts";
+import { optionGroup } from "../../args/subcommand.ts";
 import { startService } from "../../connect/detached.ts";
 import type { OutputFlags } from "../../output/output.ts";
 import { waitUntil } from "./wait.ts";
@@ -74,15 +75,15 @@ export interface SetupFlags extends OutputFlags {
   readonly systemd?: true;
 }
 
-export function addSetupOptions(command: Command): Command {
-  return command
+export const addSetupOptions = optionGroup((command) =>
+  command
     .option("--disk <path...>", "empty directories, one for each disk and OSD")
     .option("--name <name>", "name of this host (default: its short host name)")
     .option("--port <port>", `S3 port (default: ${S3_PORT})`, integerParser(65_535))
     .option("--dir <path>", HOST_DIRECTORY_HELP)
     .option("--systemd", "run as a systemd service that starts at boot")
-    .option("--json", "print the result as JSON");
-}
+    .option("--json", "print the result as JSON"),
+);
 
 export function parseHostAddress(text: string): string {
   if (!isHostAddress(text)) throw new InvalidArgumentError("Expected an IP address of this host.");

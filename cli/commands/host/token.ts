@@ -1,5 +1,5 @@
 /** `kelp token`: creates, lists and revokes the tokens with which hosts join. */
-import { type Command, InvalidArgumentError } from "commander";
+import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { createToken, DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { parseToken } from "../../../agent/host/join-protocol.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
@@ -37,7 +37,8 @@ export function registerToken(program: Command): void {
     .addHelpText("after", ROLES_HELP)
     .action(create);
   addQueryOptions(subcommand(token, "ls", "list the tokens that are valid")).action(list);
-  addQueryOptions(subcommand(token, "revoke", "revoke a token; hosts that have joined stay"))
+  addQueryOptions(subcommand(token, "rm", "revoke a token; hosts that have joined stay"))
+    .alias("revoke")
     .argument("<id>", "ID from kelp token ls, or the token itself")
     .action(revoke);
 }

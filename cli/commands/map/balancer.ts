@@ -1,6 +1,6 @@
 /** `kelp balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
 
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { CONFIG_TABLES, resolveSettings } from "../../../admin/view/settings.ts";
 import { addTargets } from "../../../cluster/balancer/targets.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
@@ -171,8 +171,8 @@ export function registerBalancer(program: Command): void {
     .command("balancer")
     .summary("control the PG balancer")
     .description("Control the balancer, which evens out the number of PGs per OSD using upmaps.");
-  const addToggle = (state: "on" | "off", summary: string): Command =>
-    addQueryOptions(subcommand(balancer, state, summary)).action((flags: MapFlags) =>
+  const addToggle = (state: "on" | "off", summary: string) =>
+    addQueryOptions(subcommand(balancer, state, summary)).action((flags) =>
       setBalancer(state, flags),
     );
   addToggle("on", "enable the balancer");
@@ -180,12 +180,13 @@ export function registerBalancer(program: Command): void {
   addQueryOptions(
     subcommand(balancer, "status", "show the balancer state and each pool's PG distribution"),
   )
+    .alias("info")
     .addHelpText(
       "after",
       "\nBY CRUSH and WITH UPMAPS show how far the emptiest and the fullest OSD are from\n" +
         "their target PG count, before and after upmaps are applied.",
     )
-    .action((flags: MapFlags) =>
+    .action((flags) =>
       withMap(flags, async (map, { client }) => {
         const entries = await listCentralConfig(client);
         const all = resolveSettings(CONFIG_TABLES.controller, entries, DAEMON_TYPE);

@@ -1,4 +1,4 @@
-/** `kelp epochs show`: formats the map entries that one epoch changed. */
+/** `kelp epochs info`: formats the map entries that one epoch changed. */
 
 import type { EntryReport, EntryValue, EpochReport } from "../../../admin/view/epochs.ts";
 import { formatTime } from "../../../cluster/base/format.ts";

@@ -1,5 +1,5 @@
 /** `kelp epochs`: shows the history of the cluster map. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { buildEpochReport, toEpochJson } from "../../../admin/view/epochs.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
@@ -54,7 +54,7 @@ export function registerEpochs(program: Command): void {
     .option("-n, --lines <n>", `number of epochs to list (default: ${EPOCHS_SHOWN})`, parsePositive)
     .option("--from <epoch>", "start at this epoch instead of listing the latest", parseCount)
     .action(list);
-  addQueryOptions(subcommand(epochs, "show", "show the map entries that an epoch changed"))
+  addQueryOptions(subcommand(epochs, "info", "show the map entries that an epoch changed"))
     .argument("<epoch>", "epoch number", parseCount)
     .option("--all", "do not abbreviate long lists of entries")
     .addHelpText("after", MARKERS_HELP)

@@ -1,5 +1,5 @@
 /** `kelp map`: prints the cluster map as JSON, with PG IDs as strings and weights as decimals. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { listPools } from "../../../admin/view/pools.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
@@ -8,7 +8,7 @@ import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print, printJson } from "../../output/output.ts";
 import { listCrushRules } from "../crush/crush-items.ts";
 import { osdIds } from "../osd/osd-state.ts";
@@ -81,16 +81,15 @@ export function registerMap(program: Command): void {
     .command("map")
     .summary("print the cluster map or its epoch")
     .description("Print the cluster map or its epoch, for use in scripts.");
-  addQueryOptions(subcommand(map, "epoch", "print the current epoch")).action((flags: MapFlags) =>
+  addQueryOptions(subcommand(map, "epoch", "print the current epoch")).action((flags) =>
     withMap(flags, async ({ epoch, digest }) => {
       const json = { epoch, digest: digest.toString(16).padStart(16, "0") };
       await print(flags, json, () => [`${epoch}\n`]);
     }),
   );
-  addQueryOptions(subcommand(map, "dump", "print the full cluster map as JSON")).action(
-    (flags: MapFlags) =>
-      withMap(flags, async (osdMap) => {
-        await printJson(toMapJson(osdMap));
-      }),
+  addQueryOptions(subcommand(map, "dump", "print the full cluster map as JSON")).action((flags) =>
+    withMap(flags, async (osdMap) => {
+      await printJson(toMapJson(osdMap));
+    }),
   );
 }

@@ -1,5 +1,5 @@
 /** `kelp undo`: reverts a change to the cluster map (invariant C8). */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";

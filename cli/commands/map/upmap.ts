@@ -1,18 +1,14 @@
 /** `kelp upmap`: manages explicit PG-to-OSD mappings that override CRUSH. */
-import { type Command, InvalidArgumentError } from "commander";
-import type { OsdId } from "../../../cluster/base/ids.ts";
+import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, pgEntries } from "../../../cluster/map/pg-table.ts";
 import type { UpmapPair } from "../../../cluster/map/placement.ts";
 import { MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
 import { parseOsd, parseOsdList, parsePg } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import {
-  addChangeOptions,
-  type ControllerFlags,
-  runControllerCommand,
-} from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addChangeOptions, runControllerCommand } from "../../connect/controller.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
@@ -26,43 +22,64 @@ export function registerUpmap(program: Command): void {
     .command("upmap")
     .summary("override the CRUSH placement of a PG")
     .description("Manage explicit PG-to-OSD mappings that override CRUSH.");
-  addChangeOptions(subcommand(upmap, "pg-upmap-items", "replace individual OSDs in a PG's mapping"))
+  addChangeOptions(subcommand(upmap, "set-items", "replace individual OSDs in a PG's mapping"))
+    .alias("pg-upmap-items")
     .argument("<pg>", PG, parsePg)
     .argument("<pairs...>", "source and target OSDs, e.g. 3:7 4:8 or 3 7 4 8")
     .addHelpText("after", BALANCER_NOTE)
-    .action((pg: PgId, args: readonly string[], flags: ControllerFlags) =>
+    .action((pg, args, flags) =>
       runControllerCommand(flags, { type: "upmapItemsSet", pg, items: parsePairs(args) }),
     );
-  addChangeOptions(subcommand(upmap, "pg-upmap", "replace a PG's entire mapping"))
+  addChangeOptions(subcommand(upmap, "set", "replace a PG's entire mapping"))
+    .alias("pg-upmap")
     .argument("<pg>", PG, parsePg)
     .argument("<osds...>", "OSD IDs, primary first", parseOsdList)
     .addHelpText("after", BALANCER_NOTE)
-    .action((pg: PgId, osds: readonly OsdId[], flags: ControllerFlags) =>
+    .action((pg, osds, flags) =>
       runControllerCommand(flags, { type: "upmapSet", pg, osds: checkLength(osds) }),
     );
   addChangeOptions(subcommand(upmap, "rm", "remove a PG's upmap"))
     .argument("<pg>", PG, parsePg)
-    .option("--row", "remove the pg-upmap entry instead of pg-upmap-items")
-    .action((pg: PgId, flags: ControllerFlags & { readonly row?: true }) =>
-      runControllerCommand(flags, {
-        type: flags.row === true ? "upmapRemove" : "upmapItemsRemove",
+    .action(async (pg, flags) => {
+      const [hasMapping, hasItems] = await withMap(flags, async ({ pgUpmap, pgUpmapItems }) =>
+        [pgUpmap, pgUpmapItems].map((table) => table.get(pg.pool)?.has(pg.seed)),
+      );
+      if (hasMapping && hasItems) {
+        const hint = "Use kelp upmap rm-pg-upmap or rm-pg-upmap-items.";
+        throw errorWithHint("REJECTED", `PG ${formatPgId(pg)} has both kinds of upmap`, hint);
+      }
+      await runControllerCommand(flags, {
+        type: hasMapping ? "upmapRemove" : "upmapItemsRemove",
         pg,
-      }),
-    );
+      });
+    });
+  for (const [name, type, summary] of [
+    ["rm-pg-upmap", "upmapRemove", "remove only the upmap that set made"],
+    ["rm-pg-upmap-items", "upmapItemsRemove", "remove only the upmap that set-items made"],
+  ] as const) {
+    addChangeOptions(subcommand(upmap, name, summary))
+      .argument("<pg>", PG, parsePg)
+      .action((pg, flags) => runControllerCommand(flags, { type, pg }));
+  }
   addQueryOptions(subcommand(upmap, "ls", "list all upmaps, including the balancer's")).action(
-    (flags: MapFlags) =>
+    (flags) =>
       withMap(flags, async ({ pgUpmap, pgUpmapItems }) => {
-        const rows = sortedByPg(pgUpmap).map(([pg, osds]) => ({ pg: formatPgId(pg), osds }));
+        const mappings = sortedByPg(pgUpmap).map(([pg, osds]) => ({ pg: formatPgId(pg), osds }));
         const items = sortedByPg(pgUpmapItems).map(([pg, pairs]) => ({
           pg: formatPgId(pg),
           items: pairs,
         }));
         const texts = [
-          ...rows.map(({ pg, osds }) => [pg, `to ${osds.map((osd) => `osd.${osd}`).join(", ")}`]),
+          ...mappings.map(({ pg, osds }) => [
+            pg,
+            `to ${osds.map((osd) => `osd.${osd}`).join(", ")}`,
+          ]),
           ...items.map(({ pg, items: pairs }) => [pg, pairs.map(formatPair).join(", ")]),
         ];
         const columns = [{ title: "PG" }, { title: "UPMAP" }];
-        await print(flags, { rows, items }, (_, options) => formatTable(columns, texts, options));
+        await print(flags, { mappings, items }, (_, options) =>
+          formatTable(columns, texts, options),
+        );
       }),
   );
 }

@@ -1,7 +1,7 @@
 /** `kelp monitor backup` and `restore`: snapshot files of the whole znode tree. */
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -66,7 +66,7 @@ export function registerMonitorBackup(monitor: Command): void {
     .requiredOption("--out <file>", "snapshot file to write")
     .option("--config <file>", "read the store of the stopped monitor with this zoo.cfg instead")
     .action(backUp);
-  const online = (option: Option): Option => option.conflicts("config");
+  const online = (option: Option) => option.conflicts("config");
   addQueryOptions(monitor.command("restore"))
     .summary("restore a subtree or a stopped monitor from a snapshot")
     .description(

@@ -1,7 +1,7 @@
 /** `kelp monitor add` and `kelp monitor rm`: change the members with a `reconfig` request. */
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { decodeUtf8Lossy } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -57,15 +57,13 @@ export function registerMemberCommands(monitor: Command): void {
       parseDuration,
     )
     .option("--json", "print the new members as JSON")
-    .action((lines: string[], flags: Flags) =>
+    .action((lines, flags) =>
       changeMembers(parseAdditions(lines), flags.wait ?? DEFAULT_ADD_WAIT_MS, flags),
     );
   addClusterOptions(subcommand(monitor, "rm", "remove monitors from the ensemble"))
     .argument("<id...>", "server IDs, e.g. 3 or mon.3")
     .option("--json", "print the new members as JSON")
-    .action((names: string[], flags: Flags) =>
-      changeMembers(parseRemovals(names), REMOVE_WAIT_MS, flags),
-    );
+    .action((names, flags) => changeMembers(parseRemovals(names), REMOVE_WAIT_MS, flags));
 }
 
 function parseAdditions(lines: readonly string[]): ServerEdits {

@@ -1,6 +1,6 @@
 /** `kelp monitor`: runs a monitor, prepares one to rejoin its ensemble, or changes the members. */
 
-import { Argument, type Command, InvalidArgumentError } from "commander";
+import { Argument, type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -78,9 +78,10 @@ export function registerMonitor(program: Command): void {
     .option("--without <ids>", "with form: IDs of the absent members, e.g. 3 or 3,5", parseIds)
     .option("--force-standalone", "disaster recovery: permanently drop all other members")
     .addHelpText("after", ACTIONS_HELP)
-    .action(async (action: (typeof ACTIONS)[number], options: Options) => {
+    .action(async (action, { config, ...flags }) => {
       // Commander would demand a required option of the subcommands too.
-      if (!("config" in options)) monitor.error("error: option '--config <file>' is required");
+      if (config === undefined) return monitor.error("error: option '--config <file>' is required");
+      const options = { config, ...flags };
       if ((action === "form") !== (options.without !== undefined)) {
         const example = "kelp monitor form --without 3 --config zoo.cfg";
         const problem =

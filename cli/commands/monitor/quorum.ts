@@ -1,6 +1,6 @@
 /** `kelp quorum status`: probes each member of an ensemble and checks for a leader and a quorum. */
 
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
 import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
@@ -53,6 +53,7 @@ export function registerQuorum(program: Command): void {
     .summary("show the state of the monitor quorum")
     .description("Show the state of an ensemble of Kelp monitors or ZooKeeper servers.");
   addServerOptions(quorum.command("status", { isDefault: true }))
+    .alias("info")
     .summary("show the role of each member")
     .description(
       "Query every member's client port with the srvr four-letter command. Exits with 0 " +

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { isNbdClient } from "../../../block/nbd/negotiation.ts";
 import { formatPrivateKey, parseCredential } from "../../../cluster/auth/credential.ts";
 import { assert } from "../../../cluster/base/assert.ts";

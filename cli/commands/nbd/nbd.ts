@@ -1,6 +1,6 @@
 /** `kelp nbd`: runs an NBD server, and issues the certificates of its clients. */
 import { hostname } from "node:os";
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { NBD_SESSION_TIMEOUT_MS, runNbdServer } from "../../../block/daemon/nbd-process.ts";
 import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
@@ -47,7 +47,7 @@ export function registerNbd(program: Command): void {
         "host names or addresses by which clients reach the server",
       ).default([], "none"),
     )
-    .action((flags: RunFlags) => run(flags, program.version() ?? ""));
+    .action((flags) => run(flags, program.version() ?? ""));
   registerCredential(nbd);
 }
 

@@ -1,6 +1,6 @@
 /** Points a Kubernetes Service at the active NFS server. */
 import { isIP } from "node:net";
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "@commander-js/extra-typings";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { Poller } from "../../../cluster/base/poller.ts";
 import { isLoopbackHost, parseAddress } from "../../../cluster/net/tcp.ts";

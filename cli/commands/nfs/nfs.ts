@@ -1,6 +1,6 @@
 /** `kelp nfs`: runs an NFS server. */
 import { hostname } from "node:os";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { splitServerAddress } from "../../../admin/view/mount-command.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
@@ -55,7 +55,7 @@ export function registerNfs(program: Command): void {
       "NAMESPACE/NAME of a Kubernetes EndpointSlice to point at this server while it is active",
       parseObjectName,
     )
-    .action((flags: RunFlags) => run(flags, program.version() ?? ""));
+    .action((flags) => run(flags, program.version() ?? ""));
 }
 
 async function run(flags: RunFlags, version: string): Promise<void> {

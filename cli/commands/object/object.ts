@@ -1,6 +1,6 @@
 /** `kelp object`: reads and writes raw objects in a pool, like Ceph's `rados` tool. */
 
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import type { ListCursor, ListedObject, ListedPage } from "../../../client/list-page.ts";
 import type { OperationResult } from "../../../client/pg-queue.ts";
@@ -13,7 +13,7 @@ import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
 import { type ObjectStep, OPERATION_FAILURES } from "../../../cluster/message/osd-op.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import {
   formatJsonArray,
@@ -111,16 +111,15 @@ export function registerObject(program: Command): void {
     );
   registerTransfers(object);
   registerQueries(object);
-  addObjectCommand(object, "rm", "remove an object").action(
-    (pool: string, name: string, flags: OsdFlags) =>
-      withObjects(flags, pool, async (objects) => {
-        await objects.execute(name, [{ type: "remove" }]);
-        await print(flags, { pool, object: name, removed: true }, () => []);
-      }),
+  addObjectCommand(object, "rm", "remove an object").action((pool, name, flags) =>
+    withObjects(flags, pool, async (objects) => {
+      await objects.execute(name, [{ type: "remove" }]);
+      await print(flags, { pool, object: name, removed: true }, () => []);
+    }),
   );
 }
 
-function addObjectCommand(object: Command, name: string, summary: string): Command {
+function addObjectCommand(object: Command, name: string, summary: string) {
   return addOsdOptions(subcommand(object, name, summary))
     .argument("<pool>", POOL)
     .argument("<name>", NAME);
@@ -240,15 +239,15 @@ async function withProgress<T>(
 function registerQueries(object: Command): void {
   addOsdOptions(subcommand(object, "ls", "list the objects in a pool, unsorted"))
     .argument("<pool>", POOL)
-    .action((pool: string, flags: OsdFlags) =>
+    .action((pool, flags) =>
       withObjects(flags, pool, async (objects) => {
         if (flags.json !== true) return await pageOut(formatListing(objects));
         await writeOutAsync(process.stdout, formatJsonArray(listPages(objects)));
         await writeOut(process.stdout, ["\n"]);
       }),
     );
-  addObjectCommand(object, "stat", "print an object's size and version").action(
-    (pool: string, name: string, flags: OsdFlags) =>
+  addObjectCommand(object, "info", "print an object's size and version").action(
+    (pool, name, flags) =>
       withObjects(flags, pool, async (objects) => {
         const [stat] = (await objects.execute(name, [{ type: "stat" }])).results;
         if (stat?.type !== "stat") throw new Error("expected the result of a stat step");
@@ -266,7 +265,7 @@ function registerQueries(object: Command): void {
   addQueryOptions(subcommand(object, "locate", "explain how an object maps to its OSDs"))
     .argument("<pool>", POOL)
     .argument("<name>", `${NAME}; it need not exist`)
-    .action((pool: string, name: string, flags: MapFlags) =>
+    .action((pool, name, flags) =>
       withMap(flags, async (map) => {
         const { pool: id, pgNum } = requirePool(map, pool);
         const location = assertDefined(locate(map, id, name), `the location of ${pool}/${name}`);

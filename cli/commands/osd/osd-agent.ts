@@ -3,7 +3,7 @@
  * OSD's host: `kelp agent`, or the process supervisor inside `kelp up`.
  */
 
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import {
@@ -20,11 +20,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
 import { parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import {
-  addChangeOptions,
-  type ControllerFlags,
-  withController,
-} from "../../connect/controller.ts";
+import { addChangeOptions, withController } from "../../connect/controller.ts";
 import { type ClusterSession, withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { printDryRun } from "../../output/impact.ts";
@@ -46,11 +42,12 @@ type Agents = ReadonlyMap<string, AgentLocation>;
 export function registerOsdAgent(osd: Command): void {
   const addCommand = (name: string, summary: string, type: ProcessCommand): void => {
     // `start` has no --dry-run: only peering can determine which writes the OSD has missed.
-    const addFlags = type === "startOsd" ? addQueryOptions : addChangeOptions;
+    const addFlags: typeof addChangeOptions =
+      type === "startOsd" ? addQueryOptions : addChangeOptions;
     addFlags(subcommand(osd, name, summary))
       .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)
       .addHelpText("after", PROCESS_HELP)
-      .action((ids: readonly OsdId[], flags: ControllerFlags) =>
+      .action((ids, flags) =>
         withController(flags, async (controller) => {
           const { session } = controller;
           const map = await readLatestMap(session.client);
@@ -73,7 +70,7 @@ export function registerOsdAgent(osd: Command): void {
   addChangeOptions(subcommand(osd, "add", "add an OSD to a host, or to the local cluster"))
     .option("--host <name>", "CRUSH host, new or existing (default: the host with the fewest OSDs)")
     .option("--disk <path>", "empty directory on that host; not for kelp up")
-    .action((flags: ControllerFlags & { readonly host?: string; readonly disk?: string }) =>
+    .action((flags) =>
       withController(flags, async (controller) => {
         const { session } = controller;
         const { host, disk } = flags;
@@ -99,7 +96,7 @@ export function registerOsdAgent(osd: Command): void {
   addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
     .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
     .addHelpText("after", CORRUPT_HELP)
-    .action((id: OsdId, flags: MapFlags) =>
+    .action((id, flags) =>
       withCluster(flags, async (session) => {
         const host = hostOf(await readLatestMap(session.client), id);
         const agent = findAgent(host, await readAgents(session.client));

@@ -1,5 +1,5 @@
 /** `kelp osd mkfs`, `fsck` and `extract`: offline operations on an OSD's data directory. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import {

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
@@ -80,7 +80,7 @@ export function registerOsdRemove(osd: Command): void {
       "after",
       "\nIf an agent runs the OSD, this also kills the process and deletes its data.",
     )
-    .action((id: OsdId, flags: Flags) =>
+    .action((id, flags) =>
       withController(flags, async (controller) => {
         if (flags.dryRun === true) {
           await printDryRun(flags, await previewRemoval(controller, id, flags));

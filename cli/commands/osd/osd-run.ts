@@ -1,7 +1,7 @@
 /** `kelp osd run`: runs an OSD in the foreground. */
 
 import { hostname } from "node:os";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { DIRECTORY_VARIABLE } from "../../../agent/layout/data-directory.ts";
 import {
   COORDINATOR_TLS_VARIABLE,
@@ -52,8 +52,8 @@ interface Flags
 }
 
 export function registerOsdRun(osd: Command, version: () => string): void {
-  const run = osd.command("run").requiredOption("--dir <path>", "OSD data directory");
-  addDaemonOptions(addClusterOptions(run), OSD_SESSION_TIMEOUT_MS)
+  const command = osd.command("run").requiredOption("--dir <path>", "OSD data directory");
+  const run = addDaemonOptions(addClusterOptions(command), OSD_SESSION_TIMEOUT_MS)
     .summary("run an OSD")
     .description(
       "Run an OSD in the foreground. With an empty data directory, the OSD joins the " +
@@ -76,7 +76,7 @@ export function registerOsdRun(osd: Command, version: () => string): void {
     )
     .addOption(
       new Option("--host <name>", "host bucket in the CRUSH map").default(
-        hostname().split(".")[0],
+        hostname().split(".")[0] ?? "",
         "this machine's host name",
       ),
     )
@@ -97,7 +97,7 @@ export function registerOsdRun(osd: Command, version: () => string): void {
   for (const [key, { about }] of Object.entries(osdConfig)) {
     run.addOption(new Option(`--${keyToName(key)} <value>`, about).hideHelp());
   }
-  run.action((flags: Flags) => startOsd(flags, version()));
+  run.action((flags) => startOsd(flags, version()));
 }
 
 function parseMemory(text: string): number {

@@ -1,20 +1,19 @@
 /** `kelp osd`: runs, inspects and manages OSDs. */
 
 import { randomUUID } from "node:crypto";
-import { Argument, type Command } from "commander";
+import { Argument, type Command } from "@commander-js/extra-typings";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
-import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
   addControllerOptions,
   addForceOptions,
-  type ControllerFlags,
   runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { registerOsdAgent } from "./osd-agent.ts";
@@ -23,13 +22,7 @@ import { registerOsdDirectory } from "./osd-directory.ts";
 import { buildOsdReport, formatOsdReport } from "./osd-info.ts";
 import { registerOsdRemove } from "./osd-remove.ts";
 import { registerOsdRun } from "./osd-run.ts";
-import {
-  matchesFilters,
-  OSD_FILTERS,
-  type OsdFilter,
-  osdIds,
-  unknownOsdError,
-} from "./osd-state.ts";
+import { matchesFilters, OSD_FILTERS, osdIds, unknownOsdError } from "./osd-state.ts";
 import { buildOsdTree, formatOsdTree } from "./osd-tree.ts";
 
 const OSD = "OSD ID, e.g. 3 or osd.3";
@@ -50,19 +43,19 @@ export function registerOsd(program: Command): void {
   registerRatios(osd);
 }
 
-function filterArgument(): Argument {
+function filterArgument() {
   return new Argument("[states...]", "show only OSDs in all of these states").choices(OSD_FILTERS);
 }
 
 function registerListings(osd: Command): void {
   addQueryOptions(subcommand(osd, "tree", "show the CRUSH hierarchy with OSD status"))
     .addArgument(filterArgument())
-    .action((states: readonly OsdFilter[], flags: MapFlags) =>
+    .action((states, flags) =>
       withMap(flags, (map) => print(flags, buildOsdTree(map, states), formatOsdTree)),
     );
   addQueryOptions(subcommand(osd, "ls", "list OSD IDs"))
     .addArgument(filterArgument())
-    .action((states: readonly OsdFilter[], flags: MapFlags) =>
+    .action((states, flags) =>
       withMap(flags, async (map) => {
         const ids = osdIds(map).filter((id) => matchesFilters(map, id, states));
         await print(flags, ids, () => ids.map((id) => `${id}\n`));
@@ -70,19 +63,18 @@ function registerListings(osd: Command): void {
     );
   addQueryOptions(subcommand(osd, "info", "show an OSD's entry in the cluster map"))
     .argument("<osd>", OSD, parseOsd)
-    .action((id: OsdId, flags: MapFlags) =>
+    .action((id, flags) =>
       withMap(flags, async (map) => {
         const report = buildOsdReport(map, id);
         if (report === undefined) throw unknownOsdError(id);
         await print(flags, report, formatOsdReport);
       }),
     );
-  addControllerOptions(subcommand(osd, "df", "show disk usage per OSD")).action(
-    (flags: ControllerFlags) =>
-      withController(flags, async (controller) => {
-        const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
-        await print(flags, df, formatOsdDf);
-      }),
+  addControllerOptions(subcommand(osd, "df", "show disk usage per OSD")).action((flags) =>
+    withController(flags, async (controller) => {
+      const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
+      await print(flags, df, formatOsdDf);
+    }),
   );
 }
 
@@ -99,7 +91,7 @@ const OSD_CHECK_COMMANDS = [
   ["safe-to-destroy", "osdSafeToDestroy", "check that destroying OSDs does not reduce durability"],
 ] as const;
 
-/** Subcommands that require --yes-i-really-mean-it: name, controller command and summary. */
+/** Subcommands that require --yes: name, controller command and summary. */
 const DESTRUCTIVE_COMMANDS = [
   ["destroy", "osdDestroy", "destroy an OSD, keeping its ID and CRUSH location"],
   ["purge", "osdPurge", "remove an OSD from the cluster map and the CRUSH map"],
@@ -107,30 +99,26 @@ const DESTRUCTIVE_COMMANDS = [
 ] as const;
 
 function registerStateAndWeightCommands(osd: Command): void {
-  for (const [commands, addFlags] of [
-    [OSD_LIST_COMMANDS, addChangeOptions],
-    [OSD_CHECK_COMMANDS, addControllerOptions],
-  ] as const) {
-    for (const [name, type, summary] of commands) {
-      addFlags(subcommand(osd, name, summary))
-        .argument("<osds...>", OSDS, parseOsdList)
-        .action((osds: readonly OsdId[], flags: ControllerFlags) =>
-          runControllerCommand(flags, { type, osds }),
-        );
-    }
+  for (const [name, type, summary] of OSD_LIST_COMMANDS) {
+    addChangeOptions(subcommand(osd, name, summary))
+      .argument("<osds...>", OSDS, parseOsdList)
+      .action((osds, flags) => runControllerCommand(flags, { type, osds }));
+  }
+  for (const [name, type, summary] of OSD_CHECK_COMMANDS) {
+    addControllerOptions(subcommand(osd, name, summary))
+      .argument("<osds...>", OSDS, parseOsdList)
+      .action((osds, flags) => runControllerCommand(flags, { type, osds }));
   }
   const addWeightCommand = (
     name: string,
     { summary, valueHelp }: { readonly summary: string; readonly valueHelp: string },
     toCommand: (osd: OsdId, value: number) => ControllerCommand,
     addFlags = addChangeOptions,
-  ): Command =>
+  ) =>
     addFlags(subcommand(osd, name, summary))
       .argument("<osd>", OSD, parseOsd)
       .argument("<number>", valueHelp, parseNumber)
-      .action((id: OsdId, value: number, flags: ControllerFlags) =>
-        runControllerCommand(flags, toCommand(id, value)),
-      );
+      .action((id, value, flags) => runControllerCommand(flags, toCommand(id, value)));
   addWeightCommand(
     "reweight",
     { summary: "set an OSD's reweight factor", valueHelp: "value from 0 to 1" },
@@ -153,22 +141,16 @@ function registerLifecycle(osd: Command): void {
   addChangeOptions(subcommand(osd, "new", "allocate an OSD ID for a store UUID"))
     .argument("[uuid]", "store UUID (default: generated)")
     .option("--id <osd>", "allocate this OSD ID", parseOsd)
-    .action((uuid: string | undefined, flags: ControllerFlags & { readonly id?: OsdId }) =>
+    .action((uuid, flags) =>
       runControllerCommand(flags, { type: "osdNew", uuid: uuid ?? randomUUID(), osd: flags.id }),
     );
   for (const [name, type, summary] of DESTRUCTIVE_COMMANDS) {
     addConfirmOption(addChangeOptions(subcommand(osd, name, summary)))
       .argument("<osd>", OSD, parseOsd)
-      .action((id: OsdId, flags: ControllerFlags & ConfirmFlags) =>
-        runControllerCommand(flags, { type, osd: id, confirm: flags.yesIReallyMeanIt === true }),
+      .action((id, flags) =>
+        runControllerCommand(flags, { type, osd: id, confirm: flags.yes === true }),
       );
   }
-}
-
-interface RatioFlags extends ControllerFlags {
-  readonly nearfull?: number;
-  readonly backfillfull?: number;
-  readonly full?: number;
 }
 
 function registerRatios(osd: Command): void {
@@ -179,7 +161,7 @@ function registerRatios(osd: Command): void {
     .option("--backfillfull <ratio>", "disk usage at which backfill to an OSD stops", parseNumber)
     .option("--full <ratio>", "disk usage at which writes are rejected", parseNumber)
     .addHelpText("after", "\nWith no ratio option, prints the current ratios.")
-    .action(async (flags: RatioFlags) => {
+    .action(async (flags) => {
       const { nearfull, backfillfull, full } = flags;
       if ([nearfull, backfillfull, full].some((ratio) => ratio !== undefined)) {
         await runControllerCommand(flags, { type: "ratiosSet", nearfull, backfillfull, full });

@@ -1,16 +1,11 @@
 /** The `kelp pg` subcommands that are sent to the PG's primary OSD: query, scrub and repair. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
 import { parsePg } from "../../args/parsers.ts";
-import {
-  addConfirmOption,
-  type ConfirmFlags,
-  requireConfirmation,
-  subcommand,
-} from "../../args/subcommand.ts";
+import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
 import { withController } from "../../connect/controller.ts";
 import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
@@ -140,13 +135,13 @@ function osdNames(osds: readonly number[]): string {
 const PG = "PG ID, e.g. 1.2f";
 
 export function registerPgPrimaryCommands(pg: Command): void {
-  addPgCommand(pg, "query", "show a PG's state as reported by its primary").action(
-    async (id: PgId, flags: OsdFlags) => {
+  addPgCommand(pg, "info", "show a PG's state as reported by its primary")
+    .alias("query")
+    .action(async (id, flags) => {
       await print(flags, await queryPg(id, flags), formatPgQuery);
-    },
-  );
+    });
   addPgCommand(pg, "inconsistent", "list inconsistent objects that have not been repaired").action(
-    async (id: PgId, flags: OsdFlags) => {
+    async (id, flags) => {
       const { inconsistent, pg: name } = await queryPg(id, flags);
       await print(flags, inconsistent, (objects, options) =>
         formatInconsistencies(name, objects, options),
@@ -156,15 +151,15 @@ export function registerPgPrimaryCommands(pg: Command): void {
   addScrubCommand(pg, "scrub", "compare object metadata across a PG's replicas");
   addPgCommand(pg, "deep-scrub", "compare object metadata and data across a PG's replicas")
     .option("--no-repair", "mark the PG inconsistent instead of repairing corrupt replicas")
-    .action((id: PgId, flags: OsdFlags & { readonly repair: boolean }) =>
+    .action((id, flags) =>
       sendToPrimary(id, flags.repair ? "deep-scrub" : "deep-scrub-no-repair", flags),
     );
   addScrubCommand(pg, "repair", "deep-scrub and repair; the newest copy wins if replicas tie");
   // The equivalent of `ceph pg <pgid> mark_unfound_lost revert|delete`.
   addConfirmOption(addPgCommand(pg, "give-up-unfound", "revert or delete a PG's unfound objects"))
     .option("--delete", "delete the objects even if an older version exists")
-    .addHelpText("after", "\nA down OSD may still hold the objects; check kelp pg query first.")
-    .action(async (id: PgId, flags: OsdFlags & ConfirmFlags & { readonly delete?: true }) => {
+    .addHelpText("after", "\nA down OSD may still hold the objects; check kelp pg info first.")
+    .action(async (id, flags) => {
       const { pg: name, unfound, inconsistent, isLogLost } = await queryPg(id, flags);
       const corrupt = inconsistent.filter(({ copies }) =>
         copies.every(({ state }) => state !== "there"),
@@ -186,14 +181,12 @@ export function registerPgPrimaryCommands(pg: Command): void {
     });
 }
 
-function addPgCommand(pg: Command, name: string, summary: string): Command {
+function addPgCommand(pg: Command, name: string, summary: string) {
   return addOsdOptions(subcommand(pg, name, summary)).argument("<pg>", PG, parsePg);
 }
 
 function addScrubCommand(pg: Command, name: PgCommand, summary: string): void {
-  addPgCommand(pg, name, summary).action((id: PgId, flags: OsdFlags) =>
-    sendToPrimary(id, name, flags),
-  );
+  addPgCommand(pg, name, summary).action((id, flags) => sendToPrimary(id, name, flags));
 }
 
 async function sendToPrimary(id: PgId, command: PgCommand, flags: OsdFlags): Promise<void> {

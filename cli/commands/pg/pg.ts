@@ -1,6 +1,6 @@
 /** `kelp pg`: inspects, scrubs and repairs placement groups. */
 
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import {
@@ -11,7 +11,6 @@ import {
   type StuckState,
 } from "../../../cluster/message/query.ts";
 import { parseDuration, parseOsd, parsePg } from "../../args/parsers.ts";
-import type { ConfirmFlags } from "../../args/subcommand.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
@@ -21,7 +20,7 @@ import {
   runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -46,23 +45,14 @@ export function registerPg(program: Command): void {
   const recreate = subcommand(pg, "recreate", "recreate a PG as empty after all its OSDs are lost");
   addConfirmOption(addChangeOptions(recreate))
     .argument("<pg>", PG, parsePg)
-    .action((id: PgId, flags: ControllerFlags & ConfirmFlags) => {
-      const confirm = flags.yesIReallyMeanIt === true;
+    .action((id, flags) => {
+      const confirm = flags.yes === true;
       return runControllerCommand(flags, { type: "pgRecreate", pg: id, confirm });
     });
   addChangeOptions(subcommand(pg, "clear-temp", "remove a PG's pg_temp entry"))
     .argument("<pg>", PG, parsePg)
     .addHelpText("after", "\nThe primary requests a new pg_temp entry if it still needs one.")
-    .action((id: PgId, flags: ControllerFlags) =>
-      runControllerCommand(flags, { type: "pgTempClear", pg: id }),
-    );
-}
-
-interface MapPgFlags extends MapFlags {
-  readonly pool?: string;
-  readonly object?: string;
-  readonly key?: string;
-  readonly namespace?: string;
+    .action((id, flags) => runControllerCommand(flags, { type: "pgTempClear", pg: id }));
 }
 
 function registerMap(pg: Command): void {
@@ -72,7 +62,7 @@ function registerMap(pg: Command): void {
     .option("--object <name>", "map this object instead of a PG")
     .option("--key <text>", "locator key, hashed instead of the object name")
     .option("--namespace <name>", "namespace of --object")
-    .action((id: PgId | undefined, flags: MapPgFlags) => {
+    .action((id, flags) => {
       const { pool, object, key, namespace } = flags;
       if (
         (id === undefined) === (object === undefined) ||
@@ -107,7 +97,7 @@ function registerListings(pg: Command): void {
       new Option("--stuck <condition>", "only PGs stuck in this condition").choices(STUCK_STATES),
     )
     .option("--for <duration>", "with --stuck: minimum time stuck, e.g. 5m", parseDuration)
-    .action((flags: ListFlags) =>
+    .action((flags) =>
       withController(flags, async (controller) => {
         const filter = await buildPgFilter(flags, () => controller.map());
         await streamOut(formatListing(controller, filter, flags), flags);
@@ -115,7 +105,7 @@ function registerListings(pg: Command): void {
     );
   addControllerOptions(
     subcommand(pg, "dump", "list all PGs; with --json, add pool and OSD statistics"),
-  ).action((flags: ControllerFlags) =>
+  ).action((flags) =>
     withController(flags, (controller) =>
       streamOut(
         flags.json === true ? dump(controller) : formatListing(controller, ALL_PGS, flags),

@@ -1,5 +1,5 @@
 /** `kelp df`: stored data, the disk space it uses, and the space that is yet to be reclaimed. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";

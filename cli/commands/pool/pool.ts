@@ -1,21 +1,19 @@
 /** `kelp pool`: creates, configures and deletes pools. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { parseBoolean, parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
-import { addConfirmOption, type ConfirmFlags, subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
   addControllerOptions,
   addForceOptions,
-  type ControllerFlags,
-  executeOrPreview,
   runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
@@ -32,7 +30,7 @@ interface PoolSetting {
   read(pool: PoolEntry): string | number | boolean | undefined;
 }
 
-/** The settings of `kelp pool get` and `set`, under their Ceph names. */
+/** The settings of `kelp pool info` and `set`, under their Ceph names. */
 export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
   size: {
     description: "number of replicas",
@@ -137,7 +135,7 @@ export function registerPool(program: Command): void {
 function registerListings(pool: Command): void {
   addQueryOptions(subcommand(pool, "ls", "list pools"))
     .option("--detail", "include pool settings")
-    .action((flags: MapFlags & { readonly detail?: true }) =>
+    .action((flags) =>
       withMap(flags, async (map) => {
         const pools = listPools(map);
         const names = pools.map(({ name }) => name);
@@ -149,16 +147,17 @@ function registerListings(pool: Command): void {
       }),
     );
   addControllerOptions(subcommand(pool, "df", "show usage and available space per pool")).action(
-    (flags: ControllerFlags) =>
+    (flags) =>
       withController(flags, async (controller) => {
         const { rows } = await controller.request({ type: "queryPoolDf" }, "poolDf");
         await print(flags, rows, formatPoolDf);
       }),
   );
-  addQueryOptions(subcommand(pool, "get", "show all settings of a pool, or one"))
+  addQueryOptions(subcommand(pool, "info", "show all settings of a pool, or one"))
+    .alias("get")
     .argument("<pool>", POOL)
     .argument("[setting]", "setting name, e.g. size")
-    .action((name: string, setting: string | undefined, flags: MapFlags) =>
+    .action((name, setting, flags) =>
       withMap(flags, async (map) => {
         const found = requirePool(map, name);
         const fields = poolFields(found, setting);
@@ -171,13 +170,6 @@ function registerListings(pool: Command): void {
         );
       }),
     );
-}
-
-interface CreateFlags extends ControllerFlags, ConfirmFlags {
-  readonly size?: number;
-  readonly minSize?: number;
-  readonly rule?: string;
-  readonly application?: string;
 }
 
 function registerCreate(pool: Command): void {
@@ -196,32 +188,25 @@ function registerCreate(pool: Command): void {
     .option("--min-size <n>", "minimum number of replicas required to serve I/O", parsePositive)
     .option("--rule <name>", "CRUSH rule (default: the first matching rule)")
     .option("--application <name>", "application that uses the pool, e.g. s3")
-    .action((name: string, pgNum: number | undefined, flags: CreateFlags) => {
-      const { size, minSize, rule, application = "", yesIReallyMeanIt: confirm = false } = flags;
+    .action((name, pgNum, flags) => {
+      const { size, minSize, rule, application = "", yes: confirm = false } = flags;
       const settings = { name, pgNum, size, minSize, rule, application, confirm };
       return runControllerCommand(flags, { type: "poolCreate", ...settings });
     });
 }
 
 function registerDeleteAndRename(pool: Command): void {
-  addConfirmOption(addForceOptions(subcommand(pool, "delete", "delete a pool and all its objects")))
+  addConfirmOption(addForceOptions(subcommand(pool, "rm", "delete a pool and all its objects")))
     .argument("<pool>", POOL)
-    .argument("[again]", "pool name again, as confirmation")
-    .action((name: string, nameAgain = "", flags: ControllerFlags & ConfirmFlags) => {
-      const confirm = flags.yesIReallyMeanIt === true;
+    .argument("[again]", "pool name again, as in Ceph")
+    .action((name, nameAgain = name, flags) => {
+      const confirm = flags.yes === true;
       return runControllerCommand(flags, { type: "poolDelete", name, nameAgain, confirm });
     });
   addForceOptions(subcommand(pool, "rename", "rename a pool"))
     .argument("<pool>", POOL)
     .argument("<name>", "new name")
-    .action((from: string, to: string, flags: ControllerFlags) =>
-      runControllerCommand(flags, { type: "poolRename", from, to }),
-    );
-}
-
-interface QuotaFlags extends ControllerFlags {
-  readonly bytes?: number;
-  readonly objects?: number;
+    .action((from, to, flags) => runControllerCommand(flags, { type: "poolRename", from, to }));
 }
 
 function registerSettings(pool: Command): void {
@@ -230,30 +215,22 @@ function registerSettings(pool: Command): void {
     .argument("<setting>", "setting name (see below)")
     .argument("<value>", "new value")
     .addHelpText("after", formatSettingsHelp)
-    .action(
-      (name: string, setting: string, text: string, flags: ControllerFlags & ConfirmFlags) => {
-        const change = requirePoolSetting(setting).parse?.(text);
-        if (change === undefined) {
-          throw new OperationError("INVALID", `${setting} is read-only; it follows pg_num`);
-        }
-        if ("scaling" in change) {
-          return withController(flags, async (controller) => {
-            await executeOrPreview(controller, flags, {
-              type: "poolScale",
-              ...change.scaling,
-              name,
-            });
-          });
-        }
-        const confirm = flags.yesIReallyMeanIt === true;
-        return runControllerCommand(flags, { type: "poolSet", ...change, name, confirm });
-      },
-    );
+    .action((name, setting, text, flags) => {
+      const change = requirePoolSetting(setting).parse?.(text);
+      if (change === undefined) {
+        throw new OperationError("INVALID", `${setting} is read-only; it follows pg_num`);
+      }
+      if ("scaling" in change) {
+        return runControllerCommand(flags, { type: "poolScale", ...change.scaling, name });
+      }
+      const confirm = flags.yes === true;
+      return runControllerCommand(flags, { type: "poolSet", ...change, name, confirm });
+    });
   addChangeOptions(subcommand(pool, "set-quota", "set a pool's quota"))
     .argument("<pool>", POOL)
     .option("--bytes <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
     .option("--objects <n>", "maximum number of objects; 0 for no limit", parseCount)
-    .action((name: string, flags: QuotaFlags) => {
+    .action((name, flags) => {
       const { bytes: quotaBytes, objects: quotaObjects } = flags;
       if (quotaBytes === undefined && quotaObjects === undefined) {
         throw new OperationError("INVALID", "specify a limit with --bytes or --objects");
@@ -268,17 +245,15 @@ function registerSettings(pool: Command): void {
   )
     .argument("<pool>", POOL)
     .argument("[application]", "application name, e.g. s3")
-    .action(
-      (name: string, application: string | undefined, flags: ControllerFlags & ConfirmFlags) => {
-        const confirm = flags.yesIReallyMeanIt === true;
-        if (application !== undefined) {
-          return runControllerCommand(flags, { type: "poolSet", application, name, confirm });
-        }
-        return withMap(flags, async (map) => {
-          const found = requirePool(map, name);
-          const lines = (): string[] => [`${found.application === "" ? "-" : found.application}\n`];
-          await print(flags, { application: found.application }, lines);
-        });
-      },
-    );
+    .action((name, application, flags) => {
+      const confirm = flags.yes === true;
+      if (application !== undefined) {
+        return runControllerCommand(flags, { type: "poolSet", application, name, confirm });
+      }
+      return withMap(flags, async (map) => {
+        const found = requirePool(map, name);
+        const lines = (): string[] => [`${found.application === "" ? "-" : found.application}\n`];
+        await print(flags, { application: found.application }, lines);
+      });
+    });
 }

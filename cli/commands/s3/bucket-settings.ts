@@ -1,5 +1,5 @@
 /** `kelp s3 encrypt`, `website` and `notify`. Each enables a bucket feature; --off disables it. */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
@@ -62,7 +62,7 @@ export function registerBucketSettings(s3: Command): void {
     .addOption(new Option("--off", "stop encrypting by default").conflicts("kmsKey"))
     .option(...JSON_OPTION)
     .addHelpText("after", "\nExisting objects are not changed.")
-    .action((url: S3Url, flags: SettingFlags & { readonly kmsKey?: string }) =>
+    .action((url, flags) =>
       withS3(flags, async (client) => {
         const { off, kmsKey: keyId } = flags;
         if (off) await bucketEncryption.remove(client, url);
@@ -82,9 +82,7 @@ export function registerBucketSettings(s3: Command): void {
     )
     .option(...JSON_OPTION)
     .addHelpText("after", WEBSITE_HELP)
-    .action((url: S3Url, flags: WebsiteFlags) =>
-      withS3(flags, (client) => setWebsite(client, url, flags)),
-    );
+    .action((url, flags) => withS3(flags, (client) => setWebsite(client, url, flags)));
   s3Subcommand(s3, "notify", "send a bucket's events to a webhook")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .argument("[webhook]", "a name from kelp webhook ls")
@@ -94,7 +92,7 @@ export function registerBucketSettings(s3: Command): void {
     .addOption(new Option("--off", "remove rules instead of adding one").conflicts("events"))
     .option(...JSON_OPTION)
     .addHelpText("after", NOTIFY_HELP)
-    .action((url: S3Url, webhook: string | undefined, flags: NotifyFlags) => {
+    .action((url, webhook, flags) => {
       if (webhook === undefined && !flags.off) throw usageError("specify a webhook, or --off");
       return withS3(flags, (client) => setNotifications(client, url, webhook, flags));
     });

@@ -1,5 +1,5 @@
 /** The options and the client that the `kelp s3` subcommands share. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import type { OutputFlags } from "../../output/output.ts";
@@ -36,10 +36,11 @@ export function rejectVersionOfBucket({ key }: S3Url, { versionId }: VersionFlag
   if (key === "" && versionId !== undefined) throw usageError("--version-id needs an object");
 }
 
-export function s3Subcommand(s3: Command, name: string, summary: string): Command {
+export function s3Subcommand(s3: Command, name: string, summary: string) {
   const command = subcommand(s3, name, summary).optionsGroup("Connection options:");
-  addEndpointOptions(command, "$AWS_ENDPOINT_URL or the local cluster");
-  return command.optionsGroup("Options:");
+  return addEndpointOptions(command, "$AWS_ENDPOINT_URL or the local cluster").optionsGroup(
+    "Options:",
+  );
 }
 
 export async function withS3<T>(

@@ -1,5 +1,5 @@
 /** `kelp s3 cp` and `kelp s3 cat`. */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import {
@@ -87,7 +87,7 @@ export function registerCopy(s3: Command): void {
     .option("-q, --quiet", "print only errors")
     .option(...JSON_OPTION)
     .addHelpText("after", HELP)
-    .action(async (places: readonly Place[], flags: CopyFlags) => {
+    .action(async (places, flags) => {
       const request = toCopyRequest(places, flags);
       await withS3(flags, (client) =>
         request.target === STANDARD_STREAM
@@ -101,9 +101,7 @@ export function registerCopy(s3: Command): void {
       parseObjectUrl(text),
     ])
     .addHelpText("after", "\nOn a terminal, control characters are replaced with question marks.")
-    .action((urls: readonly S3Url[], flags: S3Flags) =>
-      withS3(flags, (client) => printObjects(client, urls)),
-    );
+    .action((urls, flags) => withS3(flags, (client) => printObjects(client, urls)));
 }
 
 function parsePlaces(text: string, previous: readonly Place[] = []): Place[] {

@@ -1,5 +1,5 @@
 /** `kelp s3 mb`, `rb` and `rm`. */
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
@@ -8,6 +8,7 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { DEFAULT_REGION } from "../../../gateway/s3/auth/presign.ts";
 import { encodeXml } from "../../../gateway/s3/xml/xml-writer.ts";
+import { addConfirmOption, requireConfirmation } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
 import { ignoreStatus } from "../../s3-client/client-error.ts";
 import { BYPASS_HEADERS, deleteObjects, emptyBucket } from "../../s3-client/deletion.ts";
@@ -41,19 +42,24 @@ interface DeleteFlags extends S3Flags, VersionFlags {
 
 export function registerCreateAndDelete(s3: Command): void {
   s3Subcommand(s3, "mb", "create a bucket")
+    .alias("create")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--object-lock", "enable object lock and versioning permanently")
     .option(...JSON_OPTION)
-    .action((url: S3Url, flags: CreateFlags) =>
-      withS3(flags, (client) => createBucket(client, url, flags)),
-    );
-  s3Subcommand(s3, "rb", "delete a bucket")
+    .action((url, flags) => withS3(flags, (client) => createBucket(client, url, flags)));
+  addConfirmOption(s3Subcommand(s3, "rb", "delete a bucket"))
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
-    .option("--force", "first delete all objects, versions and incomplete uploads")
+    .option("--force", "delete the bucket even if it is not empty")
     .option(...BYPASS_OPTION)
     .option(...JSON_OPTION)
-    .action((url: S3Url, flags: DeleteFlags & { readonly force?: true }) =>
+    .action((url, flags) =>
       withS3(flags, async (client) => {
+        if (flags.force) {
+          requireConfirmation(
+            flags,
+            `removing ${formatS3Url(url)} deletes all its objects and versions`,
+          );
+        }
         const deleted = await countDeletions(async (onDeleted) => {
           const headers = flags.bypassGovernance ? BYPASS_HEADERS : {};
           if (flags.force) await emptyBucket(client, url.bucket, { headers, onDeleted });
@@ -65,7 +71,7 @@ export function registerCreateAndDelete(s3: Command): void {
         ]);
       }),
     );
-  s3Subcommand(s3, "rm", "delete an object or a directory")
+  addConfirmOption(s3Subcommand(s3, "rm", "delete an object or a directory"))
     .argument("<url>", "s3://BUCKET/KEY", parseS3Url)
     .option("-r, --recursive", "delete all objects in a directory or bucket")
     .addOption(
@@ -74,9 +80,12 @@ export function registerCreateAndDelete(s3: Command): void {
     .option(...BYPASS_OPTION)
     .option(...JSON_OPTION)
     .addHelpText("after", "\nIn a versioned bucket, this adds delete markers and keeps the data.")
-    .action((url: S3Url, flags: DeleteFlags & { readonly recursive?: true }) => {
+    .action((url, flags) => {
       if (flags.bypassGovernance && flags.versionId === undefined) {
         throw usageError("--bypass-governance needs --version-id");
+      }
+      if (flags.recursive) {
+        requireConfirmation(flags, `this deletes every object in ${formatS3Url(asDirectory(url))}`);
       }
       return withS3(flags, (client) =>
         (flags.recursive ? removeAll : removeOne)(client, url, flags),

@@ -1,10 +1,10 @@
 /** `kelp env`: prints the variables that point the aws CLI and SDKs at the local cluster. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { DIRECTORY_HELP } from "../../../agent/layout/data-directory.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { shellQuote } from "../../output/banner.ts";
-import { type OutputFlags, printJson, writeOut } from "../../output/output.ts";
-import { type EndpointFlags, resolveEndpoint } from "../../s3-client/endpoint.ts";
+import { printJson, writeOut } from "../../output/output.ts";
+import { resolveEndpoint } from "../../s3-client/endpoint.ts";
 
 /** Variables that would override the exported ones, or be sent along with the wrong keys. */
 const CONFLICTING = ["AWS_ENDPOINT_URL_S3", "AWS_PROFILE", "AWS_SESSION_TOKEN"];
@@ -21,7 +21,7 @@ export function registerEnv(program: Command): void {
     .option("--dir <path>", DIRECTORY_HELP)
     .option("--json", "print the variables as JSON")
     .addHelpText("after", HELP)
-    .action(async (flags: EndpointFlags & OutputFlags) => {
+    .action(async (flags) => {
       const [url, { accessKey, secretKey, region, ca }] = await resolveEndpoint(flags);
       // The JavaScript SDK ignores AWS_CA_BUNDLE and needs NODE_EXTRA_CA_CERTS. Keep an existing
       // value, because other programs such as npm may depend on it.

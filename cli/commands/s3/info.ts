@@ -1,5 +1,5 @@
 /** `kelp s3 info`: shows the settings of a bucket, or the details of an object. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatBytes, formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import type { RequestedRule } from "../../../gateway/s3/protocol/notification-xml.ts";
 import { readLockHeaders } from "../../../gateway/s3/protocol/object-lock.ts";
@@ -32,7 +32,7 @@ export function registerInfo(s3: Command): void {
     .argument("<url>", "s3://BUCKET or s3://BUCKET/KEY", parseBucketOrObjectUrl)
     .option(...VERSION_OPTION)
     .option(...JSON_OPTION)
-    .action((url: S3Url, flags: S3Flags & VersionFlags) => {
+    .action((url, flags) => {
       rejectVersionOfBucket(url, flags);
       return withS3(flags, (client) =>
         (url.key === "" ? showBucket : showObject)(client, url, flags),

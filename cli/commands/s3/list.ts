@@ -1,5 +1,5 @@
 /** `kelp s3 ls` and `kelp s3 du`. Both hold only one page of a listing in memory. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import {
@@ -40,16 +40,12 @@ export function registerListings(s3: Command): void {
     .argument("[url]", "s3://BUCKET or s3://BUCKET/PREFIX (default: list buckets)", parseS3Url)
     .option("-r, --recursive", "list all keys instead of grouping them by directory")
     .option(...JSON_OPTION)
-    .action((url: S3Url | undefined, flags: ListFlags) =>
-      withS3(flags, (client) => list(client, url, flags)),
-    );
+    .action((url, flags) => withS3(flags, (client) => list(client, url, flags)));
   s3Subcommand(s3, "du", "count the objects and bytes in buckets or a directory")
     .argument("[url]", "s3://BUCKET or s3://BUCKET/DIRECTORY (default: each bucket)", parseS3Url)
     .option(...JSON_OPTION)
     .addHelpText("after", "\nNoncurrent versions and incomplete uploads are not counted.")
-    .action((url: S3Url | undefined, flags: S3Flags) =>
-      withS3(flags, (client) => printUsage(client, url, flags)),
-    );
+    .action((url, flags) => withS3(flags, (client) => printUsage(client, url, flags)));
 }
 
 async function list(client: S3Client, url: S3Url | undefined, flags: ListFlags): Promise<void> {

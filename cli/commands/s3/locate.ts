@@ -1,6 +1,6 @@
 /** `kelp s3 locate`: shows the PGs and OSDs of an S3 object. It reads the bucket index directly. */
 import { randomUUID } from "node:crypto";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { locateObject, type ObjectLocation } from "../../../admin/view/object-location.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -48,7 +48,7 @@ export function registerLocate(s3: Command): void {
       "after",
       "\nThis command needs the cluster key or an admin credential, not S3 keys.",
     )
-    .action((url: S3Url, flags: Flags) =>
+    .action((url, flags) =>
       withOsds(flags, async (access) => {
         const location = await findLocation(access, url, flags).catch((cause: unknown) => {
           if (!(cause instanceof ServiceError)) throw cause;

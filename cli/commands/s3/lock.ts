@@ -1,13 +1,13 @@
 /** `kelp s3 lock` and `kelp s3 hold`: object lock on buckets and object versions. */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import type { Retention } from "../../../client/class/bucket-index/index-rows.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
-import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { legalHoldXml, retentionXml } from "../../../gateway/s3/protocol/object-lock.ts";
 import { parseTime } from "../../../gateway/s3/protocol/timestamp.ts";
 import type { LockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { integerParser } from "../../args/parsers.ts";
-import { addConfirmOption, CONFIRM_FLAG, type ConfirmFlags } from "../../args/subcommand.ts";
+import { addConfirmOption, type ConfirmFlags, requireConfirmation } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
 import { S3ClientError } from "../../s3-client/client-error.ts";
 import { BYPASS_HEADERS } from "../../s3-client/deletion.ts";
@@ -57,7 +57,9 @@ interface LockFlags extends S3Flags, VersionFlags, ConfirmFlags {
 export function registerLocks(s3: Command): void {
   const lock = s3Subcommand(s3, "lock", "protect versions from deletion for a period")
     .argument("<url>", "s3://BUCKET or s3://BUCKET/KEY", parseBucketOrObjectUrl)
-    .addOption(new Option("--mode <mode>", "retention mode").choices(Object.keys(MODES)))
+    .addOption(
+      new Option("--mode <mode>", "retention mode").choices(["governance", "compliance"] as const),
+    )
     .option("--days <n>", "retention period", integerParser(MAX_DAYS))
     .addOption(
       new Option("--until <date>", "end of an object's retention, in UTC")
@@ -70,7 +72,7 @@ export function registerLocks(s3: Command): void {
   addConfirmOption(lock)
     .option(...JSON_OPTION)
     .addHelpText("after", HELP)
-    .action((url: S3Url, flags: LockFlags) => {
+    .action((url, flags) => {
       checkLockFlags(url, flags);
       return withS3(flags, (client) =>
         (url.key === "" ? lockBucket : lockObject)(client, url, flags),
@@ -81,7 +83,7 @@ export function registerLocks(s3: Command): void {
     .option("--off", "release the legal hold")
     .option(...VERSION_OPTION)
     .option(...JSON_OPTION)
-    .action((url: S3Url, flags: S3Flags & VersionFlags & { readonly off?: true }) =>
+    .action((url, flags) =>
       withS3(flags, async (client) => {
         const query = { "legal-hold": "", ...versionQuery(flags) };
         await putXml(client, { ...url, query }, legalHoldXml(!flags.off));
@@ -110,13 +112,12 @@ function checkLockFlags(url: S3Url, flags: LockFlags): void {
     throw usageError(`specify --mode with ${isBucket ? "--days" : "--days or --until"}, or --off`);
   }
   if (mode === "compliance") {
-    requireConfirmation(flags, "no user can shorten or remove a retention in compliance mode");
+    const also = isBucket ? ", and object lock and versioning can never be turned off" : "";
+    requireConfirmation(
+      flags,
+      `no user can shorten or remove a retention in compliance mode${also}`,
+    );
   }
-}
-
-function requireConfirmation({ yesIReallyMeanIt }: ConfirmFlags, problem: string): void {
-  if (yesIReallyMeanIt) return;
-  throw errorWithHint("REJECTED", problem, `Add ${CONFIRM_FLAG} to proceed.`);
 }
 
 async function lockBucket(client: S3Client, url: S3Url, flags: LockFlags): Promise<void> {

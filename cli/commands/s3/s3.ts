@@ -1,5 +1,5 @@
 /** `kelp s3`: works with buckets and objects through an S3 gateway, like `aws s3`. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { registerBucketSettings } from "./bucket-settings.ts";
 import { registerCopy } from "./copy.ts";
 import { registerCreateAndDelete } from "./create-delete.ts";

@@ -1,5 +1,5 @@
 /** `kelp s3 share` and `kelp s3 public`: access for clients that have no keys. */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { type PublicAccess, withPublicAccess } from "../../../admin/view/public-access.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
@@ -31,9 +31,7 @@ export function registerSharing(s3: Command): void {
     )
     .option("--upload", "create a link for uploading with PUT instead")
     .option(...JSON_OPTION)
-    .action((url: S3Url, flags: ShareFlags) =>
-      withS3(flags, (client) => share(client, url, flags)),
-    );
+    .action((url, flags) => withS3(flags, (client) => share(client, url, flags)));
   s3Subcommand(s3, "public", "allow or stop anonymous access to a bucket")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--write", "also allow anyone to upload and overwrite objects")
@@ -44,9 +42,7 @@ export function registerSharing(s3: Command): void {
       "\nAnyone can then download objects, but cannot list or delete them. Other\n" +
         "statements in the bucket policy are kept.",
     )
-    .action((url: S3Url, flags: PublicFlags) =>
-      withS3(flags, (client) => setPublicAccess(client, url, flags)),
-    );
+    .action((url, flags) => withS3(flags, (client) => setPublicAccess(client, url, flags)));
 }
 
 function parseExpiry(text: string): number {

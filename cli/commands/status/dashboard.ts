@@ -1,6 +1,6 @@
 /** `kelp dashboard`: prints a one-time sign-in link. */
 import { randomBytes } from "node:crypto";
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatSignInLink, SignIns } from "../../../admin/api/sign-ins.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { httpUrlOf, readRegistrations } from "../../../cluster/coordination/registration.ts";

@@ -1,5 +1,5 @@
 /** `kelp status`, `health`, `progress` and `log`. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
@@ -85,13 +85,11 @@ export function registerStatus(program: Command): void {
     subcommand(program, "status", "show cluster health, capacity and activity")
       .alias("-s")
       .summary("show cluster health, capacity and activity (also: kelp -s)"),
-  ).action((flags: ControllerFlags) =>
-    withController(flags, (controller) => status(controller, flags)),
-  );
+  ).action((flags) => withController(flags, (controller) => status(controller, flags)));
   registerHealth(program);
   addControllerOptions(
     subcommand(program, "progress", "show the progress of recovery and rebalancing"),
-  ).action((flags: ControllerFlags) =>
+  ).action((flags) =>
     withController(flags, async (controller) => {
       const { events } = await controller.request({ type: "queryProgress" }, "progress");
       await print(flags, events, (_, { paint }) =>
@@ -144,7 +142,7 @@ function registerHealth(program: Command): void {
     .enablePositionalOptions()
     .option("--detail", "explain each check, list affected items and suggest a command")
     .option("--check", "exit with 1 unless the status is HEALTH_OK")
-    .action((flags: HealthFlags) =>
+    .action((flags) =>
       withController(flags, async (controller) => {
         const { health: report } = await controller.request({ type: "queryHealth" }, "health");
         await printHealth(flags, report);
@@ -157,7 +155,7 @@ function registerHealth(program: Command): void {
     .argument("<code>", "health code, e.g. OSD_DOWN", parseHealthCode)
     .option("--for <duration>", "how long to mute, e.g. 1h (default: no time limit)", parseDuration)
     .option("--sticky", "stay muted even if the check clears or gets worse")
-    .action((code: string, flags: HealthFlags & MuteFlags) =>
+    .action((code, flags) =>
       withController(flags, async (controller) => {
         const { for: durationMs, sticky: isSticky = false } = flags;
         const request = { type: "mute", code, durationMs, isSticky } as const;
@@ -172,18 +170,13 @@ function registerHealth(program: Command): void {
     );
   addControllerOptions(subcommand(health, "unmute", "unmute a health check"))
     .argument("<code>", "health code, e.g. OSD_DOWN", parseHealthCode)
-    .action((code: string, flags: HealthFlags) =>
+    .action((code, flags) =>
       withController(flags, async (controller) => {
         const { health: report } = await controller.request({ type: "unmute", code }, "health");
         await controller.audit(`unmuted health check ${code}`);
         await printHealth(flags, report);
       }),
     );
-}
-
-interface MuteFlags {
-  readonly for?: number;
-  readonly sticky?: true;
 }
 
 /** Rejects unknown codes, because muting a misspelled code would silently do nothing. */

@@ -1,5 +1,5 @@
 /** `kelp watch`: a live status screen on a terminal, or one line per change otherwise. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { formatCount, formatDuration, formatTime } from "../../../cluster/base/format.ts";
 import type { ClusterEvent } from "../../../cluster/coordination/cluster-log.ts";
 import { countPgKinds, type PgKinds } from "../../../cluster/map/pg-state.ts";
@@ -100,7 +100,7 @@ export function registerWatch(program: Command): void {
       "after",
       "\nWith --json, or if the output is not a terminal, prints one line per change.",
     )
-    .action((flags: ControllerFlags) =>
+    .action((flags) =>
       canDraw(process.stdout, process.env) && flags.json !== true
         ? watchFullScreen(flags)
         : watchLineByLine(flags),

@@ -1,5 +1,5 @@
 /** The arguments and options that several `kelp volume` commands share. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import {
   checkSize,
   parseSpec,
@@ -7,8 +7,8 @@ import {
   type VolumeSpec,
 } from "../../../block/volume/record.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import { parseBinarySize } from "../../args/parsers.ts";
-import { subcommand } from "../../args/subcommand.ts";
+import { parseSize } from "../../args/parsers.ts";
+import { optionGroup, subcommand } from "../../args/subcommand.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 
 export interface LayoutFlags extends MapFlags {
@@ -16,19 +16,19 @@ export interface LayoutFlags extends MapFlags {
   readonly objectSize?: number;
 }
 
-export function volumeCommand(parent: Command, name: string, summary: string): Command {
+export function volumeCommand(parent: Command, name: string, summary: string) {
   return addQueryOptions(subcommand(parent, name, summary));
 }
 
-export function addLayoutOptions(command: Command): Command {
-  return command
+export const addLayoutOptions = optionGroup((command) =>
+  command
     .option("--pool <name>", "existing pool for the data (default: volumes)")
     .option("--object-size <size>", "a power of two from 4K to 4M (default: 1M)", (text) => {
-      const objectSize = parseBinarySize(text);
+      const objectSize = parseSize(text);
       checkSize(SECTOR_SIZE, objectSize);
       return objectSize;
-    });
-}
+    }),
+);
 
 export function parseVolumeName(text: string): string {
   if (parseSpec(text).snapshot === undefined) return text;

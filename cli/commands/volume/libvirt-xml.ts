@@ -1,6 +1,6 @@
 /** `kelp volume libvirt-xml`: prints the `<disk>` element that attaches a volume to a libvirt domain. */
 import { hostname } from "node:os";
-import { type Command, InvalidArgumentError } from "commander";
+import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import {
   checkComplete,

@@ -1,5 +1,5 @@
 /** `kelp volume ls`, `info` and `du`. */
-import { type Command, Option } from "commander";
+import { type Command, Option } from "@commander-js/extra-typings";
 import {
   describeVolume,
   summarizeVolume,
@@ -39,7 +39,7 @@ export function registerReports(volume: Command): void {
     .action(list);
   volumeCommand(volume, "info", "show a volume's snapshots, clones, attachments and grants")
     .argument("<volume>", "volume name", parseVolumeName)
-    .action(async (name: string, flags: MapFlags) => {
+    .action(async (name, flags) => {
       const details = await withVolumes(flags, async ({ volumes: { catalog }, viewContext }) =>
         describeVolume(catalog, await catalog.require({ name }), await viewContext()),
       );
@@ -48,7 +48,7 @@ export function registerReports(volume: Command): void {
   volumeCommand(volume, "du", "show the space that volumes and snapshots use")
     .argument("[volume]", "volume name (default: all)", parseVolumeName)
     .addHelpText("after", DU_HELP)
-    .action(async (name: string | undefined, flags: MapFlags) => {
+    .action(async (name, flags) => {
       await print(
         flags,
         await withVolumes(flags, (session) => measure(session, name)),

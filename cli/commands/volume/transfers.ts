@@ -1,5 +1,5 @@
 /** `kelp volume import`, `export`, `import-diff` and `export-diff`. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { summarizeVolume } from "../../../admin/view/volumes.ts";
 import { type ExportSource, withExport } from "../../../block/transfer/export.ts";
 import { importDiff } from "../../../block/transfer/import-diff.ts";
@@ -59,7 +59,7 @@ export function registerTransfers(volume: Command): void {
     .action(runExportDiff);
 }
 
-function exportCommand(volume: Command, name: string, summary: string): Command {
+function exportCommand(volume: Command, name: string, summary: string) {
   return volumeCommand(volume, name, summary)
     .argument("<volume>", "NAME@SNAPSHOT, or the NAME of an unattached volume", parseSpec)
     .argument("<file>", "output file; - for standard output")

@@ -1,5 +1,5 @@
 /** `kelp volume`: creates, changes and removes volumes and their snapshots. */
-import type { Command } from "commander";
+import type { Command } from "@commander-js/extra-typings";
 import { summarizeVolume } from "../../../admin/view/volumes.ts";
 import {
   checkComplete,
@@ -9,11 +9,10 @@ import {
   parseSpec,
   requireSnapshot,
   type VolumeRecord,
-  type VolumeSpec,
 } from "../../../block/volume/record.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
-import { parseBinarySize } from "../../args/parsers.ts";
+import { parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type ConfirmFlags, requireConfirmation } from "../../args/subcommand.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
@@ -56,15 +55,15 @@ export function registerVolume(program: Command): void {
 function registerVolumes(volume: Command): void {
   addLayoutOptions(volumeCommand(volume, "create", "create an empty volume"))
     .argument("<name>", "volume name: letters, digits, -, _ and .", parseVolumeName)
-    .requiredOption("--size <size>", SIZE_HELP, parseBinarySize)
+    .requiredOption("--size <size>", SIZE_HELP, parseSize)
     .action(create);
   addConfirmOption(volumeCommand(volume, "resize", "grow or shrink a volume"))
     .argument("<volume>", "volume name", parseVolumeName)
-    .requiredOption("--size <size>", `new ${SIZE_HELP}`, parseBinarySize)
+    .requiredOption("--size <size>", `new ${SIZE_HELP}`, parseSize)
     .action(resize);
   addConfirmOption(volumeCommand(volume, "rm", "remove a snapshot, or a volume with its snapshots"))
     .argument("<volume>", "NAME or NAME@SNAPSHOT", parseSpec)
-    .action(({ name, snapshot }: VolumeSpec, flags: DestructiveFlags) =>
+    .action(({ name, snapshot }, flags) =>
       snapshot === undefined ? remove(name, flags) : removeSnapshot({ name, snapshot }, flags),
     );
 }
@@ -92,15 +91,13 @@ function registerGrants(volume: Command): void {
     .argument("<volume>", "volume name", parseVolumeName)
     .argument("<client>", clientHelp)
     .option("--read-only", "allow reads only")
-    .action((name: string, client: string, flags: MapFlags & { readonly readOnly?: true }) =>
+    .action((name, client, flags) =>
       setGrant(name, client, flags.readOnly ? "read" : "write", flags),
     );
   volumeCommand(volume, "revoke", "withdraw an NBD client's access to a volume")
     .argument("<volume>", "volume name", parseVolumeName)
     .argument("<client>", clientHelp)
-    .action((name: string, client: string, flags: MapFlags) =>
-      setGrant(name, client, undefined, flags),
-    );
+    .action((name, client, flags) => setGrant(name, client, undefined, flags));
 }
 
 async function create(name: string, flags: LayoutFlags & { readonly size: number }): Promise<void> {

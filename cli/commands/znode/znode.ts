@@ -1,7 +1,7 @@
 /** `kelp znode`: a zkCli-style client for Kelp's monitors or any ZooKeeper. */
 
 import { readFileSync } from "node:fs";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { plural } from "../../../cluster/base/plural.ts";
@@ -20,7 +20,7 @@ import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { withFile } from "../../args/map-file.ts";
 import { parseSize } from "../../args/parsers.ts";
-import { subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
 import { addServerOptions, type ConnectionFlags, withClient } from "../../connect/zookeeper.ts";
 import { formatJsonLine, pageOut, writeOut } from "../../output/output.ts";
 import { formatBytesForTerminal } from "../../output/printable.ts";
@@ -110,11 +110,11 @@ function addPathCommand(
   name: string,
   summary: string,
   parse: (path: string) => string = parsePath,
-): Command {
+) {
   return addCommand(znode, name, summary).argument("<path>", "znode path, e.g. /kelp/map", parse);
 }
 
-function addCommand(znode: Command, name: string, summary: string): Command {
+function addCommand(znode: Command, name: string, summary: string) {
   return addServerOptions(subcommand(znode, name, summary))
     .option("--auth <scheme:credentials...>", "authenticate, e.g. digest:user:password")
     .option("--json", "print one JSON value per line");
@@ -125,11 +125,11 @@ function registerReading(znode: Command): void {
     .option("-l, --long", "include size, child count and modification time")
     .option("--after <name>", "list only names that sort after this one")
     .option("--limit <n>", "maximum number of names", parseUnsigned)
-    .action((path: string, flags: ListFlags) =>
+    .action((path, flags) =>
       withClient(flags, (client) => pageOut(formatListing(client, path, flags))),
     );
   addPathCommand(znode, "get", "print a znode's data (binary as a hex dump on a terminal)").action(
-    (path: string, flags: Flags) =>
+    (path, flags) =>
       withClient(flags, async (client) => {
         const { data, stat } = await client.getData(path);
         if (flags.json) {
@@ -140,7 +140,7 @@ function registerReading(znode: Command): void {
         else process.stdout.write(data);
       }),
   );
-  addPathCommand(znode, "stat", "print a znode's stat").action((path: string, flags: Flags) =>
+  addPathCommand(znode, "info", "print a znode's stat").action((path, flags) =>
     withClient(flags, async (client) => {
       const stat = await client.exists(path);
       if (stat === undefined) throw new ZooKeeperError("NONODE", { operation: "stat", path });
@@ -150,7 +150,7 @@ function registerReading(znode: Command): void {
   );
   addPathCommand(znode, "tree", "show a znode and its descendants as a tree")
     .option("--depth <n>", "maximum depth", parseUnsigned)
-    .action((path: string, flags: Flags & { depth?: number }) =>
+    .action((path, flags) =>
       withClient(flags, async (client) => {
         const { depth } = flags;
         if (!flags.json) await pageOut(drawTree({ client, path, depth }));
@@ -238,23 +238,21 @@ function registerWriting(znode: Command): void {
     .argument("[data]", "new data; - for standard input")
     .option("-f, --file <file>", "read the data from a file")
     .option("--if-version <n>", "fail unless the znode has this version", parseInteger)
-    .action(
-      async (path: string, text: string | undefined, flags: DataFlags & { ifVersion?: number }) => {
-        const data = readData(text, flags.file);
-        if (data === undefined) {
-          throw new OperationError(
-            "INVALID",
-            "no data given; pass it as an argument, with --file, or - for standard input",
-          );
-        }
-        await withClient(flags, async (client) => {
-          const stat = await client.setData(path, data, flags.ifVersion ?? ANY_VERSION);
-          print(
-            flags.json ? formatJsonLine({ path, ...statJson(stat) }) : `version ${stat.version}\n`,
-          );
-        });
-      },
-    );
+    .action(async (path, text, flags) => {
+      const data = readData(text, flags.file);
+      if (data === undefined) {
+        throw new OperationError(
+          "INVALID",
+          "no data given; pass it as an argument, with --file, or - for standard input",
+        );
+      }
+      await withClient(flags, async (client) => {
+        const stat = await client.setData(path, data, flags.ifVersion ?? ANY_VERSION);
+        print(
+          flags.json ? formatJsonLine({ path, ...statJson(stat) }) : `version ${stat.version}\n`,
+        );
+      });
+    });
   addPathCommand(znode, "create", "create a znode and print its path", parseNewPath)
     .argument("[data]", "initial data; - for standard input")
     .option("-f, --file <file>", "read the data from a file")
@@ -311,17 +309,17 @@ function createModeOf({ sequential, container, ttl }: CreateFlags): CreateMode {
 }
 
 function registerDeleting(znode: Command): void {
-  addPathCommand(znode, "delete", "delete a znode that has no children")
+  addPathCommand(znode, "rm", "delete a znode that has no children")
     .option("--if-version <n>", "fail unless the znode has this version", parseInteger)
-    .action((path: string, flags: Flags & { ifVersion?: number }) =>
+    .action((path, flags) =>
       withClient(flags, async (client) => {
         await client.delete(path, flags.ifVersion ?? ANY_VERSION);
         if (flags.json) print(formatJsonLine({ deleted: 1 }));
       }),
     );
-  addPathCommand(znode, "deleteall", "delete a znode and all its descendants")
+  addConfirmOption(addPathCommand(znode, "deleteall", "delete a znode and all its descendants"))
     .option("--dry-run", "print the paths without deleting them")
-    .action(async (path: string, flags: Flags & { dryRun?: true }) => {
+    .action(async (path, flags) => {
       if (path === ROOT_PATH || path === "/zookeeper") {
         throw new OperationError("INVALID", `${path} cannot be deleted; specify a path below it`);
       }
@@ -334,6 +332,7 @@ function registerDeleting(znode: Command): void {
           await writeOut(process.stdout, lines);
           return;
         }
+        requireConfirmation(flags, `this deletes ${path} and all its descendants`);
         const deleted = await deleteAll(client, path);
         const text = `deleted ${plural(deleted, "node")}\n`;
         print(flags.json ? formatJsonLine({ deleted }) : text);
@@ -345,16 +344,15 @@ function registerAcl(znode: Command): void {
   addPathCommand(znode, "acl", "show or set a znode's ACL")
     .option("--set <list>", "new ACL, e.g. world:anyone:r,auth::cdrwa", parseAcl)
     .option("--if-version <n>", "fail unless the ACL has this version", parseInteger)
-    .action(
-      (path: string, flags: Flags & { set?: ReturnType<typeof parseAcl>; ifVersion?: number }) =>
-        withClient(flags, async (client) => {
-          if (flags.set !== undefined) {
-            await client.setAcl(path, flags.set, flags.ifVersion ?? ANY_VERSION);
-          }
-          const { acl, stat } = await client.getAcl(path);
-          const json = formatJsonLine({ path, acl: acl.map(formatAcl), aversion: stat.aversion });
-          print(flags.json ? json : acl.map((entry) => `${formatAcl(entry)}\n`).join(""));
-        }),
+    .action((path, flags) =>
+      withClient(flags, async (client) => {
+        if (flags.set !== undefined) {
+          await client.setAcl(path, flags.set, flags.ifVersion ?? ANY_VERSION);
+        }
+        const { acl, stat } = await client.getAcl(path);
+        const json = formatJsonLine({ path, acl: acl.map(formatAcl), aversion: stat.aversion });
+        print(flags.json ? json : acl.map((entry) => `${formatAcl(entry)}\n`).join(""));
+      }),
     );
 }
 

@@ -2,6 +2,7 @@
 import { useState } from "preact/hooks";
 import type { VolumeEntry } from "../../../admin/view/volume-schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
+import { parseSize } from "../../../cluster/base/units.ts";
 import { path, request } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { refreshListings } from "../../client/use-listing.ts";
@@ -9,7 +10,7 @@ import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { change, useConfirmation, useNameField } from "../../ui/forms.tsx";
 import { Notice } from "../../ui/layout.tsx";
 import { FormDialog, showToast } from "../../ui/overlays.tsx";
-import { formatExactSize, parseSize } from "../../ui/size.ts";
+import { formatExactSize } from "../../ui/quota.tsx";
 
 export interface VolumeDialogProps {
   readonly volume: VolumeEntry;
@@ -29,7 +30,8 @@ const snapshotPath = (volume: VolumeEntry, snapshot: string) =>
 /** `size` is rounded up to whole sectors. It is undefined while the field is invalid. */
 function useSizeField(initial: string) {
   const input = useInput(initial);
-  const bytes = Math.ceil(parseSize(input.value.trim()) / SECTOR_SIZE) * SECTOR_SIZE;
+  const bytes =
+    Math.ceil((parseSize(input.value.trim()) ?? Number.NaN) / SECTOR_SIZE) * SECTOR_SIZE;
   const isValid = Number.isSafeInteger(bytes) && bytes > 0;
   const problem = <strong class="bad">Enter a size such as 10 GiB.</strong>;
   const field = (

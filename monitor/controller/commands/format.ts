@@ -1,12 +1,9 @@
 /** Helpers for the messages that commands return. */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
-import { type Rejection, rejected } from "../edit/edit.ts";
+import type { Rejection } from "../edit/edit.ts";
 
 const MAX_LISTED = 10;
-
-/** The flag that confirms an irreversible command. */
-const CONFIRMATION = "--yes-i-really-mean-it";
 
 /** Joins names, truncating long lists: "a, b and 3 more". */
 export function formatList(names: readonly string[]): string {
@@ -29,10 +26,6 @@ export function isOrAre(count: number): string {
 
 export function suggestCheck(pg: PgId): string {
   return `run "kelp check --pg ${formatPgId(pg)}" to list the affected data`;
-}
-
-export function rejectUnconfirmed(warning: string): Rejection {
-  return rejected("UNCONFIRMED", `${warning}; add ${CONFIRMATION} to proceed`);
 }
 
 export function isRejection(value: object): value is Rejection {

@@ -25,7 +25,7 @@ import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import { findFreeOsdId } from "../edit/osd-edits.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { editCrush } from "./crush-tree.ts";
-import { formatList, isRejection, rejectUnconfirmed, suggestCheck } from "./format.ts";
+import { formatList, isRejection, suggestCheck } from "./format.ts";
 import { findOsd, type OsdState, withOsdStates } from "./lookup.ts";
 import { findDestroyRisk, listPgsAtStake } from "./osd-safety.ts";
 
@@ -155,7 +155,10 @@ function giveUpData(
       ? findDestroyRisk(pending, [osd], stats)
       : `PG ${formatList(pgs.map(formatPgId))} may lose data; ${suggestCheck(pgs[0])}`;
   const safety = risk === undefined ? "no data depends on it" : `this is not safe: ${risk}`;
-  return rejectUnconfirmed(`osd.${osd} would be ${action}, which cannot be undone; ${safety}`);
+  return rejected(
+    "UNCONFIRMED",
+    `osd.${osd} would be ${action}, which cannot be undone; ${safety}`,
+  );
 }
 
 function resultWithOsd(map: OsdMap, description: string, osd: OsdId): CommandResult {

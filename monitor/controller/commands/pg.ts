@@ -18,14 +18,7 @@ import { satisfiesRule } from "../../../cluster/map/rule-constraints.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
-import {
-  formatChoices,
-  formatList,
-  isRejection,
-  osdNames,
-  rejectUnconfirmed,
-  suggestCheck,
-} from "./format.ts";
+import { formatChoices, formatList, isRejection, osdNames, suggestCheck } from "./format.ts";
 import { findOsd } from "./lookup.ts";
 
 export function upmapSet(pending: OsdMap, { pg, osds }: CommandOf<"upmapSet">): CommandResult {
@@ -186,11 +179,12 @@ export function pgRecreate(
   for (const { pg: other, state, acting } of stats.reports()) {
     const isReported = other.pool === pg.pool && other.seed === pg.seed && state !== 0;
     if (!isReported || isInState(state, "stale")) continue;
-    const hint = `run "kelp pg query ${formatPgId(pg)}" to see what blocks it`;
+    const hint = `run "kelp pg info ${formatPgId(pg)}" to see what blocks it`;
     return rejected("IN_USE", `${name} still exists on osd.${acting[0]}; ${hint}`);
   }
   if (!confirm) {
-    return rejectUnconfirmed(
+    return rejected(
+      "UNCONFIRMED",
       `${name} would be recreated empty, and any data on down OSDs would be lost; ${suggestCheck(pg)}`,
     );
   }

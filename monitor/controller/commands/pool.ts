@@ -23,7 +23,7 @@ import { type CrushMap, RULE_TYPE } from "../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
-import { formatChoices, isRejection, rejectUnconfirmed } from "./format.ts";
+import { formatChoices, isRejection } from "./format.ts";
 import { rejectUnknownRule } from "./lookup.ts";
 import { CATALOG_SERVICES } from "./pool-hazards.ts";
 
@@ -169,7 +169,7 @@ function checkSize(size: number, confirm: boolean): Rejection | undefined {
     return rejected("INVALID", `pool size must be between 1 and ${MAX_POOL_SIZE}, got ${size}`);
   }
   if (size > 1 || confirm) return undefined;
-  return rejectUnconfirmed("with size 1, any disk failure loses data");
+  return rejected("UNCONFIRMED", "with size 1, any disk failure loses data");
 }
 
 /**
@@ -324,7 +324,8 @@ function checkApplicationChange(
   confirm: boolean,
 ): Rejection | undefined {
   if (current === "" || application === current || confirm) return undefined;
-  return rejectUnconfirmed(
+  return rejected(
+    "UNCONFIRMED",
     `pool "${name}" is used by application "${current}", which may stop working`,
   );
 }
@@ -358,7 +359,8 @@ export function poolDelete(
       `to delete pool "${name}", give its name twice; the second is ${found}`,
     );
   }
-  if (!confirm) return rejectUnconfirmed(`all data in pool "${name}" would be permanently lost`);
+  if (!confirm)
+    return rejected("UNCONFIRMED", `all data in pool "${name}" would be permanently lost`);
   return edit(withoutPool(pending, pool.id), `deleted pool "${name}"`);
 }
 

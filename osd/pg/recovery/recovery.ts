@@ -144,7 +144,7 @@ export class Recovery {
     if (version === undefined) {
       if (local.missing.has(object.object)) return false;
       host.log.error(
-        `PG ${local.name}: the replicas of ${object.object} disagree, and none has a majority; run kelp pg query ${local.name}`,
+        `PG ${local.name}: the replicas of ${object.object} disagree, and none has a majority; run kelp pg info ${local.name}`,
       );
       await writer.write([local.markUndecided(object, votes.get(host.self))]);
       return false;

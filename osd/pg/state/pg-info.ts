@@ -80,7 +80,7 @@ export const pgInfo = record({
   pastIntervals: list(pastInterval, { max: MAX_PAST_INTERVALS }),
   /** Totals of the PG at `lastUpdate`, including objects that this OSD is missing. */
   counts: pgCounts,
-  /** Times of the last scrubs by the primary's wall clock; 0 for never. Shown by `pg query`. */
+  /** Times of the last scrubs by the primary's wall clock; 0 for never. Shown by `pg info`. */
   lastScrub: record({ shallowMs: u53, deepMs: u53 }),
   /**
    * The pg_num that defines the PG's range on this OSD, even after the pool is deleted. It is 0 in

@@ -15,7 +15,7 @@ import { runInProcess } from "../../cli/kelp-command.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
 
-const YES = "--yes-i-really-mean-it";
+const YES = "--yes";
 const POLL = { timeout: 90_000, interval: 250 };
 const TIMEOUT_MS = 240_000;
 const MIB = 1 << 20;
@@ -254,7 +254,7 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
 test("after losing a PG of each pool, check names what clients cannot read", {
   timeout: TIMEOUT_MS,
 }, async () => {
-  for (const pg of doomed) await kelp(`upmap pg-upmap ${pg} 1`);
+  for (const pg of doomed) await kelp(`upmap set ${pg} 1`);
   await waitForPlacement(doomed);
   const dependents: Finding[] = [];
   for (const pg of doomed) dependents.push(...(await json(`check --pg ${pg}`)).findings);
@@ -317,7 +317,7 @@ test("lost catalogs and master keys are restored", { timeout: TIMEOUT_MS }, asyn
 });
 
 test("health is OK once the damaged data is deleted", { timeout: TIMEOUT_MS }, async () => {
-  for (const name of ["sharded", "striped"]) await kelp(`s3 rb s3://${name} --force`);
+  for (const name of ["sharded", "striped"]) await kelp(`s3 rb s3://${name} --force --yes`);
   for (const name of ["v", "w"]) await kelp(`volume rm ${name} ${YES}`);
   for (const name of ["a", "b"]) await kelp(`fs rm ${name} ${YES}`);
   for (const pool of ["volumes", "filesystems"])

@@ -12,7 +12,7 @@ const kelp = KelpCluster.use(beforeEach, { osds: 3 });
 
 test("a pool that was shrunk to remove the second host grows to three replicas", async () => {
   const { client } = kelp;
-  await kelp.out("pool", "create", "objects", "8", "--size", "1", "--yes-i-really-mean-it");
+  await kelp.out("pool", "create", "objects", "8", "--size", "1", "--yes");
   const pool = assertDefined([...kelp.map.pools.keys()][0], "the pool");
   for (const path of [GATEWAY_POOLS_PATH, HOSTS_PATH]) await ensurePath(client, path);
   await client.setData(GATEWAY_POOLS_PATH, encode(poolsRecord, { index: pool, data: pool }));

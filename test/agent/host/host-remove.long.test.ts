@@ -19,7 +19,7 @@ test("refuses an unknown host, and one whose OSDs run without an agent", async (
 });
 
 test("refuses a dead host that has the only copy of some data", async () => {
-  await kelp.out("pool", "create", "images", "32", "--size", "1", "--yes-i-really-mean-it");
+  await kelp.out("pool", "create", "images", "32", "--size", "1", "--yes");
   await kelp.reportStats();
   await kelp.out("osd", "down", "3");
   await expectRefusal("h3", /h3 may have its only copy/);

@@ -113,7 +113,7 @@ async function formCluster(guide: Guide): Promise<S3Load> {
     await guide.waitForHealth();
   });
   expect(await guide.follow("Use the cluster")).toContain("3 of 3 in quorum");
-  expect(await guide.host(1).run("kelp pool get gateway.data size")).toMatch(/\b3\b/);
+  expect(await guide.host(1).run("kelp pool info gateway.data size")).toMatch(/\b3\b/);
   await guide.expectRefusal(1, "kelp host rm host3", /too few hosts/);
   const load = new S3Load({
     endpoints: [1, 2, 3, 4].map((number) => `https://${guide.net.host(number).address}:9000`),

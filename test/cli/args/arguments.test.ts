@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "@commander-js/extra-typings";
 import { beforeAll, describe, expect, test } from "vitest";
 import { buildMap } from "../../../bench/placement/topology.ts";
 import { formatUnknownName, suggestNames } from "../../../cli/args/did-you-mean.ts";
@@ -54,7 +54,7 @@ describe("argument parsers", () => {
     [parseCount, "1.5"],
     [parseCount, "4294967296"],
     [parsePositive, "0"],
-    [parseSize, "10GB"],
+    [parseSize, "10XB"],
     [parseBoolean, "maybe"],
   ])("%o rejects %s", (parse, text) => expect(() => parse(text)).toThrow(InvalidArgumentError));
 

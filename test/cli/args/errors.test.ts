@@ -1,4 +1,4 @@
-import { CommanderError, InvalidArgumentError } from "commander";
+import { CommanderError, InvalidArgumentError } from "@commander-js/extra-typings";
 import { describe, expect, test } from "vitest";
 import { describeFailure, EXIT_CODE } from "../../../cli/args/errors.ts";
 import { assert } from "../../../cluster/base/assert.ts";

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { Argument, Command, Option } from "commander";
+import { Argument, Command, Option } from "@commander-js/extra-typings";
 import { beforeAll, describe, expect, test } from "vitest";
 import {
   type CommandNode,
@@ -70,7 +70,7 @@ describe.each(["bash", "zsh", "fish"] as const)("kelp completion %s", (shell) =>
       ["kelp osd tr", ["tree"]],
       ["kelp osd tree d", ["destroyed", "down"]],
       ["kelp pg ls --stuck un", ["unclean", "undersized"]],
-      ["kelp pool delete ", ["images", "rbd"]],
+      ["kelp pool rm ", ["images", "rbd"]],
       ["kelp crush rule create-r", ["create-replicated"]],
       ["kelp flag set noou", ["noout"]],
       ["kelp osd out --js", ["--json"]],

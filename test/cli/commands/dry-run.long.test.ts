@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import type { Command } from "commander";
+import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { beforeAll, expect, test, vi } from "vitest";
 import { newLayout } from "../../../agent/layout/layout.ts";
 import { createProgram } from "../../../cli/program.ts";
@@ -17,13 +17,13 @@ const GROUPS = ["osd", "pool", "crush", "upmap", "flag", "blocklist", "pg", "und
 /** The commands in GROUPS that leave the map alone, or that run a daemon which changes it. */
 const WITHOUT_DRY_RUN = {
   osd: "run mkfs fsck extract corrupt start tree ls info df ok-to-stop safe-to-destroy",
-  pool: "ls df get",
+  pool: "ls df info",
   crush: "ls get-map export compile decompile test tree diff serve-vectors",
-  "crush rule": "ls dump",
+  "crush rule": "ls info",
   upmap: "ls",
   flag: "ls",
   blocklist: "ls",
-  pg: "map ls dump query inconsistent scrub deep-scrub repair give-up-unfound",
+  pg: "map ls dump info inconsistent scrub deep-scrub repair give-up-unfound",
 };
 
 /** Valid arguments for every command that changes the map. osd.4 is down, out and empty. */
@@ -44,7 +44,7 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "osd lost": "4",
   "osd set-ratios": "--full 0.99",
   "pool create": "other 8 --size 1",
-  "pool delete": "images images",
+  "pool rm": "images",
   "pool rename": "images other",
   "pool set": "images size 2",
   "pool set-quota": "images --objects 5",
@@ -57,7 +57,7 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "crush move": "osd.0 h1",
   "crush link": "osd.4 h1",
   "crush unlink": "osd.0 h0",
-  "crush remove": "osd.0",
+  "crush rm": "osd.0",
   "crush reweight": "h0 0",
   "crush set-device-class": "hdd 0",
   "crush rm-device-class": "0",
@@ -66,9 +66,11 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "crush rule rm": "spare",
   "crush tunables": "optimal",
   "crush set-map": "MAP_FILE",
-  "upmap pg-upmap": "1.0 0 1 2",
-  "upmap pg-upmap-items": "1.1 1:0",
+  "upmap set": "1.0 0 1 2",
+  "upmap set-items": "1.1 1:0",
   "upmap rm": "1.1",
+  "upmap rm-pg-upmap": "1.1",
+  "upmap rm-pg-upmap-items": "1.1",
   "flag set": "noout",
   "flag unset": "noscrub",
   "blocklist add": "client.1",
@@ -104,7 +106,10 @@ beforeAll(async () => {
   await vi.waitFor(() => kelp.out("osd", "start", "0"), { timeout: 20_000 });
 });
 
-function listLeaves(command: Command, path: string): (readonly [string, Command])[] {
+function listLeaves(
+  command: CommandUnknownOpts,
+  path: string,
+): (readonly [string, CommandUnknownOpts])[] {
   if (command.commands.length === 0) return [[path, command]];
   return command.commands.flatMap((child) => listLeaves(child, `${path} ${child.name()}`));
 }
@@ -152,7 +157,7 @@ test("a dry run shows the movement and the PGs that would block", async () => {
 
 test("a dry run reports a missing confirmation, but fails without a required --force", async () => {
   const { confirmation } = await kelp.json("osd", "purge", "4", "--dry-run");
-  expect(confirmation).toMatch(/cannot be undone.*--yes-i-really-mean-it/);
+  expect(confirmation).toMatch(/cannot be undone/);
   const unsafe = ["crush", "reweight", "default", "0"];
   expect(await kelp.run(...unsafe, "--dry-run")).toEqual(await kelp.run(...unsafe));
   // PG 1.1 keeps its OSDs because of its upmap.

@@ -41,7 +41,7 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
 
   test("a storage class stores stripes in its pool, whose deletion does not block collection", async () => {
     const { kelp } = cluster;
-    await kelp("pool", "create", "archive", "8", "--size", "1", "--yes-i-really-mean-it");
+    await kelp("pool", "create", "archive", "8", "--size", "1", "--yes");
     await expect(kelp("gateway", "class", "set", "archive", "archive")).rejects.toThrow("capitals");
     await expect(kelp("gateway", "class", "set", "ARCHIVE", "gateway.index")).rejects.toThrow(
       "bucket index",
@@ -61,7 +61,7 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
     expect(JSON.parse(await kelp("object", "ls", "archive", "--json"))).toHaveLength(5);
     await kelp("gateway", "class", "rm", "ARCHIVE");
     await kelp("config", "set", "controller", "pool-delete-allowed", "true");
-    await kelp("pool", "delete", "archive", "archive", "--yes-i-really-mean-it", "--force");
+    await kelp("pool", "delete", "archive", "archive", "--yes", "--force");
     expect(JSON.parse(await kelp("gateway", "gc", "--now", "--json"))).toMatchObject({
       pendingBytes: 0,
     });

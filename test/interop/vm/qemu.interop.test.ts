@@ -247,7 +247,7 @@ except nbd.Error:
     const id = assertDefined((await describeVolume()).id, "the volume's ID");
     const listObjects = () => cluster.kelp("object", "ls", "volumes", "--json");
     expect(await listObjects()).toContain(id);
-    await cluster.kelp("volume", "rm", "full", "--yes-i-really-mean-it");
+    await cluster.kelp("volume", "rm", "full", "--yes");
     expect(await listObjects()).not.toContain(id);
   });
 });

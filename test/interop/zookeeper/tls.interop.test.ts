@@ -212,7 +212,7 @@ interopTool(APACHE_TOOL)("secureClientPort", () => {
     await kelp("config", "set", "controller", "pool-default-size", "1");
     await startDaemon("monitor", "controller", "--name", "a");
     await startDaemon("osd", "osd", "run", "--dir", path("osd"), "--host", "h");
-    await kelp("pool", "create", "data", "--size", "1", "--yes-i-really-mean-it");
+    await kelp("pool", "create", "data", "--size", "1", "--yes");
     const line = await startDaemon("gateway", "gateway", "run", "--listen", "127.0.0.1:0");
     const { accessKey, secretKey } = JSON.parse(await kelp("user", "create", "alice", "--json"));
     vi.stubEnv("AWS_ACCESS_KEY_ID", accessKey);
@@ -240,7 +240,7 @@ interopTool(APACHE_TOOL)("secureClientPort", () => {
       attempts.push(...changes.map(outcomeOf));
     }
     expect(new Set(await Promise.all(attempts))).toEqual(new Set(["NOAUTH"]));
-    const remove = ["pool", "delete", "data", "data", "--yes-i-really-mean-it"];
+    const remove = ["pool", "delete", "data", "data", "--yes"];
     const { err } = await runInProcess([...remove, "--key-file", path("osd.key")]);
     expect(err).toMatch(/osd credential "osd"/);
     expect(await kelp("pool", "ls")).toMatch(/(?:^|\s)data\s/);

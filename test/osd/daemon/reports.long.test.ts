@@ -15,7 +15,7 @@ test("a change of a PG's state is reported without waiting for the periodic repo
   await expect
     .poll(async () => (await kelp.json("osd", "df")).rows[0].isHeard, patience)
     .toBe(true);
-  await kelp.out("pool", "create", "data", "4", "--size", "1", "--yes-i-really-mean-it");
+  await kelp.out("pool", "create", "data", "4", "--size", "1", "--yes");
   await expect
     .poll(async () => (await kelp.json("status")).pgStates, patience)
     .toEqual([{ state: pgState("active", "clean"), count: 4 }]);

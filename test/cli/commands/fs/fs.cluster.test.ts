@@ -84,7 +84,7 @@ test("check reports lost data, and rm still removes the file system", async () =
     out: expect.stringContaining("/notes"),
   });
   expect(await kelp("fs rm home")).toMatchObject({ exitCode: 3 });
-  expect(await json("fs rm home --yes-i-really-mean-it")).toEqual({ name: "home", removed: true });
+  expect(await json("fs rm home --yes")).toEqual({ name: "home", removed: true });
   expect(await listObjects()).not.toContain(id);
 });
 
@@ -101,7 +101,7 @@ test("a file system that has lost its journal is listed as failed", async () => 
   expect((await kelp("fs check lost --json")).out).toContain("the journal is missing");
   const readHealth = async () => (await kelp("health --json")).out;
   await expect.poll(readHealth).toContain("FS_FAILED");
-  expect(await json("fs rm lost --yes-i-really-mean-it")).toMatchObject({ removed: true });
+  expect(await json("fs rm lost --yes")).toMatchObject({ removed: true });
   await expect.poll(readHealth).not.toContain("FS_FAILED");
 });
 

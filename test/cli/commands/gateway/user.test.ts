@@ -89,15 +89,15 @@ describe("kelp user", () => {
     await cluster.out("user", "create", "alice");
     const result = await cluster.run("user", "rm", "alice");
     expect(result).toMatchObject({ out: "", exitCode: 3 });
-    expect(result.err).toContain("--yes-i-really-mean-it");
+    expect(result.err).toContain("--yes");
     expect(await cluster.json("user", "ls")).toEqual(["alice"]);
-    await cluster.out("user", "rm", "alice", "--yes-i-really-mean-it");
+    await cluster.out("user", "rm", "alice", "--yes");
     expect(await cluster.json("user", "ls")).toEqual([]);
   });
 
   test("re-creating a removed user needs --reuse-id", async () => {
     await cluster.out("user", "create", "alice");
-    await cluster.out("user", "rm", "alice", "--yes-i-really-mean-it");
+    await cluster.out("user", "rm", "alice", "--yes");
     expect(await cluster.run("user", "create", "alice")).toMatchObject({ exitCode: 3 });
     await cluster.out("user", "create", "alice", "--reuse-id");
   });

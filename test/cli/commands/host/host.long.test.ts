@@ -87,7 +87,7 @@ describe("maintenance", () => {
     for (const osd of [1, 2, 3]) {
       await kelp.out("osd", "down", `${osd}`);
       await kelp.reportStats();
-      await kelp.out("osd", "purge", `${osd}`, "--yes-i-really-mean-it");
+      await kelp.out("osd", "purge", `${osd}`, "--yes");
     }
     expect((await run("maintenance enter h0")).err).toMatch(/0 of 1\s+monitor\s+would\s+remain/);
   });

@@ -57,10 +57,10 @@ describe("kelp upmap", () => {
     const targetOsds = [other, ...before.slice(1)].map(String);
     await cluster.out("upmap", "pg-upmap", "1.0", ...targetOsds);
     expect(await cluster.json("upmap", "ls")).toEqual({
-      rows: [{ pg: "1.0", osds: targetOsds.map(Number) }],
+      mappings: [{ pg: "1.0", osds: targetOsds.map(Number) }],
       items: [],
     });
-    await cluster.out("upmap", "rm", "1.0", "--row");
+    await cluster.out("upmap", "rm", "1.0");
     expect(upSetOf()).toEqual(before);
     const wrong = await cluster.run("upmap", "pg-upmap-items", "1.0", "3");
     expect(wrong).toMatchObject({ exitCode: 2, err: expect.stringContaining("as 3:7") });

@@ -53,7 +53,7 @@ test("explains what to do if no agent is running", async () => {
 test("add and its dry run both choose a host that has no OSDs", async () => {
   await startAgent();
   await kelp.out("osd", "down", "2");
-  await kelp.out("osd", "purge", "2", "--yes-i-really-mean-it");
+  await kelp.out("osd", "purge", "2", "--yes");
   await kelp.reportStats();
   await expect.poll(async () => (await kelp.run("osd", "start", "0")).exitCode).toBe(0);
   expect((await kelp.json("osd", "add", "--dry-run")).text).toMatch(/^osd\.2 booted on h2 /);

@@ -47,7 +47,7 @@ describe("kelp osd mkfs and fsck", () => {
       err: expect.stringContaining("osd.7 belongs to another store; destroy it first"),
     });
     expect(await readdir(at("c"))).toEqual([]);
-    await cluster.out("osd", "destroy", "7", "--yes-i-really-mean-it");
+    await cluster.out("osd", "destroy", "7", "--yes");
     expect((await mkfs("c", "--osd", "7")).out).toContain("osd.7 created");
     expect(await mkfs("c", "--osd", "8")).toMatchObject({
       exitCode: 3,

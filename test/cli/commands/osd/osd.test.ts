@@ -71,18 +71,14 @@ describe("kelp osd", () => {
     expect(await cluster.out("osd", "new", "cafe", "--id", "5")).toContain("added osd.5");
     const result = await cluster.run("osd", "purge", "5");
     expect(result).toMatchObject({ exitCode: 3, out: "" });
-    expect(result.err).toContain("add --yes-i-really-mean-it to proceed");
-    expect(await cluster.out("osd", "destroy", "3", "--yes-i-really-mean-it")).toContain(
-      "destroyed osd.3",
-    );
-    expect(await cluster.out("osd", "purge", "5", "--yes-i-really-mean-it")).toContain(
-      "purged osd.5",
-    );
+    expect(result.err).toContain("Add --yes to proceed");
+    expect(await cluster.out("osd", "destroy", "3", "--yes")).toContain("destroyed osd.3");
+    expect(await cluster.out("osd", "purge", "5", "--yes")).toContain("purged osd.5");
     expect((await cluster.run("osd", "lost", "3")).err).toContain("has never been up");
     expect((await cluster.run("osd", "destroy", "0")).err).toContain(
       "is up and cannot be destroyed",
     );
-    await cluster.out("osd", "purge", "3", "--yes-i-really-mean-it");
+    await cluster.out("osd", "purge", "3", "--yes");
   });
 
   test("set-ratios shows and sets the full ratios", async () => {

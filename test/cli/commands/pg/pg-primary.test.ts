@@ -44,9 +44,7 @@ test("deep-scrub triggers a scrub", async () => {
 test("give-up-unfound requires confirmation", async () => {
   const rejected = await fixture.cluster.run("pg", "give-up-unfound", "1.0");
   expect(rejected).toMatchObject({ exitCode: 3, out: "" });
-  expect(rejected.err).toContain("--yes-i-really-mean-it");
-  const done = await fixture.cluster.out(
-    ...["pg", "give-up-unfound", "1.0", "--yes-i-really-mean-it"],
-  );
+  expect(rejected.err).toContain("--yes");
+  const done = await fixture.cluster.out(...["pg", "give-up-unfound", "1.0", "--yes"]);
   expect(done).toContain("0 objects reverted to an older version");
 });

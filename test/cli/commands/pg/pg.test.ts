@@ -5,7 +5,7 @@ import { unwrap } from "../../kelp-command.ts";
 const cluster = KelpCluster.use(beforeAll, { osds: 3 });
 beforeAll(async () => {
   await cluster.out("pool", "create", "rbd", "32");
-  await cluster.out("pool", "create", "big", "128", "--size", "1", "--yes-i-really-mean-it");
+  await cluster.out("pool", "create", "big", "128", "--size", "1", "--yes");
   await cluster.reportStats();
 }, 30_000);
 

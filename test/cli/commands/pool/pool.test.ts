@@ -41,9 +41,11 @@ describe("kelp pool", () => {
     const typo = await cluster.run("pool", "delete", "image", "image", "--yes-i-really-mean-it");
     expect(typo).toMatchObject({ exitCode: 3, out: "" });
     expect(typo.err).toContain("Did you mean images?");
-    expect((await cluster.run("pool", "delete", "images")).err).toContain("give its name twice");
-    const result = await cluster.run("pool", "delete", "images", "images");
-    expect(result.err).toContain("add --yes-i-really-mean-it to proceed");
+    expect((await cluster.run("pool", "delete", "images", "other")).err).toContain(
+      "give its name twice",
+    );
+    const result = await cluster.run("pool", "rm", "images");
+    expect(result.err).toContain("Add --yes to proceed");
     await cluster.out("pool", "delete", "images", "images", "--yes-i-really-mean-it", "--force");
     expect(await cluster.json("pool", "ls")).toEqual([]);
   });

@@ -202,7 +202,7 @@ describe("hostile keys", () => {
 
   test("are deleted exactly", async () => {
     await putKeys("\x01/a", "\ufffd/a", "\x01/<&>\r\n", "\x01/..");
-    expect(await json("rm", "-r", "s3://bucket/\x01")).toEqual({ deleted: 3 });
+    expect(await json("rm", "-ry", "s3://bucket/\x01")).toEqual({ deleted: 3 });
     expect(await listKeys()).toEqual(["\ufffd/a"]);
   });
 });
@@ -327,7 +327,7 @@ describe("listing and deleting", () => {
   test("du and rm -r treat a name as a directory, not as a prefix", async () => {
     await putKeys(...MANY, "many-more");
     expect(await json("du", "s3://bucket/many")).toMatchObject([{ objects: 1_100, bytes: 9_900 }]);
-    expect(await json("rm", "-r", "s3://bucket/many")).toEqual({ deleted: 1_100 });
+    expect(await json("rm", "-ry", "s3://bucket/many")).toEqual({ deleted: 1_100 });
     expect(await json("du")).toEqual([{ url: "s3://bucket", objects: 1, bytes: 9 }]);
   });
 
@@ -347,7 +347,7 @@ describe("listing and deleting", () => {
     const Resource = "arn:aws:s3:::bucket/b";
     const Statement = { Effect: "Deny", Principal: "*", Action: "s3:DeleteObject", Resource };
     await alice.put("/bucket?policy", JSON.stringify({ Statement }));
-    const { err, exitCode } = await s3("rm", "-r", "s3://bucket");
+    const { err, exitCode } = await s3("rm", "-ry", "s3://bucket");
     expect(err).toMatch(/cannot delete s3:\/\/bucket\/b.*\n.*after deleting 1 object/);
     expect(exitCode).toBe(1);
   });
@@ -358,7 +358,7 @@ describe("listing and deleting", () => {
     await succeed("rm", "s3://bucket/key");
     await startOnePartUpload(alice, "/bucket/unfinished");
     expect((await s3("rb", "bucket")).err).toContain("Use --force");
-    expect(await json("rb", "--force", "bucket")).toMatchObject({ deleted: 1_103 });
+    expect(await json("rb", "--force", "-y", "bucket")).toMatchObject({ deleted: 1_103 });
     expect(proxy.count(/DELETE.*uploadId/)).toBe(1);
     expect(await json("ls")).toEqual([]);
   });
@@ -394,7 +394,7 @@ describe("sharing", () => {
 });
 
 describe("object lock", () => {
-  const CONFIRM = "--yes-i-really-mean-it";
+  const CONFIRM = "--yes";
   const GOVERNANCE = ["--mode", "governance"];
 
   test("lock asks before it enables object lock, and sets and removes the default", async () => {
@@ -454,10 +454,10 @@ describe("object lock", () => {
     await putKeys("\x01", "a", "b", "c");
     for (const key of ["\x01", "b"])
       await succeed("lock", `bucket/${key}`, ...GOVERNANCE, "--days", "1");
-    const { err, exitCode } = await s3("rb", "--force", "bucket");
+    const { err, exitCode } = await s3("rb", "--force", "-y", "bucket");
     expect(err).toMatch(/^kelp: object lock protects 2 versions, .*after deleting 2 objects/s);
     expect([exitCode, await listKeys()]).toEqual([1, ["\x01", "b"]]);
-    expect(await json("rb", "--force", "--bypass-governance", "bucket")).toMatchObject({
+    expect(await json("rb", "--force", "-y", "--bypass-governance", "bucket")).toMatchObject({
       deleted: 2,
     });
   });
@@ -559,6 +559,8 @@ test.each([
   ["ls --secret-key wrong", 3, "SignatureDoesNotMatch"],
   ["ls --endpoint http://127.0.0.1:1", 75, "Check that the gateway is running"],
   ["mb Bad_Name", 3, "lowercase letters"],
+  ["rb bucket --force", 3, "--yes"],
+  ["rm -r s3://bucket", 3, "--yes"],
   ["rb s3://bucket/key --force", 2, "Expected a bucket"],
   ["rm s3://bucket", 2, "is a bucket"],
   ["rm s3://bucket/none", 3, "does not exist"],
@@ -579,7 +581,7 @@ test.each([
   ["lock bucket/key", 2, "specify --mode"],
   ["lock bucket --mode governance --until 2140-01-01", 2, "only to objects"],
   ["lock bucket/key --mode governance --until 2140-13-01", 2, "Expected a date"],
-  ["lock bucket/key --mode compliance --days 1", 3, "--yes-i-really-mean-it"],
+  ["lock bucket/key --mode compliance --days 1", 3, "--yes"],
   ["notify bucket", 2, "specify a webhook"],
   ["notify bucket none", 3, "Webhook none does not exist"],
   ["notify bucket none --events created", 2, "ObjectCreated:Put"],

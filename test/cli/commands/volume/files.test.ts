@@ -2,7 +2,6 @@ import { readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
-import { parseBinarySize } from "../../../../cli/args/parsers.ts";
 import { fillHoles, withInput, writeImageFile } from "../../../../cli/commands/volume/files.ts";
 import { dataAt, digest, noise } from "../../../block/transfer/fixture.ts";
 import { temporaryDirectory } from "../../../support/temporary-directory.ts";
@@ -29,13 +28,6 @@ function imageOf(contentId: string | undefined, between: (from: number) => void 
 function fail(): never {
   throw new Error("stop");
 }
-
-test("sizes use binary units", () => {
-  const sizes = ["512", "4k", "1G", "1GiB", "1.5M", "16T"].map(parseBinarySize);
-  expect(sizes).toEqual([512, 4_096, 2 ** 30, 2 ** 30, 1.5 * MIB, 2 ** 44]);
-  for (const text of ["", "G", "1GB", "-1", "0.3K", "1e9", "9999999T"])
-    expect(() => parseBinarySize(text), text).toThrow("Expected");
-});
 
 test("an export to a pipe has zeros in place of holes", async () => {
   expect(digest(await buffer(fillHoles(imageOf("id"), signal)))).toBe(digest(CONTENT));

@@ -13,7 +13,7 @@ import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const START_TIMEOUT_MS = 120_000;
-const CONFIRM = "--yes-i-really-mean-it";
+const CONFIRM = "--yes";
 
 const directory = useTemporaryDirectory(beforeAll);
 const { PATH } = process.env;
@@ -153,7 +153,7 @@ test("a volume whose pool was deleted is unreadable, but can be measured and rem
   });
   await kelp("config set global pool-delete-allowed true");
   await expect
-    .poll(() => kelp(`pool delete scratch scratch ${CONFIRM} --force`))
+    .poll(() => kelp(`pool rm scratch scratch ${CONFIRM} --force`))
     .toMatchObject({ exitCode: 0 });
   expect((await kelp(`volume export temp ${directory}/temp.raw`)).err).toContain("was deleted");
   expect(await json("volume info temp")).not.toHaveProperty("lockHolder");

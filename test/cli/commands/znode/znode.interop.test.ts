@@ -32,7 +32,7 @@ interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
       status: 1,
       err: "kelp: delete /a: NOTEMPTY: the node has children; delete them first\n",
     });
-    expect(znode(["deleteall", "/a"]).out).toBe("deleted 2 nodes\n");
+    expect(znode(["deleteall", "/a", "--yes"]).out).toBe("deleted 2 nodes\n");
   });
 
   test("ACLs deny unauthenticated clients", () => {

@@ -88,8 +88,8 @@ describe("delete and deleteall", () => {
     expect(await znode("delete", "/a/b")).toEqual(success(""));
     expect(await znode("deleteall", "/a", "--dry-run")).toEqual(success("/a\n/a/c\n/a/c/d\n"));
     expect(coordinator.server.nodes.size).toBe(4);
-    expect(await znode("deleteall", "/a")).toEqual(success("deleted 3 nodes\n"));
-    expect((await znode("deleteall", "/a")).err).toContain("NONODE");
+    expect(await znode("deleteall", "/a", "--yes")).toEqual(success("deleted 3 nodes\n"));
+    expect((await znode("deleteall", "/a", "--yes")).err).toContain("NONODE");
   });
 
   test.each(["/", "/zookeeper"])("deleteall %s is rejected", async (path) => {

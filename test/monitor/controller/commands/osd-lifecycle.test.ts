@@ -79,17 +79,16 @@ describe("an irreversible OSD command", () => {
   });
 
   test("requires confirmation and reports whether data is at risk", () => {
-    const flag = "; add --yes-i-really-mean-it to proceed";
     for (const type of IRREVERSIBLE)
       expect(runRejected(DOWN, irreversible(type, false)).code).toBe("UNCONFIRMED");
     expect(runRejected(DOWN, irreversible("osdDestroy", false)).message).toBe(
       "osd.3 would be destroyed, which cannot be undone; " +
-        `this is not safe: 12 of 12 PGs have not reported since the last change${flag}`,
+        "this is not safe: 12 of 12 PGs have not reported since the last change",
     );
     const out = runCommand(DOWN, { type: "osdOut", osds: [osd] }).map;
     const stats = { reports: () => cleanReports(out), remappedAt: out.epoch };
     expect(runRejected(out, irreversible("osdPurge", false), { stats }).message).toBe(
-      `osd.3 would be purged, which cannot be undone; no data depends on it${flag}`,
+      "osd.3 would be purged, which cannot be undone; no data depends on it",
     );
   });
 });

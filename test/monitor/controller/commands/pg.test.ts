@@ -177,6 +177,6 @@ test("does not recreate a reported PG unless it is stale", () => {
   });
   const { code, message } = runRejected(MAP, RECREATE, stats());
   expect(code).toBe("IN_USE");
-  expect(message).toMatch(/^PG 1\.3 still exists on osd\.\d; run "kelp pg query 1\.3"/);
+  expect(message).toMatch(/^PG 1\.3 still exists on osd\.\d; run "kelp pg info 1\.3"/);
   expect(runCommand(MAP, RECREATE, stats(staleState)).map).not.toBe(MAP);
 });

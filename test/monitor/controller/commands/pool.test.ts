@@ -155,11 +155,7 @@ describe("pool create fails", () => {
       ],
       [{ size: 65 }, "INVALID", "pool size must be between 1 and 64, got 65"],
       [{ size: 0 }, "INVALID", "pool size must be between 1 and 64, got 0"],
-      [
-        { size: 1 },
-        "UNCONFIRMED",
-        "with size 1, any disk failure loses data; " + "add --yes-i-really-mean-it to proceed",
-      ],
+      [{ size: 1 }, "UNCONFIRMED", "with size 1, any disk failure loses data"],
       [{ pgNum: 0 }, "INVALID", "pg_num must be between 1 and 65536, got 0"],
       [
         { pgNum: 1024 },
@@ -262,11 +258,7 @@ describe("pool set", () => {
         "no setting specified; settings: size, min_size, rule, application, nodelete, " +
           "quota_bytes, quota_objects",
       ],
-      [
-        { size: 1 },
-        "UNCONFIRMED",
-        "with size 1, any disk failure loses data; add --yes-i-really-mean-it to proceed",
-      ],
+      [{ size: 1 }, "UNCONFIRMED", "with size 1, any disk failure loses data"],
       [
         { minSize: 4 },
         "INVALID",
@@ -288,9 +280,7 @@ describe("pool set", () => {
     const { map } = runCommand(MAP, set({ application: "s3" }));
     expect(runRejected(map, set({ application: "rbd" }))).toEqual({
       code: "UNCONFIRMED",
-      message:
-        'pool "rbd" is used by application "s3", which may stop working; ' +
-        "add --yes-i-really-mean-it to proceed",
+      message: 'pool "rbd" is used by application "s3", which may stop working',
     });
     const changed = runCommand(map, set({ application: "rbd", confirm: true })).map;
     expect(settingsOf(changed)?.application).toBe("rbd");
@@ -389,12 +379,7 @@ test("deleting a pool requires every safeguard to be lifted", () => {
       "INVALID",
       'to delete pool "rbd", give its name twice; the second is missing',
     ],
-    [
-      MAP,
-      { confirm: false },
-      "UNCONFIRMED",
-      'all data in pool "rbd" would be permanently lost; add --yes-i-really-mean-it to proceed',
-    ],
+    [MAP, { confirm: false }, "UNCONFIRMED", 'all data in pool "rbd" would be permanently lost'],
   ];
   for (const [map, given, code, message] of cases) {
     expect(runRejected(map, deletePool(given), DELETE_ALLOWED)).toEqual({ code, message });

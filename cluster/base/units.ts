@@ -1,0 +1,33 @@
+/**
+ * The syntax of sizes, durations and booleans in commands, settings and dashboard forms. Each
+ * parser returns undefined for invalid text.
+ */
+
+/** Milliseconds per unit, in descending order. */
+export const DURATION_UNITS = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
+
+/** Returns bytes. As in GNU coreutils, "1G" and "1GiB" are powers of 1,024, and "1GB" of 1,000. */
+export function parseSize(text: string): number | undefined {
+  const [, digits, prefix, suffix] =
+    /^(\d+(?:\.\d+)?)(?: ?(?:([kmgtp])(ib|b)?|b))?$/.exec(text.toLowerCase()) ?? [];
+  const power = prefix === undefined ? 0 : "kmgtp".indexOf(prefix) + 1;
+  return scale(Number(digits), (suffix === "b" ? 1_000 : 1_024) ** power);
+}
+
+/** Returns milliseconds for "250ms", "4s", "10m", "1.5h" or "7d". A bare number is ambiguous. */
+export function parseDuration(text: string): number | undefined {
+  const [, digits, unit] = /^(\d+(?:\.\d+)?) ?(ms|[dhms])$/.exec(text) ?? [];
+  if (unit === undefined) return undefined;
+  return scale(Number(digits), DURATION_UNITS[unit as keyof typeof DURATION_UNITS]);
+}
+
+export function parseBoolean(text: string): boolean | undefined {
+  if (/^(?:true|yes|on|1)$/i.test(text)) return true;
+  return /^(?:false|no|off|0)$/i.test(text) ? false : undefined;
+}
+
+/** Rounds a fraction of a larger unit, but never to zero, which often means "no limit". */
+function scale(count: number, factor: number): number | undefined {
+  const value = factor === 1 ? count : Math.round(count * factor);
+  return Number.isSafeInteger(value) && (value > 0 || count === 0) ? value : undefined;
+}
