@@ -1,13 +1,8 @@
 /**
  * Protocol-neutral errors of the object service, the store and the user cache. Each front end maps
- * them to its own status codes; for S3, see s3/s3-error.ts.
+ * them to its own status codes; for S3, see s3/error-mapping.ts.
  */
-
-/** Base class of the errors that end a request in an expected way, in any layer. */
-export abstract class RequestError extends Error {
-  /** True if the request was rejected. After any other error, a write may still have committed. */
-  abstract get isClientError(): boolean;
-}
+import { RequestError } from "../cluster/base/error.ts";
 
 /** Each code's class of error: "client" corresponds to HTTP 4xx and "server" to 5xx. */
 const SERVICE_ERRORS = {

@@ -47,7 +47,7 @@ const LAYERS: Layers = {
     ...cluster("base map balancer message coordination"),
     "bench/placement",
   ],
-  "bench/s3-load": ["gateway", ...LIBRARIES],
+  "bench/s3-load": ["client", "cluster/base"],
   agent: ["admin", ...DAEMONS, ...LIBRARIES],
   cli: ["agent", "admin", "bench/placement", "bench/s3-load", ...DAEMONS, ...LIBRARIES],
 };
@@ -96,8 +96,8 @@ const FILE_WRITERS = [
   // Logs.
   /^(?:agent\/supervisor\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.
-  /^cli\/(?:main|args\/map-file|args\/output-file|s3-client\/local-files)\.ts$/,
-  /^cli\/commands\/(?:bench\/|object\/object-io|s3\/copy-plan|volume\/files|znode\/migrate)/,
+  /^cli\/(?:main|args\/map-file|args\/output-file)\.ts$/,
+  /^cli\/commands\/(?:bench\/|object\/object-io|s3\/(?:copy-plan|local-files)|volume\/files|znode\/migrate)/,
 ];
 
 function writesFiles(source: string): boolean {

@@ -1,8 +1,9 @@
 /** Maps the errors of all layers to the admin API's error response. */
+
 import { isClusterError } from "../../cluster/base/error.ts";
 import { isOperationError, type OperationErrorCode } from "../../cluster/base/operation-error.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
-import { toS3Error } from "../../gateway/s3/s3-error.ts";
+import { toS3Error } from "../../gateway/s3/error-mapping.ts";
 import { toServiceError } from "../../gateway/store/operation.ts";
 import type { Failure } from "../view/schemas.ts";
 

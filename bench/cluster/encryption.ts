@@ -1,12 +1,13 @@
 /** The cost of encryption at rest: two buckets of one cluster, one of them with SSE-S3. */
 
+import { writeXml } from "../../client/s3/protocol/xml-writer.ts";
+import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { encryptionRuleXml } from "../../gateway/s3/protocol/encryption.ts";
-import { writeXml } from "../../gateway/s3/xml/xml-writer.ts";
 import { startLocalKelp } from "../load/local-kelp.ts";
 import { cpuSeconds } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
-import { expectStatus, S3Connection, type S3Endpoint } from "../s3-load/connection.ts";
+import { expectStatus, S3Connection } from "../s3-load/connection.ts";
 import { LoadGenerator, type Workload, workloadName } from "../s3-load/load-generator.ts";
 import { type Bench, type Measurement, type Progress, summarize } from "../support/bench.ts";
 

@@ -5,12 +5,14 @@
  * BENCH_MIB sets the amount of stored data. BENCH_PICTURE=docs/healing.svg records the recovery as
  * an animation.
  */
+
 import { writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { startCluster } from "../../agent/testing/index.ts";
 import { followCluster, type WatchedCluster } from "../../cli/commands/status/cluster-feed.ts";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
 import { paintFor } from "../../cli/output/text.ts";
+import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
@@ -18,7 +20,7 @@ import { countRemappedBytes, type LocalKelp, withLocalKelp } from "../load/local
 import { cpuSeconds, processesWith, proportionalMiB } from "../load/processes.ts";
 import { createBucket, SteadyClients } from "../load/steady-clients.ts";
 import { type TerminalScreen, terminalSvg } from "../load/terminal-svg.ts";
-import { expectStatus, S3Connection, type S3Endpoint } from "../s3-load/connection.ts";
+import { expectStatus, S3Connection } from "../s3-load/connection.ts";
 import type { Bench, Measurement, Progress } from "../support/bench.ts";
 
 const BUCKET = "/bench";

@@ -7,9 +7,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
+import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { directoryBytes } from "../../test/support/directory-bytes.ts";
 import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
-import type { S3Endpoint } from "../s3-load/connection.ts";
 import { processesWith } from "./processes.ts";
 import type { S3Server } from "./s3-cluster.ts";
 

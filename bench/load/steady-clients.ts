@@ -1,7 +1,8 @@
 /** Background S3 clients that read and write small objects and count errors. */
 
+import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
-import { expectStatus, S3Connection, type S3Endpoint } from "../s3-load/connection.ts";
+import { expectStatus, S3Connection } from "../s3-load/connection.ts";
 
 const CLIENTS = 4;
 const SIZE = 64 << 10;

@@ -7,21 +7,9 @@ import { hash } from "node:crypto";
 import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
-import { hmacHex, SigningKeys } from "../../gateway/s3/auth/signing-keys.ts";
+import { DEFAULT_REGION, deriveSigningKey, hmacHex } from "../../client/s3/protocol/signing.ts";
+import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { ResponseParser, type S3Response } from "./response-parser.ts";
-
-export interface S3Endpoint {
-  readonly host: string;
-  readonly port: number;
-  readonly isTls?: boolean;
-  /** The CAs to trust instead of Node's default ones. */
-  readonly ca?: { readonly file: string; readonly pem: string } | undefined;
-  readonly region?: string;
-  readonly accessKey: string;
-  readonly secretKey: string;
-  readonly sessionToken?: string | undefined;
-}
 
 export interface LoadEndpoint extends S3Endpoint {
   /** Sends PUT and GET requests in a protocol other than S3, such as Swift. */
@@ -209,7 +197,7 @@ class RequestSigner implements RequestFormat {
     const credential = `Credential=${accessKey}/${scope}, SignedHeaders=${names}`;
     return {
       second,
-      key: new SigningKeys().getOrDerive(secretKey, scope),
+      key: deriveSigningKey(secretKey, scope),
       canonicalSuffix: [...lines, "", names, PAYLOAD].join("\n"),
       stringToSignPrefix: `AWS4-HMAC-SHA256\n${time}\n${scope}\n`,
       headers: [...lines, `authorization: AWS4-HMAC-SHA256 ${credential}, Signature=`].join("\r\n"),

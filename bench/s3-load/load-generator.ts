@@ -7,8 +7,8 @@
  * the first failure ends the workload.
  */
 import { randomBytes } from "node:crypto";
+import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
-import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import {
   expectStatus,
   type LoadEndpoint,

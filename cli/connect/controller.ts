@@ -9,6 +9,7 @@ import { hostname, userInfo } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
@@ -25,7 +26,6 @@ import { parseDuration } from "../args/parsers.ts";
 import { optionGroup } from "../args/subcommand.ts";
 import { type DryRunReport, printDryRun } from "../output/impact.ts";
 import { print } from "../output/output.ts";
-import { sanitize } from "../output/table.ts";
 import { type ClusterSession, withCluster } from "./coordinator.ts";
 import { addQueryOptions, type MapFlags } from "./latest-map.ts";
 

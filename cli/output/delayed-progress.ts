@@ -1,7 +1,6 @@
 /** Progress on stderr that appears only once a command has run for a while. It uses no timers. */
-import { formatBytes } from "../../cluster/base/format.ts";
+import { formatBytes, sanitize } from "../../cluster/base/format.ts";
 import { Progress } from "./progress.ts";
-import { sanitize } from "./table.ts";
 import { wrapHanging } from "./text.ts";
 
 const DELAY_MS = 500;

@@ -2,6 +2,8 @@
  * Formats tables and name-value lists. If a maximum width is given, the last cell of a row wraps;
  * otherwise each row is one line.
  */
+
+import { sanitize } from "../../cluster/base/format.ts";
 import { type Paint, plain, type Style, wrapText } from "./text.ts";
 
 const GAP = "  ";
@@ -55,12 +57,6 @@ export function formatFields(
   return fields.map(([name, value]) =>
     `${name.padEnd(width)}${GAP}${paintCell(value, cellText(value), paint)}`.trimEnd().concat("\n"),
   );
-}
-
-/** Replaces control characters, so that remote input cannot inject terminal escape sequences. */
-export function sanitize(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: it detects control characters.
-  return text.replaceAll(/[\u0000-\u001f\u007f-\u009f]/g, "?");
 }
 
 interface LineOptions extends TableOptions {

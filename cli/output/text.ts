@@ -63,11 +63,6 @@ export function wrapHanging(line: string, columns: number): string {
   return [...lines, current].join("\n");
 }
 
-/** Truncates with an ellipsis. */
-export function truncate(text: string, width: number): string {
-  return text.length <= width ? text : `${text.slice(0, Math.max(0, width - 3))}...`;
-}
-
 /** Truncates to `width` visible columns, keeping all escape sequences so that colors are reset. */
 export function truncateStyled(line: string, width: number): string {
   let columnsLeft = width;

@@ -60,3 +60,9 @@ export function messageOf(error: unknown): string {
 export function combineErrors(errors: readonly unknown[], message: string): unknown {
   return errors.length <= 1 ? errors[0] : new AggregateError(errors, message);
 }
+
+/** Base class of the errors that end a request in an expected way, in any layer. */
+export abstract class RequestError extends Error {
+  /** True if the request was rejected. After any other error, a write may still have committed. */
+  abstract get isClientError(): boolean;
+}

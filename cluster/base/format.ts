@@ -89,3 +89,14 @@ export function formatDecimalWeight(weight: number): string {
 export function formatBar(filledCount: number, width: number): string {
   return `[${"#".repeat(Math.max(0, Math.min(width, filledCount))).padEnd(width, "-")}]`;
 }
+
+/** Replaces control characters, so that remote input cannot inject terminal escape sequences. */
+export function sanitize(text: string): string {
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: it detects control characters.
+  return text.replaceAll(/[\u0000-\u001f\u007f-\u009f]/g, "?");
+}
+
+/** Truncates with an ellipsis. */
+export function truncate(text: string, width: number): string {
+  return text.length <= width ? text : `${text.slice(0, Math.max(0, width - 3))}...`;
+}

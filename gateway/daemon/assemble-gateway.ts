@@ -1,6 +1,7 @@
 /** Builds the services that handle requests, on top of a gateway's connections to the cluster. */
 import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
+import { XmlParseQueue } from "../../client/s3/protocol/xml-reader.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -15,7 +16,6 @@ import { Signers } from "../s3/auth/signers.ts";
 import { DocumentBudgets } from "../s3/body/upload-body.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import type { PublicUrl } from "../s3/protocol/request.ts";
-import { XmlParseQueue } from "../s3/xml/xml-reader.ts";
 import { UploadBudget } from "../service/object-data.ts";
 import { ObjectService } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";

@@ -7,10 +7,10 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
+import type { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { RequestTrace, S3Response } from "../s3/handlers/call.ts";
 import { redactCredentials } from "../s3/protocol/request.ts";
-import type { S3Error } from "../s3/s3-error.ts";
 
 /** Longer strings are truncated. Every valid object key fits. */
 export const MAX_FIELD_LENGTH = 1_024;

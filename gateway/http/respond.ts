@@ -3,8 +3,11 @@
  * headers. It does not depend on a socket or an HTTP framework.
  */
 
+import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import { fieldsXml, writeXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
 import { hasAction } from "../s3/access/actions.ts";
 import { SESSION_TOKEN } from "../s3/auth/signers.ts";
+import { toS3Error, unexpectedError } from "../s3/error-mapping.ts";
 import { ApiCall, type Headers, type S3Response, xmlResponse } from "../s3/handlers/call.ts";
 import { findTarget } from "../s3/handlers/find-object.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
@@ -17,8 +20,6 @@ import { formatRequest, type HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
 import { stubResponse } from "../s3/protocol/unimplemented.ts";
 import { routeWebsite } from "../s3/protocol/website.ts";
-import { S3Error, toS3Error, unexpectedError } from "../s3/s3-error.ts";
-import { fieldsXml, writeXml, type XmlNode } from "../s3/xml/xml-writer.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
 import type { SwiftGateway } from "../swift/gateway.ts";

@@ -1,8 +1,8 @@
 /** Formats a recorded event as an Amazon S3 event message. */
 import { createHash } from "node:crypto";
 import type { StoredEvent } from "../../client/class/bucket-index/index-rows.ts";
+import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
-import { encodeUri } from "../s3/protocol/request.ts";
 import type { WebhookMessage } from "../webhooks/webhook-client.ts";
 
 export interface EventLocation {

@@ -1,6 +1,7 @@
 /** Stored metadata of objects and multipart uploads. To the index, it is opaque bytes. */
 
 import { MAX_PARTS, objectLock } from "../../client/class/bucket-index/index-rows.ts";
+import { CHECKSUM_ALGORITHMS } from "../../client/s3/checksums.ts";
 import {
   bytes,
   list,
@@ -14,9 +15,6 @@ import {
 import { extendedRecord } from "../../cluster/wire/versioned.ts";
 
 const MAX_HEADERS = 2_048;
-
-export const CHECKSUM_ALGORITHMS = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"] as const;
-export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
 
 /** A composite checksum covers the checksums of the parts, and not the object's bytes. */
 export const CHECKSUM_TYPES = ["COMPOSITE", "FULL_OBJECT"] as const;

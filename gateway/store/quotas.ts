@@ -8,8 +8,8 @@
  */
 
 import type { Clock } from "../../cluster/base/clock.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
-import { isServiceError, RequestError, ServiceError } from "../service-error.ts";
+import { isClusterError, RequestError } from "../../cluster/base/error.ts";
+import { isServiceError, ServiceError } from "../service-error.ts";
 import type { User } from "../users/user.ts";
 import type { BucketName } from "./bucket-record.ts";
 import type { Buckets, Usage } from "./buckets.ts";

@@ -5,9 +5,10 @@
  *
  * As in Swift, the steps are not atomic. Each needs the requester's own permission (invariant G13).
  */
+
+import { decodeUri } from "../../client/s3/protocol/uri.ts";
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import { checkKey } from "../s3/protocol/names.ts";
-import { decodeUri } from "../s3/protocol/request.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { SwiftCall } from "./call.ts";
 import { formatTimestamp, listEntries } from "./listing.ts";

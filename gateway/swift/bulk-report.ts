@@ -1,8 +1,9 @@
 /** The response to a request that affects many objects. Its status is 200; the body has the outcome. */
 import { STATUS_CODES } from "node:http";
+import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
-import { encodeUri, formatRequest } from "../s3/protocol/request.ts";
+import { formatRequest } from "../s3/protocol/request.ts";
 import type { SwiftCall } from "./call.ts";
 import { fieldElements, type MediaType, negotiateType, XML_DECLARATION } from "./listing.ts";
 import { type SwiftError, toSwiftError } from "./swift-error.ts";

@@ -2,14 +2,14 @@
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-rows.ts";
+import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
+import { decodeUri } from "../../client/s3/protocol/uri.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { type Headers, NO_CONTENT, type S3Response } from "../s3/handlers/call.ts";
 import { getAccessSettings, storedAcl } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag } from "../s3/protocol/conditions.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
-import { decodeUri } from "../s3/protocol/request.ts";
-import { formatHttpDate } from "../s3/protocol/timestamp.ts";
 import { hasObjectLock } from "../service/object-lock.ts";
 import { isServiceError } from "../service-error.ts";
 import type { BucketSetting } from "../store/bucket-record.ts";

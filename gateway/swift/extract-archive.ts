@@ -1,10 +1,10 @@
 /** PUT with `extract-archive`: stores each file of a tar archive as an object. */
 import type { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
+import { asHeaderValue, isValidHeader } from "../../client/s3/protocol/object-headers.ts";
 import { UploadBody } from "../s3/body/upload-body.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
-import { asHeaderValue, isValidHeader } from "../s3/protocol/object-headers.ts";
 import { putWithArchive } from "./archive.ts";
 import { BulkReport } from "./bulk-report.ts";
 import { findContainer, type SwiftCall, UNSIGNED } from "./call.ts";

@@ -1,10 +1,11 @@
 /** FormPOST: browser uploads that are signed with a TempURL key. */
+
+import { asHeaderValue, isValidHeaderValue } from "../../client/s3/protocol/object-headers.ts";
 import { type FormLayout, readForm, type UploadForm } from "../s3/body/form.ts";
 import { UploadBody } from "../s3/body/upload-body.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { checkKey } from "../s3/protocol/names.ts";
-import { asHeaderValue, isValidHeaderValue } from "../s3/protocol/object-headers.ts";
 import { putWithArchive } from "./archive.ts";
 import { formatStatus } from "./bulk-report.ts";
 import { SwiftCall, type SwiftRequest, UNSIGNED } from "./call.ts";

@@ -1,6 +1,8 @@
 /** GET and HEAD of an object, with conditions and ranges. */
 import { createHash, randomUUID } from "node:crypto";
 import { buffer } from "node:stream/consumers";
+import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
@@ -13,8 +15,6 @@ import {
   readRange,
 } from "../s3/protocol/conditions.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
-import { formatHttpDate } from "../s3/protocol/timestamp.ts";
-import { S3Error } from "../s3/s3-error.ts";
 import type { SwiftCall } from "./call.ts";
 import {
   type Content,

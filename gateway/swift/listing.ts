@@ -13,13 +13,13 @@ import {
   isExpired,
   MAX_PAGE_ITEMS,
 } from "../../client/class/bucket-index/index-rows.ts";
+import { formatIsoTime } from "../../client/s3/protocol/timestamp.ts";
+import { element, escapeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { compareBytes, trimTrailing, utf8 } from "../../cluster/base/bytes.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import { positionAfterVersionCursor } from "../s3/handlers/list-objects.ts";
 import { checkKeySize } from "../s3/protocol/names.ts";
 import type { Query } from "../s3/protocol/request.ts";
-import { formatIsoTime } from "../s3/protocol/timestamp.ts";
-import { element, escapeXml } from "../s3/xml/xml-writer.ts";
 import { collectPages } from "../store/bucket-index.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { SwiftCall } from "./call.ts";

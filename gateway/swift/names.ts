@@ -9,9 +9,9 @@
  *   AUTH_<user ID>          any other Kelp user
  */
 
+import { decodeUri } from "../../client/s3/protocol/uri.ts";
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import { checkKey } from "../s3/protocol/names.ts";
-import { decodeUri } from "../s3/protocol/request.ts";
 import { tenantOf } from "../users/user.ts";
 import { SwiftError } from "./swift-error.ts";
 

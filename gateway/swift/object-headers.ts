@@ -1,6 +1,11 @@
 /** An object's stored headers. User metadata is stored under its S3 name, so both APIs see it. */
-import { DYNAMIC_MANIFEST, isValidHeader, METADATA_PREFIX } from "../s3/protocol/object-headers.ts";
-import { decodeUri, type HttpRequest } from "../s3/protocol/request.ts";
+import {
+  DYNAMIC_MANIFEST,
+  isValidHeader,
+  METADATA_PREFIX,
+} from "../../client/s3/protocol/object-headers.ts";
+import { decodeUri } from "../../client/s3/protocol/uri.ts";
+import type { HttpRequest } from "../s3/protocol/request.ts";
 import { type ObjectPath, parsePath } from "./names.ts";
 import { checkMetadata } from "./settings.ts";
 import { SwiftError } from "./swift-error.ts";

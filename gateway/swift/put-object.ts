@@ -1,4 +1,8 @@
 /** PUT, COPY and POST of an object. */
+
+import { DYNAMIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
+import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
+import { decodeUri, encodeUri } from "../../client/s3/protocol/uri.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { hasExceptions } from "../s3/access/policy.ts";
@@ -8,9 +12,6 @@ import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
-import { DYNAMIC_MANIFEST } from "../s3/protocol/object-headers.ts";
-import { decodeUri, encodeUri } from "../s3/protocol/request.ts";
-import { formatHttpDate } from "../s3/protocol/timestamp.ts";
 import { putWithArchive } from "./archive.ts";
 import { type SwiftCall, UNSIGNED } from "./call.ts";
 import { toByteRange, wantsManifest } from "./get-object.ts";

@@ -1,6 +1,8 @@
 /** Distinguishes Swift requests from S3 requests, and maps them to an operation without I/O. */
+
+import { decodeUri } from "../../client/s3/protocol/uri.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
-import { decodeUri, type HttpRequest, type Query, readQuery } from "../s3/protocol/request.ts";
+import { type HttpRequest, type Query, readQuery } from "../s3/protocol/request.ts";
 import { findHostBucket } from "../s3/protocol/route.ts";
 import { type ObjectPath, ownerOfAccount, parsePath } from "./names.ts";
 import { SwiftError } from "./swift-error.ts";

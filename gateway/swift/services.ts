@@ -1,14 +1,11 @@
 /** The endpoints outside of any account: TempAuth, /info, /healthcheck and /crossdomain.xml. */
+
+import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { RELEASE } from "../../cluster/map/build.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { MAX_KEY_BYTES } from "../s3/protocol/names.ts";
-import {
-  encodeUri,
-  findPublicUrl,
-  formatPublicUrl,
-  type HttpRequest,
-} from "../s3/protocol/request.ts";
+import { findPublicUrl, formatPublicUrl, type HttpRequest } from "../s3/protocol/request.ts";
 import { STORAGE_POLICY } from "./account.ts";
 import { MAX_FAILURES } from "./bulk-report.ts";
 import { MAX_DELETES } from "./delete-object.ts";

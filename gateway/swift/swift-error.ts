@@ -1,6 +1,7 @@
 /** Swift's errors, which are an HTTP status and a line of text. */
-import { toS3Error, unexpectedError } from "../s3/s3-error.ts";
-import { RequestError } from "../service-error.ts";
+
+import { RequestError } from "../../cluster/base/error.ts";
+import { toS3Error, unexpectedError } from "../s3/error-mapping.ts";
 import { toServiceError } from "../store/operation.ts";
 
 interface SwiftErrorOptions extends ErrorOptions {

@@ -1,8 +1,8 @@
 /** TempURL, and the account and container keys that it shares with FormPOST. */
 import { createHmac, timingSafeEqual } from "node:crypto";
+import { formatHttpDate, parseExtended } from "../../client/s3/protocol/timestamp.ts";
+import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { isInRange, parseIpRange } from "../../cluster/base/ip-range.ts";
-import { encodeUri } from "../s3/protocol/request.ts";
-import { formatHttpDate, parseExtended } from "../s3/protocol/timestamp.ts";
 import { findContainer, type SwiftRequest } from "./call.ts";
 import { type Principal, resolveOwner } from "./principal.ts";
 import type { SwiftRoute } from "./route.ts";

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { beforeAll, describe, expect, test, vi } from "vitest";
-import { formatBasic } from "../../gateway/s3/protocol/timestamp.ts";
+import { formatBasic } from "../../client/s3/protocol/timestamp.ts";
 import { identityPolicyJson } from "../gateway/s3/access/fixture.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { CookieClient, createUser, keyPairOf, signingClient } from "./api-client.ts";

@@ -1,4 +1,5 @@
 /** The system under test: a gateway process in front of an in-memory cluster in this process. */
+
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -6,9 +7,9 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { LocalDaemons } from "../../agent/testing/local-daemons.ts";
 import { createMemoryStorage } from "../../agent/testing/storage.ts";
+import { S3_ERRORS } from "../../client/s3/protocol/s3-error.ts";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
-import { S3_ERRORS } from "../../gateway/s3/s3-error.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { adminTarget } from "./admin-target.ts";
 import { HOST } from "./http-request.ts";

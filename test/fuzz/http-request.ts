@@ -1,9 +1,10 @@
 /** Turns a valid request into bytes in three stages: mutate, sign, and frame. */
+
+import { startHash } from "../../client/s3/checksums.ts";
+import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import { type Prng, randomChance, randomInt, randomPick } from "../../cluster/base/prng.ts";
-import { startHash } from "../../gateway/s3/body/checksums.ts";
 import type { HttpRequest } from "../../gateway/s3/protocol/request.ts";
-import { encodeUri } from "../../gateway/s3/protocol/request.ts";
 import {
   chunkedBody,
   presignV2,

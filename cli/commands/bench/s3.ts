@@ -14,14 +14,14 @@ import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { integerParser, parseDuration, parseSize } from "../../args/parsers.ts";
-import { type OutputFlags, printJson } from "../../output/output.ts";
-import { Progress } from "../../output/progress.ts";
-import { type Column, formatTable, RIGHT } from "../../output/table.ts";
 import {
   addEndpointOptions,
   type EndpointFlags,
   resolveEndpoint,
-} from "../../s3-client/endpoint.ts";
+} from "../../connect/s3-endpoint.ts";
+import { type OutputFlags, printJson } from "../../output/output.ts";
+import { Progress } from "../../output/progress.ts";
+import { type Column, formatTable, RIGHT } from "../../output/table.ts";
 
 const MAX_CONCURRENCY = 1_024;
 const MAX_OBJECTS = 100_000_000;

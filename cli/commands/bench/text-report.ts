@@ -8,18 +8,17 @@ import {
   movementRatio,
   percent,
 } from "../../../bench/placement/figure.ts";
-import type {
-  KelpTimings,
-  PeerComparison,
-  TimingSummary,
-} from "../../../bench/placement/report.ts";
 import {
+  type KelpTimings,
   movementNoise,
+  type PeerComparison,
   type PlacementReport,
   type SchemeResult,
+  type TimingSummary,
 } from "../../../bench/placement/report.ts";
+import { truncate } from "../../../cluster/base/format.ts";
 import { type Column, formatTable } from "../../output/table.ts";
-import { truncate, wrapHanging } from "../../output/text.ts";
+import { wrapHanging } from "../../output/text.ts";
 
 const WIDTH = 80;
 

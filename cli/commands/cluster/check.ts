@@ -10,7 +10,7 @@ import {
 import { CheckConnection } from "../../../admin/check/checkers.ts";
 import { repairCluster } from "../../../admin/check/repair.ts";
 import { formatSubject, type Subject } from "../../../client/damage.ts";
-import { formatCount } from "../../../cluster/base/format.ts";
+import { formatCount, sanitize, truncate } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   OperationError,
@@ -36,8 +36,6 @@ import {
   createTextPrinter,
   type FindingPrinter,
 } from "../../output/findings.ts";
-import { sanitize } from "../../output/table.ts";
-import { truncate } from "../../output/text.ts";
 import { checkPg } from "../pg/pg-mapping.ts";
 
 const CONTROLLER_TIMEOUT_MS = 60_000;

@@ -1,5 +1,6 @@
 /** `kelp crush add-host`: puts a host bucket in its zone before the host's OSDs boot. */
 import { type Command, Option } from "@commander-js/extra-typings";
+import { sanitize } from "../../../cluster/base/format.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
@@ -10,7 +11,6 @@ import { addForceOptions, type ControllerFlags, withController } from "../../con
 import { readNodeLabel } from "../../connect/kubernetes.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
-import { sanitize } from "../../output/table.ts";
 
 interface Flags extends ControllerFlags {
   readonly zone?: string;

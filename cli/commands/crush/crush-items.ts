@@ -1,6 +1,6 @@
 /** Lists and formats the buckets, rules, tunables and hierarchy of a CRUSH map. */
 
-import { formatDecimalWeight } from "../../../cluster/base/format.ts";
+import { formatDecimalWeight, truncate } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ruleLines } from "../../../crush/format/text-printer.ts";
 import { findRoots, shadowIdsOf } from "../../../crush/map/classes.ts";
@@ -16,7 +16,6 @@ import {
 import { formatWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { type Column, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
-import { truncate } from "../../output/text.ts";
 
 export interface CrushItem {
   readonly id: number;

@@ -1,6 +1,6 @@
 /** `kelp gateway gc`: runs garbage collection in the CLI, concurrently with the gateways. */
 import { randomUUID } from "node:crypto";
-import { formatBytes } from "../../../cluster/base/format.ts";
+import { formatBytes, sanitize } from "../../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { surveyReads } from "../../../gateway/jobs/read-survey.ts";
@@ -15,7 +15,6 @@ import { readRecordedPools } from "../../../gateway/store/pools.ts";
 import type { OsdAccess } from "../../connect/osd-access.ts";
 import { type OutputFlags, print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { sanitize } from "../../output/table.ts";
 
 export interface GcFlags extends OutputFlags {
   readonly now?: true;

@@ -1,11 +1,12 @@
 /** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
+
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { Command } from "@commander-js/extra-typings";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { compactIdentityPolicy } from "../../../gateway/s3/access/identity-policy.ts";
-import { S3Error } from "../../../gateway/s3/s3-error.ts";
 import {
   createKeyPair,
   MAX_KEY_POLICY_BYTES,

@@ -3,7 +3,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import type { Command } from "@commander-js/extra-typings";
 import { withClusterClient } from "../../../client/service-connection.ts";
 import { deriveGatewaySecret } from "../../../cluster/auth/secrets.ts";
-import { formatCount, formatDuration } from "../../../cluster/base/format.ts";
+import { formatCount, formatDuration, sanitize } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   OperationError,
@@ -37,7 +37,6 @@ import {
   type Column,
   formatTable,
   RIGHT,
-  sanitize,
   type TableOptions,
 } from "../../output/table.ts";
 

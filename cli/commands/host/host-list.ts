@@ -4,7 +4,12 @@
  */
 import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
-import { formatBytes, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
+import {
+  formatBytes,
+  formatPercent,
+  formatQuantity,
+  sanitize,
+} from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import {
@@ -22,7 +27,7 @@ import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../../monitor/controller/commands/format.ts";
 import type { ControllerSession } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
-import { type Cell, formatTable, RIGHT, sanitize, type TableOptions } from "../../output/table.ts";
+import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
 import { storeUsage } from "../osd/osd-df.ts";
 
 const AGENT_PROBE_TIMEOUT_MS = 3_000;

@@ -1,4 +1,5 @@
 /** `kelp join`: adds this machine to a cluster that `kelp bootstrap` created. */
+
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { Command } from "@commander-js/extra-typings";
@@ -15,14 +16,14 @@ import {
 import { caPath } from "../../../agent/layout/layout.ts";
 import { keyIdOf } from "../../../cluster/auth/certificate.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
-import { formatDuration } from "../../../cluster/base/format.ts";
+import { formatDuration, sanitize } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { print } from "../../output/output.ts";
-import { formatFields, sanitize } from "../../output/table.ts";
+import { formatFields } from "../../output/table.ts";
 import {
   addSetupOptions,
   describeRestart,

@@ -1,9 +1,9 @@
 /** `kelp epochs info`: formats the map entries that one epoch changed. */
 
 import type { EntryReport, EntryValue, EpochReport } from "../../../admin/view/epochs.ts";
-import { formatTime } from "../../../cluster/base/format.ts";
+import { formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { plural } from "../../../cluster/base/plural.ts";
-import { formatFields, sanitize, type TableOptions } from "../../output/table.ts";
+import { formatFields, type TableOptions } from "../../output/table.ts";
 
 /** Entries shown per kind without --all. Creating a pool adds one entry for each of its PGs. */
 const MAX_ENTRIES_SHOWN = 5;

@@ -1,5 +1,6 @@
 /** `kelp undo`: reverts a change to the cluster map (invariant C8). */
 import type { Command } from "@commander-js/extra-typings";
+import { sanitize } from "../../../cluster/base/format.ts";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";
@@ -11,7 +12,6 @@ import { subcommand } from "../../args/subcommand.ts";
 import { addForceOptions, type ControllerFlags, withController } from "../../connect/controller.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
-import { sanitize } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
 import { newestEpoch, readEpoch } from "./epochs.ts";
 

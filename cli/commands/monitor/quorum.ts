@@ -1,6 +1,6 @@
 /** `kelp quorum status`: probes each member of an ensemble and checks for a leader and a quorum. */
-
 import type { Command } from "@commander-js/extra-typings";
+import { truncate } from "../../../cluster/base/format.ts";
 import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
 import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
@@ -24,7 +24,6 @@ import { openServerNetwork } from "../../connect/server-tls.ts";
 import { addServerOptions, resolveServer, type ServerFlags } from "../../connect/zookeeper.ts";
 import { writeOut } from "../../output/output.ts";
 import { type Column, formatTable } from "../../output/table.ts";
-import { truncate } from "../../output/text.ts";
 
 const PROBE_TIMEOUT_MS = 2_000;
 const WILDCARDS = new Set(["0.0.0.0", "::"]);

@@ -1,6 +1,6 @@
 /** `kelp osd mkfs`, `fsck` and `extract`: offline operations on an OSD's data directory. */
 import type { Command } from "@commander-js/extra-typings";
-import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import {
   isOperationError,
@@ -30,7 +30,6 @@ import {
 } from "../../connect/controller.ts";
 import { type OutputFlags, print, printJson, writeOut } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { sanitize } from "../../output/table.ts";
 
 /** Minimum interval between progress updates. */
 const PROGRESS_INTERVAL_MS = 100;

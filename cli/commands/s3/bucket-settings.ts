@@ -1,5 +1,13 @@
 /** `kelp s3 encrypt`, `website` and `notify`. Each enables a bucket feature; --off disables it. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { ignoreStatus } from "../../../client/s3/client-error.ts";
+import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
+import {
+  requiredChild,
+  requiredText,
+  type XmlElement,
+} from "../../../client/s3/protocol/xml-reader.ts";
+import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
@@ -10,20 +18,13 @@ import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { gatewayConfig } from "../../../gateway/daemon/gateway-config.ts";
 import type { RequestedRule } from "../../../gateway/s3/protocol/notification-xml.ts";
 import { formatWebsiteUrl } from "../../../gateway/s3/protocol/website.ts";
-import {
-  requiredChild,
-  requiredText,
-  type XmlElement,
-} from "../../../gateway/s3/xml/xml-reader.ts";
 import { coversEventType, EVENT_TYPES } from "../../../gateway/store/notification-rules.ts";
 import { formatWebhookArn } from "../../../gateway/webhooks/webhook.ts";
 import { print } from "../../output/output.ts";
-import { ignoreStatus } from "../../s3-client/client-error.ts";
-import type { S3Client } from "../../s3-client/s3-client.ts";
-import { formatS3Url, parseBucketUrl, type S3Url } from "../../s3-client/s3-url.ts";
-import { bucketEncryption, bucketNotification, bucketWebsite } from "../../s3-client/settings.ts";
 import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
 import { describeEncryption, describeRule, formatEncryption } from "./info.ts";
+import { parseBucketUrl } from "./s3-url.ts";
+import { bucketEncryption, bucketNotification, bucketWebsite } from "./subresources.ts";
 
 const DEFAULT_EVENTS = ["ObjectCreated:*", "ObjectRemoved:*"];
 

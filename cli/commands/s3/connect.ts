@@ -1,18 +1,43 @@
 /** The options and the client that the `kelp s3` subcommands share. */
 import type { Command } from "@commander-js/extra-typings";
+import type { S3Url } from "../../../client/s3/protocol/uri.ts";
+import { S3Client } from "../../../client/s3/s3-client.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import type { OutputFlags } from "../../output/output.ts";
 import {
   addEndpointOptions,
   type EndpointFlags,
   resolveEndpoint,
   withEndpointVariable,
-} from "../../s3-client/endpoint.ts";
-import { S3Client } from "../../s3-client/s3-client.ts";
-import type { S3Url } from "../../s3-client/s3-url.ts";
+} from "../../connect/s3-endpoint.ts";
+import type { OutputFlags } from "../../output/output.ts";
 
 export interface S3Flags extends EndpointFlags, OutputFlags {}
+
+const CHECK_KEYS =
+  'Check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a local cluster, run eval "$(kelp env)" ' +
+  "again, or use --dir.";
+const HINTS = new Map([
+  ["NoSuchBucket", "List your buckets with kelp s3 ls, or create one with kelp s3 mb."],
+  ["BucketNotEmpty", "Use --force to delete it with all objects and versions."],
+  ["InvalidBucketName", "Use 3 to 63 lowercase letters, digits, hyphens and dots."],
+  ["InvalidLocationConstraint", "Pass the server's region with --region."],
+  ["InvalidAccessKeyId", CHECK_KEYS],
+  ["SignatureDoesNotMatch", CHECK_KEYS],
+  ["RequestTimeTooSkewed", "Check the clocks of this machine and the server."],
+  ["PreconditionFailed", "The object was replaced during the transfer. Try again."],
+  [
+    "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
+    "Pass the CA's certificate with --ca-bundle; see kelp auth ca.",
+  ],
+  ["ECONNREFUSED", "Check that the gateway is running. For a local cluster, run kelp up."],
+  ["TooManyParts", "Use a larger --part-size."],
+  [
+    "ObjectLocked",
+    "--bypass-governance overrides governance mode, and kelp s3 hold --off releases a legal hold. " +
+      "Compliance mode cannot be overridden.",
+  ],
+]);
 
 export const JSON_OPTION = ["--json", "print the result as JSON"] as const;
 export const VERSION_OPTION = [
@@ -47,7 +72,7 @@ export async function withS3<T>(
   flags: EndpointFlags,
   body: (client: S3Client) => Promise<T>,
 ): Promise<T> {
-  const client = new S3Client(...(await resolveEndpoint(withEndpointVariable(flags))));
+  const client = new S3Client(...(await resolveEndpoint(withEndpointVariable(flags))), HINTS);
   client.onRetry = ({ message }) => warn(`retrying after an error: ${message}`);
   try {
     return await body(client);

@@ -1,30 +1,30 @@
 /** Turns the arguments of `kelp s3 cp` into a stream of transfers, one per file or object. */
 import { createWriteStream } from "node:fs";
 import { realpath, stat } from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, extname, join } from "node:path";
 import { addAbortSignal } from "node:stream";
 import { pipeline } from "node:stream/promises";
+import { ignoreStatus } from "../../../client/s3/client-error.ts";
+import { downloadObject, headObject } from "../../../client/s3/download.ts";
+import { listObjects } from "../../../client/s3/listing.ts";
+import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
+import type { S3Client } from "../../../client/s3/s3-client.ts";
+import {
+  copyObject,
+  type TransferContext,
+  type UploadSource,
+  uploadObject,
+} from "../../../client/s3/upload.ts";
+import { sanitize } from "../../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
-import { sanitize } from "../../output/table.ts";
-import { ignoreStatus } from "../../s3-client/client-error.ts";
-import { guessContentType } from "../../s3-client/content-type.ts";
-import { downloadObject, headObject } from "../../s3-client/download.ts";
-import { listObjects } from "../../s3-client/listing.ts";
 import {
   createDirectories,
   isSafePath,
   replaceFile,
   walkFiles,
   withFileSource,
-} from "../../s3-client/local-files.ts";
-import type { S3Client } from "../../s3-client/s3-client.ts";
-import { asDirectory, formatS3Url, type S3Url } from "../../s3-client/s3-url.ts";
-import {
-  copyObject,
-  type TransferContext,
-  type UploadSource,
-  uploadObject,
-} from "../../s3-client/upload.ts";
+} from "./local-files.ts";
+import { asDirectory } from "./s3-url.ts";
 
 export const STANDARD_STREAM = "-";
 
@@ -155,8 +155,8 @@ function upload(
   target: S3Url,
   contentType: string | undefined,
 ): CopyStep {
-  const headers = { "content-type": contentType ?? guessContentType(target.key, path) };
-  const run = (context: TransferContext): Promise<void> => {
+  const run = async (context: TransferContext): Promise<void> => {
+    const headers = { "content-type": contentType ?? (await guessContentType(target.key, path)) };
     const send = (source: UploadSource) => uploadObject(context, source, target, headers);
     if (path !== STANDARD_STREAM) return withFileSource(path, send);
     const input = addAbortSignal(
@@ -205,4 +205,10 @@ function download(
     return save(chunks(), () => new Date(modifiedAtMs));
   };
   return { type: "transfer", source, target, size: source.size, run };
+}
+
+async function guessContentType(key: string, path: string): Promise<string> {
+  // The database of types is large, so only uploads load it.
+  const { lookup } = await import("mime-types");
+  return lookup(extname(key)) || lookup(extname(path)) || "application/octet-stream";
 }

@@ -1,7 +1,16 @@
 /** `kelp s3 cp` and `kelp s3 cat`. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { S3ClientError } from "../../../client/s3/client-error.ts";
+import { downloadObject } from "../../../client/s3/download.ts";
+import type { S3Url } from "../../../client/s3/protocol/uri.ts";
+import type { Headers, S3Client } from "../../../client/s3/s3-client.ts";
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
-import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
+import {
+  formatBytes,
+  formatDuration,
+  formatQuantity,
+  sanitize,
+} from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   isSystemError,
@@ -10,17 +19,6 @@ import {
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { integerParser, parseSize } from "../../args/parsers.ts";
 import { printJson, writeOutAsync } from "../../output/output.ts";
-import { sanitize } from "../../output/table.ts";
-import { S3ClientError } from "../../s3-client/client-error.ts";
-import { downloadObject } from "../../s3-client/download.ts";
-import type { Headers, S3Client } from "../../s3-client/s3-client.ts";
-import {
-  asDirectory,
-  isS3Url,
-  parseObjectUrl,
-  parseS3Url,
-  type S3Url,
-} from "../../s3-client/s3-url.ts";
 import { JSON_OPTION, type S3Flags, s3Subcommand, warn, withS3 } from "./connect.ts";
 import {
   type CopyRequest,
@@ -30,6 +28,7 @@ import {
   STANDARD_STREAM,
 } from "./copy-plan.ts";
 import { CopyProgress } from "./copy-progress.ts";
+import { asDirectory, isS3Url, parseObjectUrl, parseS3Url } from "./s3-url.ts";
 
 const DEFAULT_CONCURRENCY = 8;
 const MAX_CONCURRENCY = 64;

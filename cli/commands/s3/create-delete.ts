@@ -1,27 +1,20 @@
 /** `kelp s3 mb`, `rb` and `rm`. */
 import { type Command, Option } from "@commander-js/extra-typings";
+import { ignoreStatus } from "../../../client/s3/client-error.ts";
+import { BYPASS_HEADERS, deleteObjects, emptyBucket } from "../../../client/s3/deletion.ts";
+import { listObjects } from "../../../client/s3/listing.ts";
+import { DEFAULT_REGION } from "../../../client/s3/protocol/signing.ts";
+import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
+import { encodeXml } from "../../../client/s3/protocol/xml-writer.ts";
+import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
-import { DEFAULT_REGION } from "../../../gateway/s3/auth/presign.ts";
-import { encodeXml } from "../../../gateway/s3/xml/xml-writer.ts";
 import { addConfirmOption, requireConfirmation } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
-import { ignoreStatus } from "../../s3-client/client-error.ts";
-import { BYPASS_HEADERS, deleteObjects, emptyBucket } from "../../s3-client/deletion.ts";
-import { listObjects } from "../../s3-client/listing.ts";
-import type { S3Client } from "../../s3-client/s3-client.ts";
-import {
-  asDirectory,
-  formatS3Url,
-  parseBucketUrl,
-  parseS3Url,
-  type S3Url,
-} from "../../s3-client/s3-url.ts";
-import { bucketLock } from "../../s3-client/settings.ts";
 import {
   BYPASS_OPTION,
   JSON_OPTION,
@@ -31,6 +24,8 @@ import {
   versionQuery,
   withS3,
 } from "./connect.ts";
+import { asDirectory, parseBucketUrl, parseS3Url } from "./s3-url.ts";
+import { bucketLock } from "./subresources.ts";
 
 interface CreateFlags extends S3Flags {
   readonly objectLock?: true;

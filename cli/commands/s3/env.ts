@@ -2,9 +2,9 @@
 import type { Command } from "@commander-js/extra-typings";
 import { DIRECTORY_HELP } from "../../../agent/layout/data-directory.ts";
 import { subcommand } from "../../args/subcommand.ts";
+import { resolveEndpoint } from "../../connect/s3-endpoint.ts";
 import { shellQuote } from "../../output/banner.ts";
 import { printJson, writeOut } from "../../output/output.ts";
-import { resolveEndpoint } from "../../s3-client/endpoint.ts";
 
 /** Variables that would override the exported ones, or be sent along with the wrong keys. */
 const CONFLICTING = ["AWS_ENDPOINT_URL_S3", "AWS_PROFILE", "AWS_SESSION_TOKEN"];

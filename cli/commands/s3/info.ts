@@ -1,20 +1,13 @@
 /** `kelp s3 info`: shows the settings of a bucket, or the details of an object. */
 import type { Command } from "@commander-js/extra-typings";
-import { formatBytes, formatQuantity, formatTime } from "../../../cluster/base/format.ts";
+import { headObject } from "../../../client/s3/download.ts";
+import type { S3Url } from "../../../client/s3/protocol/uri.ts";
+import type { S3Client } from "../../../client/s3/s3-client.ts";
+import { formatBytes, formatQuantity, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import type { RequestedRule } from "../../../gateway/s3/protocol/notification-xml.ts";
 import { readLockHeaders } from "../../../gateway/s3/protocol/object-lock.ts";
 import { print } from "../../output/output.ts";
-import { formatFields, sanitize } from "../../output/table.ts";
-import { headObject } from "../../s3-client/download.ts";
-import type { S3Client } from "../../s3-client/s3-client.ts";
-import { parseBucketOrObjectUrl, type S3Url } from "../../s3-client/s3-url.ts";
-import {
-  bucketEncryption,
-  bucketLock,
-  bucketNotification,
-  bucketVersioning,
-  bucketWebsite,
-} from "../../s3-client/settings.ts";
+import { formatFields } from "../../output/table.ts";
 import {
   JSON_OPTION,
   rejectVersionOfBucket,
@@ -26,6 +19,14 @@ import {
   withS3,
 } from "./connect.ts";
 import { formatDefaultRetention, formatRetention } from "./lock.ts";
+import { parseBucketOrObjectUrl } from "./s3-url.ts";
+import {
+  bucketEncryption,
+  bucketLock,
+  bucketNotification,
+  bucketVersioning,
+  bucketWebsite,
+} from "./subresources.ts";
 
 export function registerInfo(s3: Command): void {
   s3Subcommand(s3, "info", "show a bucket's settings or an object's details")

@@ -1,5 +1,14 @@
 /** `kelp s3 ls` and `kelp s3 du`. Both hold only one page of a listing in memory. */
 import type { Command } from "@commander-js/extra-typings";
+import { S3ClientError } from "../../../client/s3/client-error.ts";
+import {
+  type ListedEntry,
+  listBuckets,
+  listEntries,
+  listObjects,
+} from "../../../client/s3/listing.ts";
+import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
+import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import {
@@ -10,16 +19,8 @@ import {
   writeOutAsync,
 } from "../../output/output.ts";
 import { type Cell, type Column, formatTable, RIGHT } from "../../output/table.ts";
-import { S3ClientError } from "../../s3-client/client-error.ts";
-import {
-  type ListedEntry,
-  listBuckets,
-  listEntries,
-  listObjects,
-} from "../../s3-client/listing.ts";
-import type { S3Client } from "../../s3-client/s3-client.ts";
-import { asDirectory, formatS3Url, parseS3Url, type S3Url } from "../../s3-client/s3-url.ts";
 import { JSON_OPTION, type S3Flags, s3Subcommand, warn, withS3 } from "./connect.ts";
+import { asDirectory, parseS3Url } from "./s3-url.ts";
 
 const TIME_WIDTH = "2026-01-01 00:00:00".length;
 const SIZE_COLUMN = { title: "SIZE", minWidth: "1000 KiB".length, ...RIGHT };

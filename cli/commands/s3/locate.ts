@@ -2,6 +2,7 @@
 import { randomUUID } from "node:crypto";
 import type { Command } from "@commander-js/extra-typings";
 import { locateObject, type ObjectLocation } from "../../../admin/view/object-location.ts";
+import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -20,8 +21,8 @@ import {
 import { print } from "../../output/output.ts";
 import { formatTable, RIGHT } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
-import { formatS3Url, parseObjectUrl, type S3Url } from "../../s3-client/s3-url.ts";
 import { VERSION_OPTION } from "./connect.ts";
+import { parseObjectUrl } from "./s3-url.ts";
 
 const DEFAULT_LIMIT = 16;
 

@@ -1,24 +1,18 @@
 /** `kelp s3 lock` and `kelp s3 hold`: object lock on buckets and object versions. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import type { Retention } from "../../../client/class/bucket-index/index-rows.ts";
+import { S3ClientError } from "../../../client/s3/client-error.ts";
+import { BYPASS_HEADERS } from "../../../client/s3/deletion.ts";
+import { parseTime } from "../../../client/s3/protocol/timestamp.ts";
+import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
+import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { legalHoldXml, retentionXml } from "../../../gateway/s3/protocol/object-lock.ts";
-import { parseTime } from "../../../gateway/s3/protocol/timestamp.ts";
 import type { LockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { integerParser } from "../../args/parsers.ts";
 import { addConfirmOption, type ConfirmFlags, requireConfirmation } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
-import { S3ClientError } from "../../s3-client/client-error.ts";
-import { BYPASS_HEADERS } from "../../s3-client/deletion.ts";
-import type { S3Client } from "../../s3-client/s3-client.ts";
-import {
-  formatS3Url,
-  parseBucketOrObjectUrl,
-  parseObjectUrl,
-  type S3Url,
-} from "../../s3-client/s3-url.ts";
-import { bucketLock, bucketVersioning, putXml } from "../../s3-client/settings.ts";
 import {
   BYPASS_OPTION,
   JSON_OPTION,
@@ -30,6 +24,8 @@ import {
   versionQuery,
   withS3,
 } from "./connect.ts";
+import { parseBucketOrObjectUrl, parseObjectUrl } from "./s3-url.ts";
+import { bucketLock, bucketVersioning, putXml } from "./subresources.ts";
 
 const DAY_MS = 86_400_000;
 const MAX_DAYS = 36_500;

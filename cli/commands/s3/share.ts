@@ -1,14 +1,15 @@
 /** `kelp s3 share` and `kelp s3 public`: access for clients that have no keys. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { type PublicAccess, withPublicAccess } from "../../../admin/view/public-access.ts";
+import { ignoreStatus } from "../../../client/s3/client-error.ts";
+import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
+import { type S3Client, textOf } from "../../../client/s3/s3-client.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { shellQuote } from "../../output/banner.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
-import { ignoreStatus } from "../../s3-client/client-error.ts";
-import { type S3Client, textOf } from "../../s3-client/s3-client.ts";
-import { formatS3Url, parseBucketUrl, parseObjectUrl, type S3Url } from "../../s3-client/s3-url.ts";
 import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+import { parseBucketUrl, parseObjectUrl } from "./s3-url.ts";
 
 interface ShareFlags extends S3Flags {
   /** In seconds. */

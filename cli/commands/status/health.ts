@@ -1,7 +1,8 @@
 /** Formats health reports for `kelp health` and `kelp status`. */
+
+import { sanitize, truncate } from "../../../cluster/base/format.ts";
 import type { HealthCheck, HealthReport, HealthStatus } from "../../../cluster/message/query.ts";
-import { sanitize } from "../../output/table.ts";
-import { type Paint, plain, type Style, truncate, wrapText } from "../../output/text.ts";
+import { type Paint, plain, type Style, wrapText } from "../../output/text.ts";
 
 const PROSE_WIDTH = 74;
 

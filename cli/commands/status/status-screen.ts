@@ -12,6 +12,8 @@ import {
   formatPercent,
   formatQuantity,
   formatTime,
+  sanitize,
+  truncate,
 } from "../../../cluster/base/format.ts";
 import type {
   ClusterEvent,
@@ -26,10 +28,9 @@ import {
   type Column,
   formatTable,
   RIGHT,
-  sanitize,
   type TableOptions,
 } from "../../output/table.ts";
-import { type Paint, plain, type Style, truncate } from "../../output/text.ts";
+import { type Paint, plain, type Style } from "../../output/text.ts";
 import { formatHealthSummary, HEALTH_STYLE } from "./health.ts";
 import { countInStates, formatPgBar } from "./pg-bar.ts";
 

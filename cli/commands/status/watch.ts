@@ -1,6 +1,6 @@
 /** `kelp watch`: a live status screen on a terminal, or one line per change otherwise. */
 import type { Command } from "@commander-js/extra-typings";
-import { formatCount, formatDuration, formatTime } from "../../../cluster/base/format.ts";
+import { formatCount, formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import type { ClusterEvent } from "../../../cluster/coordination/cluster-log.ts";
 import { countPgKinds, type PgKinds } from "../../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../../cluster/message/query.ts";
@@ -8,7 +8,7 @@ import { EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addControllerOptions, type ControllerFlags } from "../../connect/controller.ts";
 import { formatJsonLine, terminalOptions } from "../../output/output.ts";
-import { type Cell, sanitize } from "../../output/table.ts";
+import type { Cell } from "../../output/table.ts";
 import { followCluster, type WatchedCluster } from "./cluster-feed.ts";
 import { formatStatus } from "./status-screen.ts";
 import { canDraw, Terminal } from "./terminal.ts";

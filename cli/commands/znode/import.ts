@@ -12,6 +12,7 @@
 import { randomUUID } from "node:crypto";
 import { equalBytes, utf8Size } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
+import { sanitize } from "../../../cluster/base/format.ts";
 import { errorWithHint, type OperationError } from "../../../cluster/base/operation-error.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
@@ -33,7 +34,6 @@ import {
 } from "../../../cluster/zookeeper/protocol/records.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { ignoreError } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { sanitize } from "../../output/table.ts";
 import { isMasked } from "./export.ts";
 import type { ExportedZnode, ExportFile } from "./export-file.ts";
 import { formatAcl } from "./format.ts";

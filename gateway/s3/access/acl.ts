@@ -2,6 +2,19 @@
  * Access control lists: the stored form, canned ACLs, grant evaluation and the XML form. Grants to
  * groups are sorted before grants to users, as in S3, because some clients rely on that order.
  */
+
+import { invalidArgument, S3_ERRORS, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import {
+  checkChildren,
+  childrenNamed,
+  malformedXml,
+  optionalChild,
+  readXml,
+  requiredChild,
+  requiredText,
+  type XmlElement,
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { fieldsXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import {
   type Codec,
   list,
@@ -12,18 +25,6 @@ import {
   union,
 } from "../../../cluster/wire/codec.ts";
 import type { User } from "../../users/user.ts";
-import { invalidArgument, S3_ERRORS, S3Error } from "../s3-error.ts";
-import {
-  checkChildren,
-  childrenNamed,
-  malformedXml,
-  optionalChild,
-  readXml,
-  requiredChild,
-  requiredText,
-  type XmlElement,
-} from "../xml/xml-reader.ts";
-import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
 
 export const PERMISSIONS = ["READ", "WRITE", "READ_ACP", "WRITE_ACP", "FULL_CONTROL"] as const;
 export type Permission = (typeof PERMISSIONS)[number];

@@ -4,7 +4,7 @@
  * the policy, ownership, an ACL grant. Otherwise the request is denied. A requester who may not
  * list a bucket cannot find out which keys exist.
  */
-import { S3Error } from "../s3-error.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { type Acl, isGranted, isPublicAcl, privateAcl } from "./acl.ts";
 import { ACTIONS, type ActionRule, type S3Action } from "./actions.ts";
 import type { Ownership, PublicAccessBlock } from "./bucket-controls.ts";

@@ -1,6 +1,6 @@
 /** The bucket settings that restrict ACLs and policies: ownership and public access block. */
-import { bool, oneOf, record, type TypeOf } from "../../../cluster/wire/codec.ts";
-import { S3Error } from "../s3-error.ts";
+
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   checkChildren,
   malformedXml,
@@ -9,8 +9,9 @@ import {
   requiredChild,
   requiredText,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import type { XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import type { XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import { bool, oneOf, record, type TypeOf } from "../../../cluster/wire/codec.ts";
 import type { Acl, Grant } from "./acl.ts";
 
 const OWNERSHIPS = ["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"] as const;

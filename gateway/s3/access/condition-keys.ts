@@ -4,11 +4,11 @@
  */
 
 import type { ObjectLock } from "../../../client/class/bucket-index/index-rows.ts";
+import { DAY_MS, parseTime } from "../../../client/s3/protocol/timestamp.ts";
 import type { User } from "../../users/user.ts";
 import { readCopySource } from "../protocol/names.ts";
 import { lockHeaders } from "../protocol/object-lock.ts";
 import { type Query, readQuery } from "../protocol/request.ts";
-import { DAY_MS, parseTime } from "../protocol/timestamp.ts";
 import type { PolicyBudget } from "./wildcard.ts";
 
 export type Requester = Pick<User, "id" | "name" | "tenant">;

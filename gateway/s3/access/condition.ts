@@ -3,9 +3,9 @@
  * statement applies only if all its conditions hold.
  */
 
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { parseTime } from "../../../client/s3/protocol/timestamp.ts";
 import { isBroad, isInRange, parseIpRange } from "../../../cluster/base/ip-range.ts";
-import { parseTime } from "../protocol/timestamp.ts";
-import { S3Error } from "../s3-error.ts";
 import { type ConditionContext, conditionKey, type KeyValues } from "./condition-keys.ts";
 import { asList, asObject, malformedPolicy } from "./policy-json.ts";
 import { expandText, isFixed, matchesText, parsePolicyText } from "./policy-text.ts";

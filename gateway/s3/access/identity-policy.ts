@@ -4,10 +4,11 @@
  * They only restrict (invariant G16). A request needs the permission that it would need without
  * them, and also an Allow and no Deny in each identity policy that its credentials have.
  */
+
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { utf8Size } from "../../../cluster/base/bytes.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
 import type { Session } from "../auth/session-token.ts";
-import { S3Error } from "../s3-error.ts";
 import type { IdentityAction } from "./actions.ts";
 import type { ConditionContext } from "./condition-keys.ts";
 import { evaluatePolicy, type Policy, parseIdentityPolicy } from "./policy.ts";

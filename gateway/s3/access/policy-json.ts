@@ -1,6 +1,7 @@
 /** Strict parsing of policy JSON: a condition that is silently ignored can expose a bucket. */
+
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { utf8Size } from "../../../cluster/base/bytes.ts";
-import { S3Error } from "../s3-error.ts";
 
 export const MAX_POLICY_BYTES = 20 * 1024;
 

@@ -2,7 +2,7 @@
  * Determines the ACL that a request sets on a bucket or object, from its headers or body, subject
  * to the bucket's ownership controls and public access block.
  */
-import { invalidArgument, S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   type Accounts,
   type Acl,

@@ -4,7 +4,7 @@
  * Patterns come from users, so they are not compiled to regular expressions. Only the most recent *
  * backtracks, which takes O(pattern × text) steps at worst and is usually linear.
  */
-import { S3Error } from "../s3-error.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 
 /** Budget of one evaluation, roughly 10 ms. A step is about one character comparison. */
 const MAX_STEPS = 1_000_000;

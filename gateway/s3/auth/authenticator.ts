@@ -2,27 +2,26 @@
  * Authenticates requests that are signed with SigV4 or SigV2, in a header, a presigned URL or a
  * POST form, and determines how the body must be verified. Authorization is in ../access.
  */
+
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import {
+  ALGORITHM,
+  type Headers,
+  parseQuery,
+  type QueryParameter,
+  UNSIGNED_PAYLOAD,
+} from "../../../client/s3/protocol/signing.ts";
+import { parseBasic } from "../../../client/s3/protocol/timestamp.ts";
 import type { Secret } from "../../../cluster/config/config-value.ts";
 import type { HttpRequest, PublicUrl } from "../protocol/request.ts";
-import { parseBasic } from "../protocol/timestamp.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
-import {
-  inferPayloadHash,
-  type PayloadMode,
-  parsePayloadMode,
-  UNSIGNED_PAYLOAD,
-} from "./payload-mode.ts";
+import { inferPayloadHash, type PayloadMode, parsePayloadMode } from "./payload-mode.ts";
 import { authenticateForm, type FormIdentity, type PostForm } from "./post-policy.ts";
 import { type AuthorizationV2, parseHeaderV2, parseQueryV2, verifyV2 } from "./signature-v2.ts";
 import {
-  ALGORITHM,
   type AuthorizationV4,
   checkAlgorithm,
-  type Headers,
   parseHeaderV4,
-  parseQuery,
   parseQueryV4,
-  type QueryParameter,
   verifyV4,
 } from "./signature-v4.ts";
 import { SESSION_TOKEN } from "./signers.ts";

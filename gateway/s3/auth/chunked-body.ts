@@ -10,16 +10,11 @@
  * The caller must not commit any of it until `end` has returned.
  */
 import { createHash, type Hash } from "node:crypto";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { hmacHex, sha256Hex } from "../../../client/s3/protocol/signing.ts";
 import { assert } from "../../../cluster/base/assert.ts";
-import { S3Error } from "../s3-error.ts";
 import type { ChunkedPayload, ChunkSigning } from "./payload-mode.ts";
-import {
-  EMPTY_SHA256,
-  hmacHex,
-  isSameSignature,
-  sha256Hex,
-  signatureDoesNotMatch,
-} from "./signing-keys.ts";
+import { EMPTY_SHA256, isSameSignature, signatureDoesNotMatch } from "./signing-keys.ts";
 
 const MAX_LINE_BYTES = 256;
 const MAX_TRAILER_BYTES = 8192;

@@ -1,7 +1,11 @@
 /** Interprets x-amz-content-sha256, which says how the request body is encoded and signed. */
-import { invalidArgument, S3Error } from "../s3-error.ts";
-import { ecdsaNotImplemented, type Headers } from "./signature-v4.ts";
-import type { CredentialScope } from "./signing-keys.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import {
+  type CredentialScope,
+  type Headers,
+  UNSIGNED_PAYLOAD,
+} from "../../../client/s3/protocol/signing.ts";
+import { ecdsaNotImplemented } from "./signature-v4.ts";
 
 export type PayloadMode =
   | { readonly type: "unsigned" }
@@ -28,7 +32,6 @@ export interface ChunkSigning {
   readonly seedSignature: string;
 }
 
-export const UNSIGNED_PAYLOAD = "UNSIGNED-PAYLOAD";
 const UNSIGNED_TRAILER = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
 const SIGNED = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
 const SIGNED_TRAILER = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER";

@@ -3,16 +3,12 @@
  * Every field must be covered by a condition of the policy, and every condition must hold.
  */
 
-import { parseBasic, parseExtended } from "../protocol/timestamp.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { hmacHex } from "../../../client/s3/protocol/signing.ts";
+import { parseBasic, parseExtended } from "../../../client/s3/protocol/timestamp.ts";
 import { hmacSha1 } from "./signature-v2.ts";
 import { checkAlgorithm, parseCredential } from "./signature-v4.ts";
-import {
-  hmacHex,
-  isSameSignature,
-  type SigningKeys,
-  signatureDoesNotMatch,
-} from "./signing-keys.ts";
+import { isSameSignature, type SigningKeys, signatureDoesNotMatch } from "./signing-keys.ts";
 
 /** Names are lowercase, because conditions match them case-insensitively. */
 export type FormFields = ReadonlyMap<string, string>;

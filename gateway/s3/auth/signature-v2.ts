@@ -1,13 +1,12 @@
 /** AWS Signature Version 2, for old clients. It signs only some query parameters. */
 import { createHmac } from "node:crypto";
-import { invalidArgument, S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
-  checkExpiry,
   type Headers,
   type QueryParameter,
-  requestTime,
   withoutPadding,
-} from "./signature-v4.ts";
+} from "../../../client/s3/protocol/signing.ts";
+import { checkExpiry, requestTime } from "./signature-v4.ts";
 import { isSameSignature, signatureDoesNotMatch } from "./signing-keys.ts";
 
 export interface AuthorizationV2 {

@@ -1,36 +1,34 @@
 /**
- * AWS Signature Version 4: parses the Authorization header or presigned URL, builds the canonical
- * request and verifies or computes the signature.
+ * AWS Signature Version 4: parses the Authorization header or presigned URL, and verifies the
+ * signature.
  *
  * Any region is accepted. The keys are valid only in this cluster, so there is no other region to
  * protect, and unconfigured clients send "us-east-1" whatever the cluster's region is.
- *
- * Paths and queries are decoded and re-encoded, so the client's choice of escapes does not matter.
- * Strings have one character per byte, as Node delivers them.
  */
 
-import { trimTrailing } from "../../../cluster/base/bytes.ts";
-import { memoize } from "../../../cluster/base/memoize.ts";
-import type { HttpRequest, PublicUrl } from "../protocol/request.ts";
+import { S3Error, type S3ErrorCode } from "../../../client/s3/protocol/s3-error.ts";
+import {
+  ALGORITHM,
+  type CredentialScope,
+  canonicalRequest,
+  formatStringToSign,
+  type Headers,
+  hmacHex,
+  type QueryParameter,
+  type ReceivedRequest,
+  type RequestVariant,
+} from "../../../client/s3/protocol/signing.ts";
 import {
   formatBasic,
   formatExtended,
   isBasic,
   parseBasic,
   parseRequestTime,
-} from "../protocol/timestamp.ts";
-import { S3Error, type S3ErrorCode } from "../s3-error.ts";
-import {
-  type CredentialScope,
-  deriveSigningKey,
-  hmacHex,
-  isSameSignature,
-  type SigningKeys,
-  sha256Hex,
-  signatureDoesNotMatch,
-} from "./signing-keys.ts";
+} from "../../../client/s3/protocol/timestamp.ts";
+import { memoize } from "../../../cluster/base/memoize.ts";
+import type { PublicUrl } from "../protocol/request.ts";
+import { isSameSignature, type SigningKeys, signatureDoesNotMatch } from "./signing-keys.ts";
 
-export const ALGORITHM = "AWS4-HMAC-SHA256";
 const ALGORITHM_ECDSA = "AWS4-ECDSA-P256-SHA256";
 const MAX_SKEW_MS = 15 * 60 * 1000;
 export const MAX_EXPIRES_SECONDS = 7 * 24 * 3600;
@@ -47,8 +45,6 @@ export interface AuthorizationV4 extends Credential {
   /** "20130524T000000Z" */
   readonly timestamp: string;
 }
-
-export type Headers = Readonly<Record<string, string | undefined>>;
 
 /** Checks everything but the signature. `text` is the header after the algorithm name. */
 export function parseHeaderV4(
@@ -214,19 +210,6 @@ export function checkExpiry(
   });
 }
 
-/** One form in which the client may have signed the request, before a proxy changed it. */
-interface RequestVariant extends Pick<PublicUrl, "host" | "pathPrefix"> {
-  /** Separator between the values of a repeated header. */
-  readonly separator: string;
-}
-
-export interface ReceivedRequest {
-  readonly request: Pick<HttpRequest, "method" | "rawPath" | "headers">;
-  readonly parameters: readonly QueryParameter[];
-  /** The last line of the canonical request. */
-  readonly payload: string;
-}
-
 export interface Verification {
   readonly secretKey: string;
   readonly keys: SigningKeys;
@@ -254,25 +237,6 @@ export function verifyV4(
   throw signatureDoesNotMatch({ accessKey, signature, stringToSign: "", ...first });
 }
 
-/** Computes the signature that a client sends. It covers all the headers of the request. */
-export function signV4(
-  unsigned: ReceivedRequest,
-  { scope, timestamp }: Pick<AuthorizationV4, "scope" | "timestamp">,
-  secretKey: string,
-): Pick<AuthorizationV4, "signedHeaders" | "signature"> {
-  const { headers } = unsigned.request;
-  const { host = "" } = headers;
-  const signedHeaders = Object.keys(headers).sort();
-  const variant = { host, pathPrefix: "", separator: ", " };
-  const canonical = canonicalRequest(unsigned, signedHeaders, variant);
-  const stringToSign = formatStringToSign(timestamp, scope, canonical);
-  return { signedHeaders, signature: hmacHex(deriveSigningKey(secretKey, scope), stringToSign) };
-}
-
-function formatStringToSign(timestamp: string, scope: CredentialScope, canonical: string): string {
-  return `${ALGORITHM}\n${timestamp}\n${scope}\n${sha256Hex(canonical)}`;
-}
-
 /** Yields the request as received, then variants that undo changes by proxies and libraries. */
 function* requestVariants(
   headers: Headers,
@@ -288,105 +252,4 @@ function* requestVariants(
     ([header, value]) => header.startsWith("x-amz-") && value?.includes(", "),
   );
   if (isList) for (const url of urls) yield { ...url, separator: "," };
-}
-
-function canonicalRequest(
-  { request, parameters, payload }: ReceivedRequest,
-  signedHeaders: readonly string[],
-  { host, pathPrefix, separator }: RequestVariant,
-): string {
-  const signedList = signedHeaders.join(";");
-  let lines = "";
-  for (const name of sortHeaderNames(signedList)) {
-    // S3 tolerates signed header names that are not in the request.
-    const value = Object.hasOwn(request.headers, name) ? request.headers[name] : undefined;
-    if (name === "host") lines += `host:${host}\n`;
-    else if (value !== undefined) lines += `${name}:${canonicalValue(name, value, separator)}\n`;
-  }
-  const path = canonicalPath(pathPrefix + request.rawPath);
-  const signed = parameters.filter(({ name }) => name.toLowerCase() !== "x-amz-signature");
-  const query = signed.length === 0 ? "" : canonicalQuery(signed);
-  return `${request.method}\n${path}\n${query}\n${lines}\n${signedList}\n${payload}`;
-}
-
-/** Drops repeated names: repeating a long header would make the canonical request quadratic. */
-const sortHeaderNames = memoize((list): readonly string[] => [...new Set(list.split(";"))].sort());
-
-/** Unlike trim(), keeps 0xa0, which can be the last byte of a UTF-8 character. */
-export function withoutPadding(value: string): string {
-  return trimTrailing(value.replace(/^[ \t]+/, ""), " \t");
-}
-
-function canonicalValue(name: string, value: string, separator: string): string {
-  if (!/[ \t]/.test(value)) return value;
-  const text = withoutPadding(value).replace(/ {2,}/g, " ");
-  return separator === ", " || !name.startsWith("x-amz-") ? text : text.replaceAll(", ", separator);
-}
-
-const PLAIN = /^[A-Za-z0-9\-._~]*$/;
-const PLAIN_PATH = /^[A-Za-z0-9\-._~/]*$/;
-
-export interface QueryParameter {
-  /** The name and the value are both decoded. */
-  readonly name: string;
-  /** Undefined if the parameter has no "=". */
-  readonly value: string | undefined;
-}
-
-/** Keeps the order of the request. "+" is decoded as a space, as it is for the handlers. */
-export function parseQuery(rawQuery: string): QueryParameter[] {
-  if (rawQuery === "") return [];
-  return rawQuery
-    .split("&")
-    .filter((part) => part !== "")
-    .map((part) => {
-      const equals = part.indexOf("=");
-      if (equals < 0) return { name: decodeForm(part), value: undefined };
-      return { name: decodeForm(part.slice(0, equals)), value: decodeForm(part.slice(equals + 1)) };
-    });
-}
-
-/** Sorted by encoded name, then by encoded value. */
-export function canonicalQuery(parameters: readonly QueryParameter[]): string {
-  return parameters
-    .map(({ name, value = "" }) => [percentEncode(name), percentEncode(value)] as const)
-    .sort(
-      ([nameA, valueA], [nameB, valueB]) =>
-        compareStrings(nameA, nameB) || compareStrings(valueA, valueB),
-    )
-    .map(([name, value]) => `${name}=${value}`)
-    .join("&");
-}
-
-/** Unlike other AWS services, S3 encodes the path only once and does not normalize "//" or "..". */
-export function canonicalPath(rawPath: string): string {
-  if (PLAIN_PATH.test(rawPath)) return rawPath;
-  return rawPath
-    .split("/")
-    .map((part) => percentEncode(percentDecode(part)))
-    .join("/");
-}
-
-function compareStrings(a: string, b: string): number {
-  if (a === b) return 0;
-  return a < b ? -1 : 1;
-}
-
-function decodeForm(text: string): string {
-  return PLAIN.test(text) ? text : percentDecode(text.replaceAll("+", " "));
-}
-
-/** Invalid escapes are left unchanged. */
-function percentDecode(text: string): string {
-  return text.replace(/%([0-9A-Fa-f]{2})/g, (_, digits: string) =>
-    String.fromCharCode(Number.parseInt(digits, 16)),
-  );
-}
-
-function percentEncode(text: string): string {
-  if (PLAIN.test(text)) return text;
-  return text.replace(/[^A-Za-z0-9\-._~]/g, (character) => {
-    const byte = character.charCodeAt(0) & 0xff;
-    return `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
-  });
 }

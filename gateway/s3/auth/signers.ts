@@ -4,11 +4,11 @@
  * it follows that key's policies and ends with it (invariant G16).
  */
 import { hash } from "node:crypto";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Secret } from "../../../cluster/config/config-value.ts";
 import type { RandomBytes } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
-import { S3Error } from "../s3-error.ts";
 import { openSession, type Session, type SessionClaims, sealSession } from "./session-token.ts";
 
 /** The header, form field or (in any case) query parameter that carries a session token. */

@@ -1,11 +1,13 @@
-/** SigV4 key derivation, and the hashing and comparison helpers that all signature checks share. */
+/** The cache of SigV4 signing keys, and the comparison that all signature checks share. */
 
-import { createHmac, hash, timingSafeEqual } from "node:crypto";
+import { timingSafeEqual } from "node:crypto";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import {
+  type CredentialScope,
+  deriveSigningKey,
+  sha256Hex,
+} from "../../../client/s3/protocol/signing.ts";
 import { assert } from "../../../cluster/base/assert.ts";
-import { S3Error } from "../s3-error.ts";
-
-/** The date, region and service of a signing key, such as "20130524/us-east-1/s3/aws4_request". */
-export type CredentialScope = string;
 
 export const MAX_CACHED_KEYS = 4096;
 
@@ -42,25 +44,6 @@ export class SigningKeys {
 
 function cacheKey(secretKey: string, scope: CredentialScope): string {
   return `${scope}/${secretKey}`;
-}
-
-export function deriveSigningKey(secretKey: string, scope: CredentialScope): Uint8Array {
-  return scope
-    .split("/")
-    .reduce<Uint8Array>((key, part) => hmac(key, part), Buffer.from(`AWS4${secretKey}`));
-}
-
-export function hmac(key: Uint8Array, text: string): Uint8Array {
-  return createHmac("sha256", key).update(text, "latin1").digest();
-}
-
-export function hmacHex(key: Uint8Array, text: string): string {
-  return createHmac("sha256", key).update(text, "latin1").digest("hex");
-}
-
-export function sha256Hex(text: string): string {
-  // The one-shot function allocates no hash object, but always encodes strings as UTF-8.
-  return hash("sha256", /[\u0080-\uffff]/.test(text) ? Buffer.from(text, "latin1") : text);
 }
 
 export const EMPTY_SHA256 = sha256Hex("");

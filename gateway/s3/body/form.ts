@@ -1,9 +1,9 @@
 /** Parses the multipart/form-data body of an upload. Fields that follow a file are ignored. */
 import type { Readable } from "node:stream";
 import { Busboy } from "@fastify/busboy";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { toWellFormed } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
-import { S3Error } from "../s3-error.ts";
 
 /** Limit on the total size of all fields. */
 const MAX_FIELD_BYTES = 20 << 10;

@@ -4,23 +4,25 @@
  */
 
 import type { Readable } from "node:stream";
+import {
+  type ChecksumAlgorithm,
+  checksumHeaderName,
+  type Hash,
+  startHash,
+} from "../../../client/s3/checksums.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
-import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
 import { ChunkDecoder, incompleteBody } from "../auth/chunked-body.ts";
 import type { PayloadMode } from "../auth/payload-mode.ts";
 import type { HttpRequest } from "../protocol/request.ts";
-import { S3Error } from "../s3-error.ts";
 import {
   badChecksum,
-  checksumHeaderName,
   type DeclaredChecksum,
   type DeclaredDigests,
-  type Hash,
   type ObjectChecksum,
   readDeclaredDigests,
-  startHash,
 } from "./checksums.ts";
 
 export interface UploadBodyOptions {

@@ -1,5 +1,6 @@
 /** Handlers for listing, creating and deleting buckets, and for their location and versioning. */
 
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { hasObjectLock, lockConfiguration } from "../../service/object-lock.ts";
@@ -22,7 +23,6 @@ import { readBucketsQuery } from "../protocol/listing-query.ts";
 import { checkBucketName } from "../protocol/names.ts";
 import { storedTags } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
-import { S3Error } from "../s3-error.ts";
 import { type ApiCall, NO_CONTENT, OK, type S3Response, xmlResponse } from "./call.ts";
 import { getAccessSettings, storedAcl, storedOwnership } from "./stored-settings.ts";
 

@@ -1,6 +1,9 @@
 /** Handlers for bucket configurations: ACL, policy, CORS, lifecycle and so on. */
 
 import { isUtf8 } from "node:buffer";
+import { S3Error, type S3ErrorCode } from "../../../client/s3/protocol/s3-error.ts";
+import type { XmlElement } from "../../../client/s3/protocol/xml-reader.ts";
+import type { XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../../cluster/wire/codec.ts";
 import { encryptionRule, toRequest } from "../../service/encryption.ts";
@@ -28,9 +31,6 @@ import { lockConfigurationXml, readLockConfiguration } from "../protocol/object-
 import { MAX_BUCKET_TAGS, readTagging, storedTags, taggingXml } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { MAX_WEBSITE_BYTES, readWebsite, storedWebsite, websiteXml } from "../protocol/website.ts";
-import { S3Error, type S3ErrorCode } from "../s3-error.ts";
-import type { XmlElement } from "../xml/xml-reader.ts";
-import type { XmlNode } from "../xml/xml-writer.ts";
 import { type ApiCall, NO_CONTENT, OK, type S3Response, xmlResponse } from "./call.ts";
 import {
   getAccessSettings,

@@ -4,6 +4,10 @@
  */
 
 import type { Readable } from "node:stream";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { encodeUri } from "../../../client/s3/protocol/uri.ts";
+import { MAX_XML_BYTES, type XmlElement } from "../../../client/s3/protocol/xml-reader.ts";
+import { encodeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
@@ -33,11 +37,8 @@ import {
 import type { Identity } from "../auth/authenticator.ts";
 import { SESSION_TOKEN, type Signer } from "../auth/signers.ts";
 import { readDocument } from "../body/upload-body.ts";
-import { encodeUri, findPublicUrl, type HttpRequest, type PublicUrl } from "../protocol/request.ts";
+import { findPublicUrl, type HttpRequest, type PublicUrl } from "../protocol/request.ts";
 import type { Route } from "../protocol/route.ts";
-import { S3Error } from "../s3-error.ts";
-import { MAX_XML_BYTES, type XmlElement } from "../xml/xml-reader.ts";
-import { encodeXml, type XmlNode } from "../xml/xml-writer.ts";
 import type { Gateway } from "./gateway.ts";
 import { getAccessSettings } from "./stored-settings.ts";
 

@@ -1,9 +1,12 @@
 /** CopyObject, and the handling of x-amz-copy-source that it shares with UploadPartCopy. */
+
+import { type ChecksumAlgorithm, startHash } from "../../../client/s3/checksums.ts";
+import { DYNAMIC_MANIFEST } from "../../../client/s3/protocol/object-headers.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { hasDefaultEncryption } from "../../service/encryption.ts";
-import type { ChecksumAlgorithm } from "../../service/object-metadata.ts";
 import type { OpenRange, ReadableContent } from "../../service/object-service.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
-import { invalidValue, type ObjectChecksum, parseAlgorithm, startHash } from "../body/checksums.ts";
+import { invalidValue, type ObjectChecksum, parseAlgorithm } from "../body/checksums.ts";
 import {
   checkCopyConditions,
   readWriteCondition,
@@ -12,10 +15,8 @@ import {
 import { encryptionHeaders, readCustomerKey } from "../protocol/encryption.ts";
 import { copiedXml } from "../protocol/multipart.ts";
 import { formatVersionId, isReplacing, readCopySource } from "../protocol/names.ts";
-import { DYNAMIC_MANIFEST } from "../protocol/object-headers.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
-import { S3Error } from "../s3-error.ts";
 import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
 import { type FoundObject, findObject, newVersionHeader } from "./find-object.ts";
 import { encodeSettings, MAX_UPLOAD_BYTES, readObjectSettings } from "./put-object.ts";

@@ -1,4 +1,7 @@
 /** DeleteObject and DeleteObjects. */
+
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { toS3Error } from "../error-mapping.ts";
 import { readDeleteCondition, toIndexCondition } from "../protocol/conditions.ts";
 import {
   type Deletion,
@@ -7,7 +10,6 @@ import {
   readDelete,
 } from "../protocol/delete-objects.ts";
 import { checkKey, formatVersionId, parseVersionId, tryParseVersionId } from "../protocol/names.ts";
-import { S3Error, toS3Error } from "../s3-error.ts";
 import { type ApiCall, NO_CONTENT, type S3Response, xmlResponse } from "./call.ts";
 import { bypassesGovernance } from "./object-lock.ts";
 

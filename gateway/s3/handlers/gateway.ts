@@ -1,5 +1,6 @@
 /** The dependencies and configuration that all S3 handlers share. */
 
+import type { XmlParseQueue } from "../../../client/s3/protocol/xml-reader.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { ObjectService } from "../../service/object-service.ts";
@@ -13,7 +14,6 @@ import type { Authenticator } from "../auth/authenticator.ts";
 import type { Signers } from "../auth/signers.ts";
 import type { DocumentBudgets } from "../body/upload-body.ts";
 import type { PublicUrl } from "../protocol/request.ts";
-import type { XmlParseQueue } from "../xml/xml-reader.ts";
 
 export interface Users extends Accounts {
   byId(id: string): User | undefined;

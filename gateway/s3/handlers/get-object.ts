@@ -1,5 +1,8 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
 import type { Segment } from "../../../client/class/bucket-index/index-rows.ts";
+import { responseHeadersFor } from "../../../client/s3/protocol/object-headers.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { formatHttpDate } from "../../../client/s3/protocol/timestamp.ts";
 import type { ByteRange } from "../../../client/striping.ts";
 import type { ReadableContent } from "../../service/object-service.ts";
 import { STANDARD } from "../../service/storage-classes.ts";
@@ -19,10 +22,7 @@ import {
 } from "../protocol/encryption.ts";
 import { readPartNumber } from "../protocol/multipart.ts";
 import { attributesXml, readAttributesRequest } from "../protocol/object-attributes.ts";
-import { responseHeadersFor } from "../protocol/object-headers.ts";
-import { formatHttpDate } from "../protocol/timestamp.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
-import { S3Error } from "../s3-error.ts";
 import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { type FoundObject, findTarget, versionHeader } from "./find-object.ts";
 import { visibleLockHeaders } from "./object-lock.ts";

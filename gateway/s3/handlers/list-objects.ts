@@ -11,7 +11,8 @@ import {
 } from "../../../client/class/bucket-index/index-keys.ts";
 import type { IndexedVersion } from "../../../client/class/bucket-index/index-rows.ts";
 import { decodeListedItems } from "../../../client/class/bucket-index/listed-items.ts";
-import { CHECKSUM_ALGORITHMS, CHECKSUM_TYPES } from "../../service/object-metadata.ts";
+import { CHECKSUM_ALGORITHMS } from "../../../client/s3/checksums.ts";
+import { CHECKSUM_TYPES } from "../../service/object-metadata.ts";
 import { collectPages } from "../../store/bucket-index.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import { isIndexError } from "../../store/operation.ts";

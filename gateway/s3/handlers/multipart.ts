@@ -13,6 +13,9 @@ import {
   type StartedUpload,
   type UploadedPart,
 } from "../../../client/class/bucket-index/index-rows.ts";
+import { startHash } from "../../../client/s3/checksums.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { MAX_XML_BYTES } from "../../../client/s3/protocol/xml-reader.ts";
 import { utf8Size } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
@@ -32,7 +35,6 @@ import {
   checksumHeaders,
   combinePartChecksums,
   readUploadChecksum,
-  startHash,
 } from "../body/checksums.ts";
 import {
   quoteEtag,
@@ -60,8 +62,6 @@ import {
 import type { VersionIdFields } from "../protocol/names.ts";
 import { storedTags } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
-import { S3Error } from "../s3-error.ts";
-import { MAX_XML_BYTES } from "../xml/xml-reader.ts";
 import { type ApiCall, NO_CONTENT, type S3Response, xmlResponse } from "./call.ts";
 import { findCopySource, sourceVersionHeader, startChecksum } from "./copy-object.ts";
 import { newVersionHeader } from "./find-object.ts";

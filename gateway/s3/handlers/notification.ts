@@ -1,4 +1,6 @@
 /** GetBucketNotificationConfiguration and PutBucketNotificationConfiguration. */
+
+import { invalidArgument } from "../../../client/s3/protocol/s3-error.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { getNotificationRules } from "../../store/buckets.ts";
 import { type NotificationRule, storedNotification } from "../../store/notification-rules.ts";
@@ -8,7 +10,6 @@ import {
   notificationXml,
   readNotification,
 } from "../protocol/notification-xml.ts";
-import { invalidArgument } from "../s3-error.ts";
 import { type ApiCall, OK, type S3Response, xmlResponse } from "./call.ts";
 
 export async function getBucketNotification(call: ApiCall): Promise<S3Response> {

@@ -1,6 +1,7 @@
 /** S3 Object Lock. The handlers check permissions; the index enforces locks (invariant G12). */
 import { indexClass, type LockChange } from "../../../client/class/bucket-index/index-class.ts";
 import type { ObjectLock } from "../../../client/class/bucket-index/index-rows.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { hasObjectLock } from "../../service/object-lock.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import {
@@ -11,7 +12,6 @@ import {
   readRetention,
   retentionXml,
 } from "../protocol/object-lock.ts";
-import { S3Error } from "../s3-error.ts";
 import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { type FoundObject, findObject, findTarget, versionHeader } from "./find-object.ts";
 

@@ -1,5 +1,8 @@
 /** PostObject: browser-based upload. The signature and object metadata are form fields. */
 
+import { asHeaderValue } from "../../../client/s3/protocol/object-headers.ts";
+import { invalidArgument } from "../../../client/s3/protocol/s3-error.ts";
+import { encodeUri } from "../../../client/s3/protocol/uri.ts";
 import { checkFileSize, type FormIdentity } from "../auth/post-policy.ts";
 import { SESSION_TOKEN } from "../auth/signers.ts";
 import { checksumHeaders, readDeclaredDigests } from "../body/checksums.ts";
@@ -9,11 +12,8 @@ import { quoteEtag } from "../protocol/conditions.ts";
 import { encryptionHeaders } from "../protocol/encryption.ts";
 import { postedXml } from "../protocol/multipart.ts";
 import { checkKey } from "../protocol/names.ts";
-import { asHeaderValue } from "../protocol/object-headers.ts";
-import { encodeUri } from "../protocol/request.ts";
 import { MAX_OBJECT_TAGS, readTagging, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
-import { invalidArgument } from "../s3-error.ts";
 import { ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { encodeSettings, MAX_UPLOAD_BYTES, readObjectSettings } from "./put-object.ts";

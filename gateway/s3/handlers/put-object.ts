@@ -1,6 +1,7 @@
 /** PutObject, and the request headers that it shares with other ways to create an object. */
 
 import type { ObjectLock } from "../../../client/class/bucket-index/index-rows.ts";
+import { selectStoredHeaders } from "../../../client/s3/protocol/object-headers.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { NewVersion, WriteTarget } from "../../service/object-service.ts";
 import { STANDARD } from "../../service/storage-classes.ts";
@@ -16,7 +17,6 @@ import {
 import { UploadBody, uploadLength } from "../body/upload-body.ts";
 import { quoteEtag, readWriteCondition, toIndexCondition } from "../protocol/conditions.ts";
 import { encryptionHeaders, readEncryption } from "../protocol/encryption.ts";
-import { selectStoredHeaders } from "../protocol/object-headers.ts";
 import { readTaggingHeader, storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import type { ApiCall, S3Response } from "./call.ts";

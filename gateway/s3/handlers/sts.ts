@@ -8,6 +8,9 @@
 import { isUtf8 } from "node:buffer";
 import { hash } from "node:crypto";
 import type { Readable } from "node:stream";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { formatExtended } from "../../../client/s3/protocol/timestamp.ts";
+import { fieldsXml, writeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { MAX_KEY_POLICY_BYTES, type User } from "../../users/user.ts";
 import { arnOf } from "../access/condition-keys.ts";
@@ -17,9 +20,6 @@ import { SESSION_TOKEN, type Signer } from "../auth/signers.ts";
 import { readDocument } from "../body/upload-body.ts";
 import { formFields, type HttpRequest } from "../protocol/request.ts";
 import type { StsAction } from "../protocol/route.ts";
-import { formatExtended } from "../protocol/timestamp.ts";
-import { S3Error } from "../s3-error.ts";
-import { fieldsXml, writeXml, type XmlNode } from "../xml/xml-writer.ts";
 import type { RequestTrace, S3Response } from "./call.ts";
 import type { Gateway } from "./gateway.ts";
 

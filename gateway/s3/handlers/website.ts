@@ -2,12 +2,15 @@
  * The website endpoint. It maps a path to a key and reads that key as an anonymous S3 request, so
  * it serves only what the bucket's policy or the ACLs make public.
  */
+
+import { REDIRECT_HEADER } from "../../../client/s3/protocol/object-headers.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { encodeUri } from "../../../client/s3/protocol/uri.ts";
 import { cachePerBucket, readSetting } from "../../store/buckets.ts";
+import { toS3Error } from "../error-mapping.ts";
 import { checkKey } from "../protocol/names.ts";
-import { REDIRECT_HEADER } from "../protocol/object-headers.ts";
-import { encodeUri, type HttpRequest } from "../protocol/request.ts";
+import type { HttpRequest } from "../protocol/request.ts";
 import { findRule, type RoutingRule, storedWebsite, type Website } from "../protocol/website.ts";
-import { S3Error, toS3Error } from "../s3-error.ts";
 import { ApiCall, type S3Response } from "./call.ts";
 import type { FoundObject } from "./find-object.ts";
 import { getObject, headObject } from "./get-object.ts";

@@ -1,18 +1,18 @@
 /** XML of CreateBucket, ListBuckets, bucket location and versioning, and RGW's usage report. */
 
-import { S3Error } from "../s3-error.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";
 import {
   checkChildren,
   childrenNamed,
   optionalChild,
   optionalText,
   readXml,
-} from "../xml/xml-reader.ts";
-import { fieldsXml, optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { fieldsXml, optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { type Cursor, encodeToken } from "./listing-query.ts";
 import { type Owner, ownerXml } from "./listing-xml.ts";
 import { MAX_BUCKET_TAGS, readTag, type Tags, validateTags } from "./tagging.ts";
-import { formatIsoTime } from "./timestamp.ts";
 
 export interface ListedBucket {
   readonly name: string;

@@ -7,9 +7,9 @@
  */
 
 import { type IndexCondition, MAX_ETAGS } from "../../../client/class/bucket-index/index-class.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { formatHttpDate, parseTime } from "../../../client/s3/protocol/timestamp.ts";
 import type { HttpRequest } from "./request.ts";
-import { formatHttpDate, parseTime } from "./timestamp.ts";
 
 /** ETags are stored without quotes. "*" matches any ETag. */
 export type EtagCondition = "*" | readonly string[];

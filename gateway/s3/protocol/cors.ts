@@ -1,14 +1,7 @@
 /** CORS: a bucket's configuration as XML, and the response headers that its rules produce. */
-import {
-  list,
-  oneOf,
-  optional,
-  record,
-  str,
-  type TypeOf,
-  u53,
-} from "../../../cluster/wire/codec.ts";
-import { S3Error } from "../s3-error.ts";
+
+import { isValidHeaderValue } from "../../../client/s3/protocol/object-headers.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -18,9 +11,17 @@ import {
   readXml,
   type XmlElement,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
-import { isValidHeaderValue } from "./object-headers.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import {
+  list,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u53,
+} from "../../../cluster/wire/codec.ts";
 import type { HttpRequest } from "./request.ts";
 
 /** Maximum configuration size, as in Amazon S3. It also bounds the cost of matching a request. */

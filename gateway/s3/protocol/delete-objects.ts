@@ -1,6 +1,6 @@
 /** Request and response XML of DeleteObjects, which reports a separate result for each key. */
 
-import { S3Error } from "../s3-error.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -10,8 +10,8 @@ import {
   requiredText,
   type XmlElement,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { fieldsXml, optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { fieldsXml, optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { type DeleteCondition, parseDeleteCondition } from "./conditions.ts";
 import { MAX_KEY_BYTES } from "./names.ts";
 

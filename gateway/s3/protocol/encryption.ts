@@ -1,9 +1,6 @@
 /** The headers and the XML document of server-side encryption. */
 import { createHash } from "node:crypto";
-import { type EncryptionRequest, type EncryptionRule, keyIdOf } from "../../service/encryption.ts";
-import type { Envelope } from "../../service/object-metadata.ts";
-import { KEY_SIZE } from "../../store/key-store.ts";
-import { S3Error } from "../s3-error.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   checkChildren,
   malformedXml,
@@ -12,8 +9,11 @@ import {
   requiredChild,
   requiredText,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { fieldsXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import { type EncryptionRequest, type EncryptionRule, keyIdOf } from "../../service/encryption.ts";
+import type { Envelope } from "../../service/object-metadata.ts";
+import { KEY_SIZE } from "../../store/key-store.ts";
 import type { HttpRequest } from "./request.ts";
 
 const ALGORITHM = "x-amz-server-side-encryption";

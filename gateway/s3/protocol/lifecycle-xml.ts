@@ -1,6 +1,7 @@
 /** Parses, validates and writes lifecycle configuration XML. */
 
-import { S3Error } from "../s3-error.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { DAY_MS, formatIsoTime, parseTime } from "../../../client/s3/protocol/timestamp.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -12,11 +13,10 @@ import {
   requiredText,
   type XmlElement,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { type LifecycleFilter, type LifecycleRule, MAX_LIFECYCLE_RULES } from "./lifecycle.ts";
 import { MAX_BUCKET_TAGS, readTag, tagXml, validateTags } from "./tagging.ts";
-import { DAY_MS, formatIsoTime, parseTime } from "./timestamp.ts";
 
 const MAX_ID_LENGTH = 255;
 const MAX_DAYS = 2 ** 31 - 1;

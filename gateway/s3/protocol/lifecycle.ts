@@ -1,5 +1,7 @@
 /** Lifecycle rules: their stored form, and whether they expire a given version or upload. */
 
+import { DAY_MS, formatHttpDate } from "../../../client/s3/protocol/timestamp.ts";
+import { encodeUri } from "../../../client/s3/protocol/uri.ts";
 import {
   bool,
   list,
@@ -11,9 +13,7 @@ import {
 } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { cachePerBucket, readSetting } from "../../store/buckets.ts";
-import { encodeUri } from "./request.ts";
 import { type Tags, tagList } from "./tagging.ts";
-import { DAY_MS, formatHttpDate } from "./timestamp.ts";
 
 export const MAX_LIFECYCLE_RULES = 1000;
 

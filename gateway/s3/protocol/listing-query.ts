@@ -4,7 +4,7 @@
  */
 
 import { MAX_PARTS } from "../../../client/class/bucket-index/index-rows.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { checkKeySize } from "./names.ts";
 import type { Query } from "./request.ts";
 

@@ -1,5 +1,7 @@
 /** XML of listing responses. Some clients rely on the elements being in AWS's order. */
 
+import { formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";
+import { encodeUri } from "../../../client/s3/protocol/uri.ts";
 import {
   element,
   elementsOf,
@@ -9,7 +11,7 @@ import {
   type XmlContent,
   type XmlElements,
   type XmlNode,
-} from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-writer.ts";
 import { quoteEtag } from "./conditions.ts";
 import {
   type Cursor,
@@ -22,8 +24,6 @@ import {
   type VersionsQuery,
 } from "./listing-query.ts";
 import { checksumXml, type XmlChecksum } from "./multipart.ts";
-import { encodeUri } from "./request.ts";
-import { formatIsoTime } from "./timestamp.ts";
 
 export interface Owner {
   readonly id: string;

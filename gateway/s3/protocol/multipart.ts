@@ -1,12 +1,9 @@
 /** Part numbers, and the XML of multipart uploads, copies and their checksums. */
 
 import { MAX_PARTS } from "../../../client/class/bucket-index/index-rows.ts";
-import {
-  CHECKSUM_ALGORITHMS,
-  type ChecksumAlgorithm,
-  type ChecksumType,
-} from "../../service/object-metadata.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
+import { CHECKSUM_ALGORITHMS, type ChecksumAlgorithm } from "../../../client/s3/checksums.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -16,11 +13,11 @@ import {
   requiredText,
   type XmlElement,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { fieldsXml, optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { fieldsXml, optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import type { ChecksumType } from "../../service/object-metadata.ts";
 import { quoteEtag, unquoteEtag } from "./conditions.ts";
 import type { HttpRequest, Query } from "./request.ts";
-import { formatIsoTime } from "./timestamp.ts";
 
 /** Returns undefined if the query has no partNumber. */
 export function readPartNumber(query: Query): number | undefined {

@@ -10,9 +10,9 @@ import type {
   VersionRef,
   VersionSelector,
 } from "../../../client/class/bucket-index/index-class.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { decodeForm, decodeUri, invalidUri } from "../../../client/s3/protocol/uri.ts";
 import { utf8Size } from "../../../cluster/base/bytes.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
-import { decodeForm, decodeUri, invalidUri } from "./request.ts";
 
 const BUCKET_NAME =
   /^(?=.{3,63}$)[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$/;

@@ -1,11 +1,6 @@
 /** A bucket's notification configuration as XML. It is validated as Amazon S3 validates it. */
-import {
-  coversEventType,
-  EVENT_TYPES,
-  MAX_NOTIFICATION_RULES,
-  type NotificationRule,
-} from "../../store/notification-rules.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
+
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -17,8 +12,14 @@ import {
   requiredText,
   type XmlElement,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { fieldsXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import {
+  coversEventType,
+  EVENT_TYPES,
+  MAX_NOTIFICATION_RULES,
+  type NotificationRule,
+} from "../../store/notification-rules.ts";
 
 export const MAX_NOTIFICATION_BYTES = 256 << 10;
 const MAX_ID_LENGTH = 255;

@@ -1,7 +1,7 @@
 /** Request headers and response XML of GetObjectAttributes. */
 
-import { invalidArgument } from "../s3-error.ts";
-import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
+import { invalidArgument } from "../../../client/s3/protocol/s3-error.ts";
+import { fieldsXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { type PartsQuery, readPartsQuery } from "./listing-query.ts";
 import type { ListedPart } from "./listing-xml.ts";
 import { checksumXml, type XmlChecksum } from "./multipart.ts";

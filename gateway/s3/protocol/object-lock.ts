@@ -4,8 +4,8 @@ import {
   RETENTION_MODES,
   type Retention,
 } from "../../../client/class/bucket-index/index-rows.ts";
-import type { LockConfiguration } from "../../service/object-lock.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { formatIsoTime, parseTime } from "../../../client/s3/protocol/timestamp.ts";
 import {
   checkChildren,
   malformedXml,
@@ -16,10 +16,10 @@ import {
   requiredText,
   type XmlElement,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { fieldsXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import type { LockConfiguration } from "../../service/object-lock.ts";
 import type { HttpRequest } from "./request.ts";
-import { formatIsoTime, parseTime } from "./timestamp.ts";
 
 const MODE = "x-amz-object-lock-mode";
 const RETAIN_UNTIL = "x-amz-object-lock-retain-until-date";

@@ -1,7 +1,7 @@
-/** The raw HTTP request, S3's percent-encoding, and the public URLs of reverse proxies. */
+/** The raw HTTP request, its query, and the public URLs of reverse proxies. */
 
+import { decodeForm } from "../../../client/s3/protocol/uri.ts";
 import { trimTrailing } from "../../../cluster/base/bytes.ts";
-import { S3Error } from "../s3-error.ts";
 
 /** A request as received, before it is decoded or authenticated. */
 export interface HttpRequest {
@@ -33,26 +33,6 @@ export function formatRequest({ method, rawPath }: HttpRequest): string {
 /** Decoded parameters. As on AWS, the first value of a repeated parameter wins. */
 export type Query = ReadonlyMap<string, string>;
 
-/** Also decodes raw UTF-8 bytes, which some clients send and node:http passes on as Latin-1. */
-export function decodeUri(text: string): string {
-  if (!/[%\u0080-\u00ff]/.test(text)) return text;
-  const escaped = text.replace(/[\u0080-\u00ff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`);
-  try {
-    return decodeURIComponent(escaped);
-  } catch (cause) {
-    throw invalidUri(cause);
-  }
-}
-
-export function invalidUri(cause?: unknown): S3Error {
-  return new S3Error("InvalidURI", "Couldn't parse the specified URI.", { cause });
-}
-
-/** Decodes application/x-www-form-urlencoded text, in which "+" is a space. */
-export function decodeForm(text: string): string {
-  return decodeUri(text.replaceAll("+", " "));
-}
-
 export function readQuery(rawQuery: string): Query {
   const query = new Map<string, string>();
   for (const [name, value] of formFields(rawQuery)) if (!query.has(name)) query.set(name, value);
@@ -67,13 +47,6 @@ export function formFields(text: string): readonly (readonly [name: string, valu
     const [name = "", ...value] = field.split("=");
     return [decodeForm(name), decodeForm(value.join("="))];
   });
-}
-
-/** Encodes a key for encoding-type=url or a header. Slashes are not encoded. */
-export function encodeUri(text: string): string {
-  return encodeURIComponent(text).replace(/%2F|[!'()*]/g, (found) =>
-    found === "%2F" ? "/" : `%${found.charCodeAt(0).toString(16).toUpperCase()}`,
-  );
 }
 
 /** A URL at which clients reach the gateway through a reverse proxy. */

@@ -1,9 +1,10 @@
 /** Maps an HTTP request to an S3 operation, bucket and key, without any lookup. */
 
+import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { decodeUri, invalidUri } from "../../../client/s3/protocol/uri.ts";
 import { memoize } from "../../../cluster/base/memoize.ts";
-import { invalidArgument, S3Error } from "../s3-error.ts";
 import { checkKey, readBucketAddress } from "./names.ts";
-import { decodeUri, type HttpRequest, invalidUri, type Query, readQuery } from "./request.ts";
+import { type HttpRequest, type Query, readQuery } from "./request.ts";
 
 export type Level = "service" | "bucket" | "object";
 type Method = "GET" | "HEAD" | "PUT" | "POST" | "DELETE";

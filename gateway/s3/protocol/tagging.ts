@@ -1,8 +1,6 @@
 /** Bucket and object tags, sorted by key: XML, the x-amz-tagging header and the stored form. */
 
-import { list, record, str, type TypeOf } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
-import { S3Error } from "../s3-error.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -11,8 +9,10 @@ import {
   requiredText,
   type XmlElement,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { fieldsXml, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { fieldsXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import { list, record, str, type TypeOf } from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
 import { formFields } from "./request.ts";
 
 export const MAX_BUCKET_TAGS = 50;

@@ -6,8 +6,8 @@
  * rejected: ignoring an append offset, for example, would overwrite the object.
  */
 
-import { S3Error, type S3ErrorCode } from "../s3-error.ts";
-import type { XmlNode } from "../xml/xml-writer.ts";
+import { S3Error, type S3ErrorCode } from "../../../client/s3/protocol/s3-error.ts";
+import type { XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import type { HttpRequest, Query } from "./request.ts";
 import type { Operation } from "./route.ts";
 

@@ -1,7 +1,7 @@
 /** Static website hosting: the bucket's configuration, its routing rules and the host names. */
-import { list, optional, record, str, type TypeOf, u16 } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
-import { invalidArgument } from "../s3-error.ts";
+
+import { invalidArgument } from "../../../client/s3/protocol/s3-error.ts";
+import { decodeUri, invalidUri } from "../../../client/s3/protocol/uri.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -13,10 +13,12 @@ import {
   requiredText,
   type XmlElement,
   type XmlSource,
-} from "../xml/xml-reader.ts";
-import { optionalNode, type XmlNode } from "../xml/xml-writer.ts";
+} from "../../../client/s3/protocol/xml-reader.ts";
+import { optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import { list, optional, record, str, type TypeOf, u16 } from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
 import { checkBucketName, checkKey } from "./names.ts";
-import { decodeUri, type HttpRequest, invalidUri } from "./request.ts";
+import type { HttpRequest } from "./request.ts";
 import { findHostBucket, type Route } from "./route.ts";
 
 export const MAX_WEBSITE_BYTES = 128 << 10;

@@ -1,11 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { formatBytesForTerminal, printableText } from "../../../cli/output/printable.ts";
 import { Progress, type ProgressOutput } from "../../../cli/output/progress.ts";
-import { formatFields, formatTable, sanitize } from "../../../cli/output/table.ts";
+import { formatFields, formatTable } from "../../../cli/output/table.ts";
 import {
   type Paint,
   paintFor,
-  truncate,
   truncateStyled,
   wrapHanging,
   wrapText,
@@ -18,6 +17,8 @@ import {
   formatPercent,
   formatQuantity,
   formatTime,
+  sanitize,
+  truncate,
 } from "../../../cluster/base/format.ts";
 
 describe("formatting", () => {

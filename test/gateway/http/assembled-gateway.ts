@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import type { ReportDamage } from "../../../client/damage.ts";
+import { XmlParseQueue } from "../../../client/s3/protocol/xml-reader.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
@@ -15,7 +16,6 @@ import { Signers } from "../../../gateway/s3/auth/signers.ts";
 import { DocumentBudgets } from "../../../gateway/s3/body/upload-body.ts";
 import type { S3Response } from "../../../gateway/s3/handlers/call.ts";
 import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
-import { XmlParseQueue } from "../../../gateway/s3/xml/xml-reader.ts";
 import { UploadBudget } from "../../../gateway/service/object-data.ts";
 import {
   ObjectService,

@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { addGatewayMetrics } from "../../../gateway/daemon/gateway-metrics.ts";
 import { errorXml } from "../../../gateway/http/respond.ts";
-import { S3Error } from "../../../gateway/s3/s3-error.ts";
 import { httpRequest, signV4 } from "../s3/auth/signer.ts";
 import { runUntilDone, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { expectXml } from "../s3/protocol/fixture.ts";

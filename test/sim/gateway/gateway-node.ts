@@ -3,13 +3,12 @@
  * process and crash with it.
  */
 
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
-import { isClusterError } from "../../../cluster/base/error.ts";
+import { isClusterError, RequestError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { randomBytes, randomPick } from "../../../cluster/base/prng.ts";
 import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
-import { S3Error } from "../../../gateway/s3/s3-error.ts";
-import { RequestError } from "../../../gateway/service-error.ts";
 import { collectGarbage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { IndexError } from "../../../gateway/store/operation.ts";

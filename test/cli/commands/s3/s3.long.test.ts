@@ -4,7 +4,7 @@ import { hash, randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import { dirname, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { encodeUri } from "../../../../gateway/s3/protocol/request.ts";
+import { encodeUri } from "../../../../client/s3/protocol/uri.ts";
 import { HttpFixture } from "../../../gateway/http/http-fixture.ts";
 import { ENABLE_VERSIONING } from "../../../gateway/s3/handlers/gateway-fixture.ts";
 import {

@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { writeXml } from "../../../../client/s3/protocol/xml-writer.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import {
   type Acl,
@@ -22,7 +23,6 @@ import {
   readAcl,
   userGrantee,
 } from "../../../../gateway/s3/access/acl.ts";
-import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
 import { accounts, codeOf } from "./fixture.ts";
 
 function canned(name: string, owner = "bob"): Acl {

@@ -1,12 +1,12 @@
 /** Users and a default request for the access control tests. Carol belongs to a tenant. */
 
+import { S3Error } from "../../../../client/s3/protocol/s3-error.ts";
 import type { Accounts } from "../../../../gateway/s3/access/acl.ts";
 import type {
   ConditionContext,
   RequestContext,
   Requester,
 } from "../../../../gateway/s3/access/condition-keys.ts";
-import { S3Error } from "../../../../gateway/s3/s3-error.ts";
 
 export const ALICE: Requester = { id: "alice-id", name: "alice", tenant: "" };
 export const BOB: Requester = { id: "bob-id", name: "bob", tenant: "" };

@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { parseQuery } from "../../../../client/s3/protocol/signing.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { Authenticator, hoistHeaders } from "../../../../gateway/s3/auth/authenticator.ts";
-import { parseQuery } from "../../../../gateway/s3/auth/signature-v4.ts";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
 import { withCode } from "../protocol/fixture.ts";
 import {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
+import { presignUrl } from "../../../../client/s3/protocol/signing.ts";
+import { decodeUri } from "../../../../client/s3/protocol/uri.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { Authenticator } from "../../../../gateway/s3/auth/authenticator.ts";
-import { presignUrl } from "../../../../gateway/s3/auth/presign.ts";
-import { decodeUri } from "../../../../gateway/s3/protocol/request.ts";
 import { EXAMPLE_CREDENTIALS } from "./signer.ts";
 
 const nowMs = Date.UTC(2013, 4, 24);

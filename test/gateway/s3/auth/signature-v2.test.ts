@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { parseQuery } from "../../../../client/s3/protocol/signing.ts";
 import { parseHeaderV2, parseQueryV2, verifyV2 } from "../../../../gateway/s3/auth/signature-v2.ts";
-import { parseQuery } from "../../../../gateway/s3/auth/signature-v4.ts";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
 import { withCode } from "../protocol/fixture.ts";
 import { EXAMPLE_CREDENTIALS, httpRequest } from "./signer.ts";

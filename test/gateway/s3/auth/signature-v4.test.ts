@@ -1,12 +1,14 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import {
+  canonicalPath,
+  canonicalQuery,
+  parseQuery,
+} from "../../../../client/s3/protocol/signing.ts";
 import { toHex } from "../../../../cluster/base/bytes.ts";
 import {
   type AuthorizationV4,
-  canonicalPath,
-  canonicalQuery,
   parseHeaderV4,
-  parseQuery,
   parseQueryV4,
   verifyV4,
 } from "../../../../gateway/s3/auth/signature-v4.ts";

@@ -1,20 +1,22 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import {
+  type ChecksumAlgorithm,
+  compositeChecksum,
+  fullObjectChecksum,
+  startHash,
+} from "../../../../client/s3/checksums.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import {
   checkObjectChecksum,
   checksumHeaders,
   combinePartChecksums,
-  compositeChecksum,
-  fullObjectChecksum,
   partDigests,
   readDeclaredDigests,
   readUploadChecksum,
-  startHash,
   type UploadChecksum,
   wantsChecksum,
 } from "../../../../gateway/s3/body/checksums.ts";
-import type { ChecksumAlgorithm } from "../../../../gateway/service/object-metadata.ts";
 import { withCode } from "../protocol/fixture.ts";
 
 function checksumOf(algorithm: ChecksumAlgorithm | "MD5", ...chunks: Uint8Array[]): string {

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { writeXml } from "../../../../client/s3/protocol/xml-writer.ts";
 import {
   bucketsXml,
   checkLocation,
@@ -9,7 +10,6 @@ import {
   versioningXml,
 } from "../../../../gateway/s3/protocol/bucket-xml.ts";
 import { encodeToken } from "../../../../gateway/s3/protocol/listing-query.ts";
-import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
 import { expectXml, withCode } from "../protocol/fixture.ts";
 import { ENABLE_VERSIONING, startBucket, startFixture } from "./gateway-fixture.ts";
 

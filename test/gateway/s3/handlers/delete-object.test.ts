@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { S3Error } from "../../../../client/s3/protocol/s3-error.ts";
 import { deletedXml, readDelete } from "../../../../gateway/s3/protocol/delete-objects.ts";
-import { S3Error } from "../../../../gateway/s3/s3-error.ts";
 import { expectXml, withCode } from "../protocol/fixture.ts";
 import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 

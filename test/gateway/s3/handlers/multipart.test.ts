@@ -1,5 +1,7 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
+import { readXml } from "../../../../client/s3/protocol/xml-reader.ts";
+import { writeXml } from "../../../../client/s3/protocol/xml-writer.ts";
 import {
   checksumXml,
   completedXml,
@@ -11,8 +13,6 @@ import {
   readPartNumber,
 } from "../../../../gateway/s3/protocol/multipart.ts";
 import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
-import { readXml } from "../../../../gateway/s3/xml/xml-reader.ts";
-import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
 import { DATA_POOL } from "../../store/fake-cluster.ts";
 import { expectXml, withCode } from "../protocol/fixture.ts";
 import { setQuota, startBucket } from "./gateway-fixture.ts";

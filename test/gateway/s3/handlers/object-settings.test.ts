@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
+import { writeXml } from "../../../../client/s3/protocol/xml-writer.ts";
 import {
   readTagging,
   readTaggingHeader,
   taggingXml,
 } from "../../../../gateway/s3/protocol/tagging.ts";
-import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
 import { expectXml, withCode } from "../protocol/fixture.ts";
 import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect } from "vitest";
+import { writeXml, type XmlNode } from "../../../../client/s3/protocol/xml-writer.ts";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
-import { writeXml, type XmlNode } from "../../../../gateway/s3/xml/xml-writer.ts";
 
 /** Compares byte for byte, ignoring the line breaks and indentation of `document`. */
 export function expectXml(node: XmlNode, document: string): void {

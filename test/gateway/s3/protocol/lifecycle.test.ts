@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { DAY_MS } from "../../../../client/s3/protocol/timestamp.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import {
   expirationHeader,
@@ -9,7 +10,6 @@ import {
   lifecycleRules,
 } from "../../../../gateway/s3/protocol/lifecycle.ts";
 import { lifecycleXml, readLifecycle } from "../../../../gateway/s3/protocol/lifecycle-xml.ts";
-import { DAY_MS } from "../../../../gateway/s3/protocol/timestamp.ts";
 import { expectXml, withCode } from "./fixture.ts";
 
 const START_MS = Date.parse("2026-12-23T10:30:00Z");

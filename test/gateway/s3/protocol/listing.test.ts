@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { writeXml } from "../../../../client/s3/protocol/xml-writer.ts";
 import {
   encodeToken,
   readBucketsQuery,
@@ -16,7 +17,6 @@ import {
   versionsXml,
 } from "../../../../gateway/s3/protocol/listing-xml.ts";
 import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
-import { writeXml } from "../../../../gateway/s3/xml/xml-writer.ts";
 import { anyText, expectXml, withCode } from "./fixture.ts";
 
 const owner = { id: "u1", displayName: "Ann" };

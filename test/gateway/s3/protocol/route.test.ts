@@ -1,8 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { decodeUri, encodeUri } from "../../../../client/s3/protocol/uri.ts";
 import {
-  decodeUri,
-  encodeUri,
   findPublicUrl,
   parsePublicUrl,
   readQuery,

@@ -1,32 +1,38 @@
-/** The HTTP layer of `kelp s3`: signs and sends requests, retries them and parses errors. */
+/** The HTTP layer of the S3 client: signs and sends requests, retries them and parses errors. */
 import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import http, { type IncomingHttpHeaders, type IncomingMessage } from "node:http";
 import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { S3Endpoint } from "../../bench/s3-load/connection.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
-import { presignUrl, signRequest } from "../../gateway/s3/auth/presign.ts";
-import { S3Error } from "../../gateway/s3/s3-error.ts";
-import {
-  MAX_XML_BYTES,
-  optionalChild,
-  readXml,
-  type XmlElement,
-} from "../../gateway/s3/xml/xml-reader.ts";
-import { S3ClientError } from "./client-error.ts";
-import { formatS3Url, type S3Url } from "./s3-url.ts";
+import { type Hints, S3ClientError } from "./client-error.ts";
+import { S3Error } from "./protocol/s3-error.ts";
+import { presignUrl, signRequest } from "./protocol/signing.ts";
+import { formatS3Url, type S3Url } from "./protocol/uri.ts";
+import { MAX_XML_BYTES, optionalChild, readXml, type XmlElement } from "./protocol/xml-reader.ts";
 
 const TOKEN_HEADER = "x-amz-security-token";
 const MAX_ATTEMPTS = 8;
 const FIRST_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 5_000;
-/** The user is told about retries after this many failures of one request. */
+/** `onRetry` is called after this many failures of one request. */
 const FAILURES_BEFORE_WARNING = 2;
 /** A request fails if its connection is silent for this long. */
 const IDLE_TIMEOUT_MS = 60_000;
 /** How long the requests that clean up after an interrupt may take. */
 const CLEANUP_TIMEOUT_MS = 5_000;
+
+export interface S3Endpoint {
+  readonly host: string;
+  readonly port: number;
+  readonly isTls?: boolean;
+  /** The CAs to trust instead of Node's default ones. */
+  readonly ca?: { readonly file: string; readonly pem: string } | undefined;
+  readonly region?: string;
+  readonly accessKey: string;
+  readonly secretKey: string;
+  readonly sessionToken?: string | undefined;
+}
 
 export type Headers = Readonly<Record<string, string>>;
 
@@ -49,6 +55,7 @@ export class S3Client {
   readonly url: URL;
   readonly region: string;
   readonly caFile: string | undefined;
+  readonly hints: Hints;
   /** Called at most once, when a request keeps failing and is being retried. */
   onRetry: (error: S3ClientError) => void = () => {};
   readonly #endpoint: Required<S3Endpoint>;
@@ -58,7 +65,8 @@ export class S3Client {
   #hasConnected = false;
   #hasWarned = false;
 
-  constructor(url: URL, endpoint: Required<S3Endpoint>) {
+  constructor(url: URL, endpoint: Required<S3Endpoint>, hints: Hints) {
+    this.hints = hints;
     this.url = url;
     this.region = endpoint.region;
     this.#endpoint = endpoint;
@@ -102,14 +110,17 @@ export class S3Client {
         // Copies and multipart completions can fail after the server has sent status 200.
         const lateError = request.method === "GET" ? undefined : parseErrorDocument(body);
         if (lateError === undefined) return { headers: response.headers, body };
-        throw new S3ClientError({ ...lateError, subject: this.#describe(request), status: 500 });
+        throw new S3ClientError(
+          { ...lateError, subject: this.#describe(request), status: 500 },
+          this.hints,
+        );
       } catch (error) {
         await this.backOff(error, failures, request);
       }
     }
   }
 
-  /** Like `send`, for an XML response. `parse` may use the helpers of the gateway's XML reader. */
+  /** Like `send`, for an XML response. `parse` may use the helpers of the XML reader. */
   async sendForXml<T>(request: S3Request, root: string, parse: (root: XmlElement) => T) {
     const { body } = await this.send(request);
     try {
@@ -134,7 +145,7 @@ export class S3Client {
     const subject = this.#describe(
       details.code === "NoSuchBucket" ? { ...request, key: "" } : request,
     );
-    throw new S3ClientError({ ...details, subject, status });
+    throw new S3ClientError({ ...details, subject, status }, this.hints);
   }
 
   /** Throws a transient S3ClientError if the connection breaks before the end of the body. */
@@ -228,7 +239,10 @@ export class S3Client {
     const { message, code = "" } = cause as NodeJS.ErrnoException;
     const subject = `request to ${this.url.origin} failed`;
     // The AggregateError for a host with several addresses has a code but no message.
-    return new S3ClientError({ subject, message: message.trim() || code, code: `${code}`, cause });
+    return new S3ClientError(
+      { subject, message: message.trim() || code, code: `${code}`, cause },
+      this.hints,
+    );
   }
 }
 

@@ -8,7 +8,7 @@
 import { SaxesParser } from "saxes";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
-import { S3_ERRORS, S3Error } from "../s3-error.ts";
+import { S3_ERRORS, S3Error } from "./s3-error.ts";
 
 /** Maximum document size. The largest valid S3 document lists 10,000 parts with checksums. */
 export const MAX_XML_BYTES = 4 * 1024 * 1024;

@@ -1,16 +1,15 @@
 /** Deletes many objects with DeleteObjects, and empties buckets. */
 import { hash } from "node:crypto";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
-import { formatQuantity } from "../../cluster/base/format.ts";
-import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { formatQuantity, sanitize } from "../../cluster/base/format.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { childrenNamed } from "../../gateway/s3/xml/xml-reader.ts";
-import { encodeXml, escapeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
-import { sanitize } from "../output/table.ts";
-import { ignoreStatus, isLockError, LOCK_HINT, S3ClientError } from "./client-error.ts";
+import { formatHint, ignoreStatus, isLockError, S3ClientError } from "./client-error.ts";
 import { listUploads, listVersions, type ObjectVersion } from "./listing.ts";
+import { formatS3Url } from "./protocol/uri.ts";
+import { childrenNamed } from "./protocol/xml-reader.ts";
+import { encodeXml, escapeXml, fieldsXml, type XmlNode } from "./protocol/xml-writer.ts";
 import { type Headers, type S3Client, textOf } from "./s3-client.ts";
-import { formatS3Url } from "./s3-url.ts";
 
 /** Keeps a request below the XML size limit even if every character of its keys is escaped. */
 const MAX_BATCH_KEYS = 500;
@@ -57,7 +56,7 @@ export async function deleteObjects(
   const { key, versionId } = firstLocked;
   const example = sanitize(`${formatS3Url({ bucket, key })} (version ${versionId})`);
   const problem = `object lock protects ${formatQuantity(lockedCount, "version")}, including ${example}`;
-  throw errorWithHint("FAILED", problem, LOCK_HINT);
+  throw new OperationError("FAILED", problem + formatHint(client.hints, "ObjectLocked"));
 }
 
 /** The XML writer replaces control characters with U+FFFD, which would name a different key. */

@@ -2,12 +2,11 @@
 import { createHash, hash } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { checksumHeaderName, startHash } from "../../gateway/s3/body/checksums.ts";
-import { childrenNamed, optionalChild } from "../../gateway/s3/xml/xml-reader.ts";
-import { CHECKSUM_ALGORITHMS } from "../../gateway/service/object-metadata.ts";
+import { CHECKSUM_ALGORITHMS, checksumHeaderName, startHash } from "./checksums.ts";
 import { S3ClientError } from "./client-error.ts";
+import { formatS3Url, type S3Url } from "./protocol/uri.ts";
+import { childrenNamed, optionalChild } from "./protocol/xml-reader.ts";
 import { type Headers, type S3Client, type S3Request, textOf } from "./s3-client.ts";
-import { formatS3Url, type S3Url } from "./s3-url.ts";
 
 interface Verifier {
   update(chunk: Uint8Array): unknown;

@@ -5,19 +5,18 @@
  * becomes visible, and stores it for downloads to check.
  */
 
-import { MAX_PARTS } from "../../client/class/bucket-index/index-rows.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
-import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { Semaphore } from "../../cluster/base/waiters.ts";
-import { startHash } from "../../gateway/s3/body/checksums.ts";
-import { selectStoredHeaders } from "../../gateway/s3/protocol/object-headers.ts";
-import { encodeUri } from "../../gateway/s3/protocol/request.ts";
-import { childrenNamed, requiredChild, requiredText } from "../../gateway/s3/xml/xml-reader.ts";
-import { encodeXml, fieldsXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
-import { ignoreStatus } from "./client-error.ts";
+import { MAX_PARTS } from "../class/bucket-index/index-rows.ts";
+import { startHash } from "./checksums.ts";
+import { formatHint, ignoreStatus } from "./client-error.ts";
+import { selectStoredHeaders } from "./protocol/object-headers.ts";
+import { encodeUri, formatS3Url, type S3Url } from "./protocol/uri.ts";
+import { childrenNamed, requiredChild, requiredText } from "./protocol/xml-reader.ts";
+import { encodeXml, fieldsXml, type XmlNode } from "./protocol/xml-writer.ts";
 import { type Headers, type S3Client, sizeOf, textOf } from "./s3-client.ts";
-import { formatS3Url, type S3Url } from "./s3-url.ts";
 
 const CRC32_HEADER = "x-amz-checksum-crc32";
 const FULL_OBJECT = { "x-amz-checksum-type": "FULL_OBJECT" };
@@ -68,7 +67,7 @@ export async function uploadObject(
     for (let count = 1; !next.done; count++, next = await bodies.next()) {
       if (count > MAX_PARTS) {
         const problem = `the input is larger than ${MAX_PARTS} parts of ${formatBytes(partBytes)}`;
-        throw errorWithHint("FAILED", problem, "Use a larger --part-size.");
+        throw new OperationError("FAILED", problem + formatHint(client.hints, "TooManyParts"));
       }
       const body = next.value;
       for (const chunk of body) whole.update(chunk);

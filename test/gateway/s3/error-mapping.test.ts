@@ -1,5 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { S3Error, toS3Error } from "../../../gateway/s3/s3-error.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { toS3Error } from "../../../gateway/s3/error-mapping.ts";
 import {
   MAX_COMMIT_ATTEMPTS,
   retryOnConflict,

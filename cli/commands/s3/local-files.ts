@@ -3,9 +3,9 @@ import { randomBytes } from "node:crypto";
 import { chmod, lstat, mkdir, open, readdir, rename, rm, stat, utimes } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { OperationError } from "../../cluster/base/operation-error.ts";
-import { sanitize } from "../output/table.ts";
-import type { UploadSource } from "./upload.ts";
+import type { UploadSource } from "../../../client/s3/upload.ts";
+import { sanitize } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 
 const MIN_IO_BYTES = 16 << 10;
 const MAX_IO_BYTES = 1 << 20;

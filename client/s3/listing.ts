@@ -1,10 +1,9 @@
 /** Listings of buckets, objects, versions and multipart uploads, one page at a time. */
 
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { decodeForm } from "../../gateway/s3/protocol/request.ts";
-import { childrenNamed, requiredChild, type XmlElement } from "../../gateway/s3/xml/xml-reader.ts";
+import { decodeForm, type S3Url } from "./protocol/uri.ts";
+import { childrenNamed, requiredChild, type XmlElement } from "./protocol/xml-reader.ts";
 import { type S3Client, type S3Request, textOf } from "./s3-client.ts";
-import type { S3Url } from "./s3-url.ts";
 
 export interface ListedBucket {
   readonly name: string;

@@ -1,16 +1,9 @@
 /** Addresses of the form `s3://bucket/key`. Keys are literal: they are not percent-encoded. */
 import { InvalidArgumentError } from "@commander-js/extra-typings";
-import { sanitize } from "../output/table.ts";
+import { type S3Url, SCHEME } from "../../../client/s3/protocol/uri.ts";
 
-const SCHEME = "s3://";
 /** Looser than the rules for new buckets, to allow `tenant:bucket` and other servers' names. */
 const BUCKET = /^[\w:][\w.:-]*$/;
-
-export interface S3Url {
-  readonly bucket: string;
-  /** A key or a prefix. Empty for the bucket itself. */
-  readonly key: string;
-}
 
 export function isS3Url(text: string): boolean {
   return text.startsWith(SCHEME);
@@ -38,11 +31,6 @@ export function parseBucketUrl(text: string): S3Url {
   const url = parseBucketOrObjectUrl(text);
   if (url.key === "") return url;
   throw new InvalidArgumentError("Expected a bucket without a key, such as s3://photos.");
-}
-
-/** The result is safe to print on a terminal. */
-export function formatS3Url({ bucket, key }: S3Url): string {
-  return sanitize(key === "" ? SCHEME + bucket : `${SCHEME}${bucket}/${key}`);
 }
 
 /** Appends a slash, so that the prefix `logs` does not match `logs-2024/`. */

@@ -9,7 +9,7 @@ import {
   parseExtended,
   parseRequestTime,
   parseTime,
-} from "../../../../gateway/s3/protocol/timestamp.ts";
+} from "../../../../client/s3/protocol/timestamp.ts";
 
 test("formats times like Date and parses them back", () => {
   const years0To9999 = fc.integer({ min: -62_167_219_200_000, max: 253_402_300_799_999 });

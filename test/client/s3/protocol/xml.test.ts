@@ -8,15 +8,15 @@ import {
   readXml,
   requiredText,
   XmlParseQueue,
-} from "../../../../gateway/s3/xml/xml-reader.ts";
+} from "../../../../client/s3/protocol/xml-reader.ts";
 import {
   element,
   elementsOf,
   encodeXml,
   optionalNode,
   writeXml,
-} from "../../../../gateway/s3/xml/xml-writer.ts";
-import { anyText, withCode } from "../protocol/fixture.ts";
+} from "../../../../client/s3/protocol/xml-writer.ts";
+import { anyText, withCode } from "../../../gateway/s3/protocol/fixture.ts";
 
 const malformed = withCode("MalformedXML");
 

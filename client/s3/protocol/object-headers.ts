@@ -3,8 +3,7 @@
  * character per byte, as in node:http, so they round-trip unchanged in any encoding.
  */
 
-import { S3Error } from "../s3-error.ts";
-import type { HttpRequest, Query } from "./request.ts";
+import { S3Error } from "./s3-error.ts";
 
 /** Names are lowercase. */
 export type ObjectHeaders = Readonly<Record<string, string>>;
@@ -25,7 +24,7 @@ const STORED_HEADERS: readonly string[] = [
 ];
 
 /** Selects and validates the request headers (or form fields) to store with a new object. */
-export function selectStoredHeaders(headers: HttpRequest["headers"]): ObjectHeaders {
+export function selectStoredHeaders(headers: Partial<ObjectHeaders>): ObjectHeaders {
   const stored: Record<string, string> = {
     "content-type": headers["content-type"] || DEFAULT_CONTENT_TYPE,
   };
@@ -92,7 +91,7 @@ export function isValidHeader(name: string, value: string): boolean {
 }
 
 export interface ReadRequest {
-  readonly query: Query;
+  readonly query: ReadonlyMap<string, string>;
   readonly isAnonymous: boolean;
 }
 

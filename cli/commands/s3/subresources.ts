@@ -1,17 +1,20 @@
 /** Reads and writes the subresources of buckets and objects, with the gateway's XML formats. */
 import { hash } from "node:crypto";
-import { encryptionRuleXml, readEncryptionRule } from "../../gateway/s3/protocol/encryption.ts";
-import { notificationXml, readNotification } from "../../gateway/s3/protocol/notification-xml.ts";
+import { S3ClientError } from "../../../client/s3/client-error.ts";
+import type { S3Url } from "../../../client/s3/protocol/uri.ts";
+import type { XmlElement } from "../../../client/s3/protocol/xml-reader.ts";
+import { encodeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import type { S3Client, S3Request } from "../../../client/s3/s3-client.ts";
+import { encryptionRuleXml, readEncryptionRule } from "../../../gateway/s3/protocol/encryption.ts";
+import {
+  notificationXml,
+  readNotification,
+} from "../../../gateway/s3/protocol/notification-xml.ts";
 import {
   lockConfigurationXml,
   readLockConfiguration,
-} from "../../gateway/s3/protocol/object-lock.ts";
-import { readWebsite, websiteXml } from "../../gateway/s3/protocol/website.ts";
-import type { XmlElement } from "../../gateway/s3/xml/xml-reader.ts";
-import { encodeXml, type XmlNode } from "../../gateway/s3/xml/xml-writer.ts";
-import { S3ClientError } from "./client-error.ts";
-import type { S3Client, S3Request } from "./s3-client.ts";
-import type { S3Url } from "./s3-url.ts";
+} from "../../../gateway/s3/protocol/object-lock.ts";
+import { readWebsite, websiteXml } from "../../../gateway/s3/protocol/website.ts";
 
 export async function putXml(
   client: S3Client,

@@ -3,9 +3,9 @@ import {
   asHeaderValue,
   responseHeadersFor,
   selectStoredHeaders,
-} from "../../../../gateway/s3/protocol/object-headers.ts";
+} from "../../../../client/s3/protocol/object-headers.ts";
 import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
-import { withCode } from "./fixture.ts";
+import { withCode } from "../../../gateway/s3/protocol/fixture.ts";
 
 const SIGNED = { query: readQuery(""), isAnonymous: false };
 

@@ -1,4 +1,5 @@
 /** Finds the server and credentials for `kelp s3`, `kelp env` and `kelp bench s3`. */
+
 import { randomBytes } from "node:crypto";
 import { InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import {
@@ -11,14 +12,14 @@ import { s3UrlOf } from "../../agent/layout/host-layout.ts";
 import { readAuthorities } from "../../agent/layout/keyring.ts";
 import { caPath, urlOf } from "../../agent/layout/layout.ts";
 import { findDefaultUser } from "../../agent/local/bootstrap.ts";
-import type { S3Endpoint } from "../../bench/s3-load/connection.ts";
+import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
+import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
-import { DEFAULT_REGION } from "../../gateway/s3/auth/presign.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { optionGroup } from "../args/subcommand.ts";
-import { withCluster } from "../connect/coordinator.ts";
+import { withCluster } from "./coordinator.ts";
 
 export interface EndpointFlags {
   readonly endpoint?: URL | undefined;
