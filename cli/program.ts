@@ -15,72 +15,108 @@ const loadStatus = async () => (await import("./commands/status/status.ts")).reg
 
 /** The top-level commands by help heading, in the order that `kelp --help` lists them. */
 const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>> = {
-  "Local cluster:": {
+  Everyday: {
     up: async () => (await import("./commands/cluster/up.ts")).registerUp,
     down: async () => (await import("./commands/cluster/down.ts")).registerDown,
-    env: async () => (await import("./commands/s3/env.ts")).registerEnv,
-  },
-  "Several hosts:": {
-    bootstrap: async () => (await import("./commands/host/bootstrap.ts")).registerBootstrap,
-    join: async () => (await import("./commands/host/join.ts")).registerJoin,
-    token: async () => (await import("./commands/host/token.ts")).registerToken,
-    agent: async () => (await import("./commands/host/agent.ts")).registerAgent,
-    restart: async () => (await import("./commands/host/restart.ts")).registerRestart,
-  },
-  "Monitoring:": {
-    dashboard: async () => (await import("./commands/status/dashboard.ts")).registerDashboardLink,
     status: loadStatus,
-    "-s": loadStatus,
-    health: loadStatus,
-    progress: loadStatus,
-    log: loadStatus,
-    watch: async () => (await import("./commands/status/watch.ts")).registerWatch,
-    df: async () => (await import("./commands/pool/df.ts")).registerDf,
-    quorum: async () => (await import("./commands/monitor/quorum.ts")).registerQuorum,
-    versions: async () => (await import("./commands/cluster/versions.ts")).registerVersions,
-  },
-  "Data and users:": {
+    dashboard: async () => (await import("./commands/status/dashboard.ts")).registerDashboardLink,
     s3: async () => (await import("./commands/s3/s3.ts")).registerS3,
     volume: async () => (await import("./commands/volume/volume.ts")).registerVolume,
     fs: async () => (await import("./commands/fs/fs.ts")).registerFs,
     user: async () => (await import("./commands/gateway/user.ts")).registerUser,
-    kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
-    webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
+    env: async () => (await import("./commands/s3/env.ts")).registerEnv,
+  },
+  Hosts: {
+    bootstrap: async () => (await import("./commands/host/bootstrap.ts")).registerBootstrap,
+    join: async () => (await import("./commands/host/join.ts")).registerJoin,
+    token: async () => (await import("./commands/host/token.ts")).registerToken,
+    host: async () => (await import("./commands/host/host.ts")).registerHost,
+    agent: async () => (await import("./commands/host/agent.ts")).registerAgent,
+    restart: async () => (await import("./commands/host/restart.ts")).registerRestart,
+  },
+  Monitoring: {
+    health: loadStatus,
+    watch: async () => (await import("./commands/status/watch.ts")).registerWatch,
+    df: async () => (await import("./commands/pool/df.ts")).registerDf,
+    log: loadStatus,
+    progress: loadStatus,
+    quorum: async () => (await import("./commands/monitor/quorum.ts")).registerQuorum,
+    versions: async () => (await import("./commands/cluster/versions.ts")).registerVersions,
+  },
+  Data: {
     pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
     object: async () => (await import("./commands/object/object.ts")).registerObject,
+    kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
+    webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
+    check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
   },
-  "Daemons:": {
-    host: async () => (await import("./commands/host/host.ts")).registerHost,
+  Daemons: {
     osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
-    gateway: async () => (await import("./commands/gateway/gateway.ts")).registerGateway,
-    nbd: async () => (await import("./commands/nbd/nbd.ts")).registerNbd,
-    nfs: async () => (await import("./commands/nfs/nfs.ts")).registerNfs,
-    monitor: async () => (await import("./commands/monitor/monitor.ts")).registerMonitor,
+    monitor: async () => (await import("./commands/monitor/members.ts")).registerMonitor,
+    gateway: async () => (await import("./commands/servers.ts")).registerGateway,
+    nbd: async () => (await import("./commands/servers.ts")).registerNbd,
+    nfs: async () => (await import("./commands/servers.ts")).registerNfs,
     controller: async () => (await import("./commands/cluster/controller.ts")).registerController,
   },
-  "Administration:": {
+  Cluster: {
     cluster: async () => (await import("./commands/cluster/cluster.ts")).registerCluster,
-    check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
-    auth: async () => (await import("./commands/auth/auth.ts")).registerAuth,
     config: async () => (await import("./commands/cluster/config.ts")).registerConfig,
-    undo: async () => (await import("./commands/map/undo.ts")).registerUndo,
+    auth: async () => (await import("./commands/auth/auth.ts")).registerAuth,
     flag: async () => (await import("./commands/cluster/flag.ts")).registerFlag,
     blocklist: async () => (await import("./commands/cluster/blocklist.ts")).registerBlocklist,
+    undo: async () => (await import("./commands/map/undo.ts")).registerUndo,
   },
-  "Data placement:": {
+  Placement: {
     pg: async () => (await import("./commands/pg/pg.ts")).registerPg,
     crush: async () => (await import("./commands/crush/crush.ts")).registerCrush,
     balancer: async () => (await import("./commands/map/balancer.ts")).registerBalancer,
     upmap: async () => (await import("./commands/map/upmap.ts")).registerUpmap,
-  },
-  "Other commands:": {
-    bench: async () => (await import("./commands/bench/bench.ts")).registerBench,
     map: async () => (await import("./commands/map/map.ts")).registerMap,
     epochs: async () => (await import("./commands/map/epochs.ts")).registerEpochs,
+  },
+  Tools: {
+    bench: async () => (await import("./commands/bench/bench.ts")).registerBench,
     znode: async () => (await import("./commands/znode/znode.ts")).registerZnode,
     completion: async () => (await import("./commands/completion.ts")).registerCompletion,
   },
 };
+
+/**
+ * The subcommands that run a daemon. They are loaded separately, so that `osd ls` does not load an
+ * OSD, and `osd run` does not load the other `osd` commands.
+ */
+const RUN_COMMANDS = new Map(
+  Object.entries({
+    osd: () => import("./commands/osd/osd-run.ts"),
+    monitor: () => import("./commands/monitor/monitor-run.ts"),
+    gateway: () => import("./commands/gateway/gateway-run.ts"),
+    nbd: () => import("./commands/nbd/nbd-run.ts"),
+    nfs: () => import("./commands/nfs/nfs-run.ts"),
+  }),
+);
+
+/** `kelp --help` fits an 80x24 screen, and is written out here so that it loads no command. */
+const OVERVIEW = `Usage: kelp <command> [options]
+
+Everyday commands:
+  up, down    start or stop a complete cluster on this machine
+  status      show health, capacity and activity
+  dashboard   print a sign-in link for the web dashboard
+  s3          list, copy, share and delete objects and buckets
+  volume      manage block volumes, snapshots and clones
+  fs          manage shared file systems, which mount over NFS
+  user        manage S3 users, keys and quotas
+  env         print shell variables for the aws CLI and SDKs
+
+${Object.entries(COMMANDS).slice(1).map(formatGroup).join("\n")}
+
+Most have the subcommands ls, info, create, set and rm.
+See also: kelp <command> --help, kelp --help --all, kelp --version
+`;
+
+function formatGroup([heading, commands]: [string, object]): string {
+  return `${heading}:`.padEnd(14) + Object.keys(commands).join(", ");
+}
 
 const MAX_HELP_WIDTH = 80;
 
@@ -94,13 +130,13 @@ const HELP: HelpConfiguration = {
 /**
  * Creates the program. It throws instead of exiting, so that main.ts decides the exit code.
  *
- * If `firstArg` names a command, only that command's module is loaded: loading all of them takes
- * several times as long as running a typical command.
+ * With `args`, only the modules for that command line are loaded: loading all of them takes several
+ * times as long as running a typical command.
  */
 export async function createProgram(
   version: string,
   output: OutputConfiguration = {},
-  firstArg?: string,
+  args?: readonly string[],
 ): Promise<Command> {
   // Subcommands inherit these settings when they are created, so configure them first.
   const program = new Command("kelp")
@@ -117,16 +153,15 @@ export async function createProgram(
     .description("Kelp: Ceph-style object, block and file storage on a ZooKeeper-compatible core.")
     .version(version, "-V, --version", "print the version")
     .helpOption("-h, --help", "print this help")
-    .helpCommand("help [command]", "print help for a command")
-    .addHelpText("after", `\n${EXIT_CODE_HELP}`);
-
-  for (const [load, heading] of selectLoaders(firstArg)) {
-    (await load())(program.commandsGroup(heading));
-  }
-  // These apply to the top level only: keep the order of COMMANDS, with help in the last group.
-  program
-    .configureHelp({ ...HELP, sortSubcommands: false })
     .helpCommand("help [command]", "print help for a command");
+
+  // Completion scripts are generated from the complete tree.
+  if (args === undefined || args[0] === "completion" || args.join(" ") === "--help --all") {
+    await loadAllCommands(program, version);
+  } else {
+    await loadCommand(program, version, args);
+    program.helpInformation = () => OVERVIEW;
+  }
   addHelpHints(program, program.name());
   return program;
 }
@@ -140,7 +175,7 @@ export async function runProgram(
   args: readonly string[],
   ask?: (consequence: string) => Promise<boolean>,
 ): Promise<void> {
-  const program = await createProgram(version, {}, args[0]);
+  const program = await createProgram(version, {}, args);
   try {
     await program.parseAsync(args, { from: "user" });
   } catch (error) {
@@ -153,14 +188,50 @@ export async function runProgram(
   }
 }
 
-/** Returns the loaders to run, each with its help heading. */
-function selectLoaders(firstArg: string | undefined): Map<CommandLoader, string> {
-  const all = Object.entries(COMMANDS).flatMap(([heading, commands]) =>
-    Object.entries(commands).map(([name, load]) => ({ name, load, heading })),
+async function loadAllCommands(program: Command, version: string): Promise<void> {
+  for (const [heading, loaders] of Object.entries(COMMANDS)) {
+    for (const [name, load] of Object.entries(loaders)) {
+      // One module may register several commands.
+      if (findCommand(program, name) === undefined) (await load())(program);
+      const command = findCommand(program, name)?.helpGroup(`${heading}:`);
+      if (command) (await RUN_COMMANDS.get(name)?.())?.registerRun(command, version);
+    }
+  }
+  // These apply to the top level only: keep the order of COMMANDS, with help in the last group.
+  program
+    .configureHelp({ ...HELP, sortSubcommands: false })
+    .commandsGroup("Tools:")
+    .helpCommand("help [command]", "print help for a command")
+    .addHelpText("after", `\n${EXIT_CODE_HELP}`);
+}
+
+async function loadCommand(
+  program: Command,
+  version: string,
+  args: readonly string[],
+): Promise<void> {
+  const [first = "", verb = ""] = args.filter(
+    (arg, index) => arg !== "--" && (index > 0 || arg !== "help"),
   );
-  // Completion scripts are generated from the complete tree.
-  const named = all.filter(({ name }) => name === firstArg && name !== "completion");
-  return new Map((named.length > 0 ? named : all).map(({ load, heading }) => [load, heading]));
+  const name = first === "-s" ? "status" : first;
+  const loaders = new Map(Object.values(COMMANDS).flatMap((group) => Object.entries(group)));
+  const load = loaders.get(name);
+  if (load === undefined) {
+    // Commander needs only the names to suggest a correction.
+    for (const known of loaders.keys()) program.command(known);
+    return;
+  }
+  const loadRun = RUN_COMMANDS.get(name);
+  // For a monitor, the word `run` is optional.
+  const isDaemon = loadRun !== undefined && (verb === "run" || verb.startsWith("--config"));
+  if (!isDaemon) (await load())(program);
+  const command = findCommand(program, name) ?? program.command(name);
+  if (findCommand(command, verb) === undefined) (await loadRun?.())?.registerRun(command, version);
+}
+
+function findCommand(parent: Command, name: string): Command | undefined {
+  const found = parent.commands.find((each) => [each.name(), ...each.aliases()].includes(name));
+  return found as Command | undefined;
 }
 
 /** Shortens commander's messages for invalid values. The parser's own explanation follows them. */

@@ -32,7 +32,7 @@ async function findUsageError({
   isComplete,
 }: DocumentedCommand): Promise<string | undefined> {
   const silent = { writeOut: () => {}, writeErr: () => {} };
-  const program = (await createProgram("1.2.3", silent, words[0])).hook("preAction", () => {
+  const program = (await createProgram("1.2.3", silent, words)).hook("preAction", () => {
     throw new Error("parsed successfully");
   });
   const error = await program.parseAsync(words, { from: "user" }).catch((thrown) => thrown);

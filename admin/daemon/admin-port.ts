@@ -18,11 +18,10 @@ import {
 } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring, TlsSettings } from "../../cluster/auth/keyring.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import type { Log } from "../../cluster/base/log.ts";
+import type { Log, LogLevel } from "../../cluster/base/log.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { formatAddress, isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
-import type { LogLevel } from "../../cluster/runtime/pino-log.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 

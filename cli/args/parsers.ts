@@ -1,12 +1,12 @@
 /** Parsers for command-line arguments and option values. */
 import { InvalidArgumentError } from "@commander-js/extra-typings";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
+import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import * as units from "../../cluster/base/units.ts";
 import { MAX_OSD_COUNT } from "../../cluster/map/osd-info.ts";
 import { type PgId, parsePgId } from "../../cluster/map/pg-id.ts";
 import { MAX_OSDS_PER_COMMAND } from "../../cluster/message/command.ts";
-import { LOG_LEVELS, type LogLevel } from "../../cluster/runtime/pino-log.ts";
 
 /** Accepts `3` or `osd.3`. */
 export function parseOsd(text: string): OsdId {

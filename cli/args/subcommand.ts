@@ -52,7 +52,9 @@ export function optionGroup<Added, Settings extends unknown[]>(
 
 /** Adds `--yes` to an irreversible command, with Ceph's spelling as a hidden alias. */
 export const addConfirmOption = optionGroup((command) => {
-  command.addOption(new Option("--yes-i-really-mean-it").hideHelp().implies({ yes: true }));
+  command.addOption(
+    new Option("--yes-i-really-mean-it", "same as --yes").hideHelp().implies({ yes: true }),
+  );
   return command.option("-y, --yes", "do not ask for confirmation");
 });
 

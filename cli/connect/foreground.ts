@@ -3,9 +3,10 @@
 import { lookup } from "node:dns/promises";
 import { Option } from "@commander-js/extra-typings";
 import type { Log } from "../../cluster/base/log.ts";
+import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
-import { createLog, LOG_LEVELS, type LogLevel } from "../../cluster/runtime/pino-log.ts";
+import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";

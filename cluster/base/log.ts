@@ -21,3 +21,7 @@ export const SILENT_LOG: Log = {
   debug: () => {},
   child: () => SILENT_LOG,
 };
+
+/** In order of increasing verbosity. */
+export const LOG_LEVELS = ["error", "warn", "info", "debug"] as const;
+export type LogLevel = (typeof LOG_LEVELS)[number];

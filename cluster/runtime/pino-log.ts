@@ -6,12 +6,8 @@
  * - log-fields.ts does the redaction, because pino can only redact a fixed list of paths.
  */
 import { type DestinationStream, type Logger, pino } from "pino";
-import type { Log, LogFields } from "../base/log.ts";
+import { LOG_LEVELS, type Log, type LogFields, type LogLevel } from "../base/log.ts";
 import { type SanitizedFields, sanitizeFields, truncateText } from "./log-fields.ts";
-
-/** In order of increasing verbosity. */
-export const LOG_LEVELS = ["error", "warn", "info", "debug"] as const;
-export type LogLevel = (typeof LOG_LEVELS)[number];
 
 /** Maximum bytes buffered while log writes fail. Further lines are dropped. */
 const MAX_BUFFERED_BYTES = 1 << 20;

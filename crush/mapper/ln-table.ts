@@ -94,8 +94,8 @@ function buildLnTable(): Float64Array {
     const i = (x >> 8) - 128;
     const reciprocal = reciprocals[i] as number;
     // Bits 48 to 55 of x * reciprocal. The product has 64 bits, so it is made of two halves.
-    const low = Math.floor((x * (reciprocal % 2 ** 24)) / 2 ** 24);
-    const product = x * Math.floor(reciprocal / 2 ** 24) + low;
+    const high = Math.floor(reciprocal / 2 ** 24);
+    const product = x * high + Math.floor((x * (reciprocal - high * 2 ** 24)) / 2 ** 24);
     const j = Math.floor(product / 2 ** 24) & 0xff;
     const fraction = Math.floor(((logarithms[i] as number) + (fine[j] as number)) / 16);
     table[u] = (15 - shift) * 2 ** 44 + fraction - TWO_48;
@@ -111,12 +111,16 @@ export const LN: Float64Array = buildLnTable();
  * smallest difference between two distinct values.
  */
 function rankLn(): { ranks: Uint16Array; step: number } {
-  const ascending = [...LN.keys()].sort((a, b) => (LN[a] as number) - (LN[b] as number));
+  // LN ascends except for its last entry. A general sort would slow down every process start.
+  const last = LN_COUNT - 1;
+  let position = last;
+  while ((LN[position - 1] as number) > (LN[last] as number)) position--;
   const ranks = new Uint16Array(LN_COUNT);
   let rank = 0;
   let step = TWO_48;
-  let previous = LN[ascending[0] as number] as number;
-  for (const u of ascending) {
+  let previous = LN[0] as number;
+  for (let i = 0; i < LN_COUNT; i++) {
+    const u = i < position ? i : i === position ? last : i - 1;
     const ln = LN[u] as number;
     if (ln > previous) {
       rank++;

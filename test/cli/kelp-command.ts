@@ -54,7 +54,7 @@ export async function runInProcess(
     err += text;
     return true;
   };
-  const program = await createProgram("1.2.3", { writeErr }, args[0]);
+  const program = await createProgram("1.2.3", { writeErr }, args);
   const stderr = vi.spyOn(process.stderr, "write").mockImplementation(writeErr);
   const stdout = vi.spyOn(process.stdout, "write").mockImplementation((chunk) => {
     chunks.push(Buffer.from(chunk));

@@ -51,3 +51,31 @@ test("a closed stderr pipe does not change the exit code", () => {
   const args = ["-o", "pipefail", "-c", script, process.execPath, BIN];
   expect(spawnSync("bash", args).status).toBe(2);
 });
+
+/** Returns the files that a command line imports, from the debug log of Node's module loader. */
+function listModules(line: string): string[] {
+  const env = { ...process.env, NODE_DEBUG: "esm" };
+  const { stderr } = spawnSync(process.execPath, [BIN, ...line.split(" ")], {
+    env,
+    encoding: "utf8",
+    maxBuffer: 2 ** 28,
+  });
+  const urls = stderr
+    .split("\n")
+    .flatMap((text) => /^ESM \d+: Storing (file:\S+)/.exec(text)?.[1] ?? []);
+  expect(urls).toContainEqual(expect.stringContaining("cli/program.js"));
+  return [...new Set(urls)];
+}
+
+test.each(["--help", "--version", "stauts"])("kelp %s loads no command", (line) => {
+  expect(listModules(line).length).toBeLessThanOrEqual(15);
+});
+
+test.each([
+  ["status", /-process\.js|\/(?:pino|fastify|level|prom-client)\//],
+  ["osd ls", /-process\.js|\/(?:pino|fastify|level|prom-client)\//],
+  ["gateway ls", /-process\.js|\/(?:pino|fastify|level|prom-client)\//],
+  ["osd run", /\/commands\/osd\/osd\.js|\/(?:fastify|typebox)\//],
+])("kelp %s does not load %s", (line, unwanted) => {
+  expect(listModules(`${line} --help`).filter((url) => unwanted.test(url))).toEqual([]);
+});

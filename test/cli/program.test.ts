@@ -1,7 +1,9 @@
 import { CommanderError, type CommandUnknownOpts } from "@commander-js/extra-typings";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { describeFailure, EXIT_CODE } from "../../cli/args/errors.ts";
-import { createProgram } from "../../cli/program.ts";
+import { VERB_ALIASES } from "../../cli/args/subcommand.ts";
+import { createProgram, runProgram } from "../../cli/program.ts";
+import { FakeCoordinator, runInProcess } from "./kelp-command.ts";
 
 interface Outcome {
   readonly out: string;
@@ -22,7 +24,7 @@ async function kelp(...args: string[]): Promise<Outcome> {
         err += text;
       },
     },
-    args[0],
+    args,
   );
   const error = await program.parseAsync(args, { from: "user" }).catch((thrown) => thrown);
   return { out, err, error };
@@ -43,9 +45,10 @@ describe("the command line", () => {
   });
 
   test.each([
-    [["--help"], "Exit codes:"],
-    [["-h"], "Local cluster:"],
-    [["help"], "Local cluster:"],
+    [["--help", "--all"], "Exit codes:"],
+    [["--", "osd", "help"], "Usage: kelp osd"],
+    [["-h"], "Everyday commands:"],
+    [["help"], "Everyday commands:"],
     [["-s", "--help"], "Usage: kelp status"],
     [["help", "up"], "Usage: kelp up"],
     [["up", "--help"], "Usage: kelp up"],
@@ -69,7 +72,7 @@ describe("the command line", () => {
   });
 
   test("help lists every exit code", async () => {
-    const { out } = await kelp("--help");
+    const { out } = await kelp("--help", "--all");
     const codes = [...out.matchAll(/^ {2}(\d+) /gm)].map(([, code]) => Number(code));
     expect(codes).toEqual(Object.values(EXIT_CODE));
   });
@@ -93,10 +96,12 @@ describe("the command line", () => {
 });
 
 describe("help", () => {
-  test("groups commands by task, with up first", async () => {
+  test("fits one screen with the prompt, and names every command", async () => {
     const { out } = await kelp("--help");
-    expect(out).toMatch(/\nLocal cluster:\n {2}up .*\n {2}down .*\n {2}env .*\n\nSeveral hosts:\n/);
-    expect(out).not.toMatch(/^Commands:/m);
+    expect(out.split("\n").length).toBeLessThan(24);
+    const { commands } = await createProgram("1.2.3");
+    expect(out.split(/[\s,]/)).toEqual(expect.arrayContaining(commands.map((each) => each.name())));
+    expect((await kelp("--help", "--all")).out).not.toMatch(/^Commands:/m);
   });
 
   test("describes every command, argument and option", async () => {
@@ -131,19 +136,93 @@ describe("lazy loading", () => {
     const full = await createProgram("1.2.3");
     for (const command of full.commands) {
       const name = command.name();
-      const { commands } = await createProgram("1.2.3", {}, name);
+      const { commands } = await createProgram("1.2.3", {}, [name]);
       expect(collectHelp(commands.find((each) => each.name() === name))).toEqual(
         collectHelp(command),
       );
       expect(commands.length < full.commands.length, name).toBe(name !== "completion");
     }
   });
+});
 
-  test.each([undefined, "--help", "help", "statsu"])(
-    "loads all commands for %j",
-    async (firstArg) => {
-      const program = await createProgram("1.2.3", {}, firstArg);
-      expect(collectHelp(program)).toEqual(collectHelp(await createProgram("1.2.3")));
+describe("conventions", async () => {
+  const walk = (parent: CommandUnknownOpts, prefix = ""): [string, CommandUnknownOpts][] =>
+    parent.commands.flatMap((each) => [
+      [prefix + each.name(), each],
+      ...walk(each, `${prefix}${each.name()} `),
+    ]);
+  const commands = walk(await createProgram("1.2.3"));
+  const pathsWhere = (matches: (command: CommandUnknownOpts) => boolean) =>
+    commands
+      .filter(([, command]) => matches(command))
+      .map(([path]) => path)
+      .sort();
+  const hasOption = ({ options }: CommandUnknownOpts, flag: string) =>
+    options.some(({ long }) => long === flag);
+  const hasVerb = (group: CommandUnknownOpts, verb: string) =>
+    group.commands.some((each) => [each.name(), ...each.aliases()].includes(verb));
+
+  test("synonyms of the standard verbs are aliases, never names", () => {
+    const synonyms = /^(?:list|show|stat|describe|modify|update|edit|remove|delete|del)$/;
+    expect(pathsWhere((each) => synonyms.test(each.name()))).toEqual([]);
+    for (const [path, each] of commands) {
+      expect(each.aliases(), path).toEqual(
+        expect.arrayContaining([...(VERB_ALIASES[each.name()] ?? [])]),
+      );
+    }
+  });
+
+  test("a group with create also has ls and rm", () => {
+    const without = (verb: string) =>
+      pathsWhere((each) => hasVerb(each, "create") && !hasVerb(each, verb));
+    // `user info` lists a user's keys, and a master key can only be disabled.
+    expect([without("ls"), without("rm")]).toEqual([["user key"], ["kms"]]);
+  });
+
+  test("a removal takes --yes, unless it loses no data or only the one object that it names", () => {
+    const removals = /^(?:rm|rb|deleteall|destroy|purge|lost|rollback|recreate)$/;
+    expect(pathsWhere((each) => removals.test(each.name()) && !hasOption(each, "--yes"))).toEqual(
+      [
+        "blocklist",
+        "config",
+        "crush",
+        "crush rule",
+        "gateway class",
+        "host",
+        "monitor",
+        "object",
+        "osd",
+        "token",
+        "upmap",
+        "user key",
+        "user policy",
+        "znode",
+      ].map((group) => `${group} rm`),
+    );
+  });
+
+  test("--yes has Ceph's spelling as a hidden alias", () => {
+    expect(pathsWhere((each) => hasOption(each, "--yes-i-really-mean-it"))).toEqual(
+      pathsWhere((each) => hasOption(each, "--yes")),
+    );
+    expect(pathsWhere((each) => each.helpInformation().includes("really-mean"))).toEqual([]);
+  });
+});
+
+describe("confirmation", () => {
+  const coordinator = FakeCoordinator.forEachTest();
+
+  test.each([true, false])(
+    "the answer %s decides whether the command takes effect",
+    async (answer) => {
+      const args = (verb: string) => ["znode", verb, "--server", coordinator.address, "--", "/a"];
+      await runInProcess(args("create"));
+      expect((await runInProcess(args("deleteall"))).exitCode).toBe(EXIT_CODE.rejected);
+      const ask = vi.fn(async () => answer);
+      const error = await runProgram("1.2.3", args("deleteall"), ask).catch((thrown) => thrown);
+      expect(ask.mock.calls).toEqual([[expect.stringContaining("/a")]]);
+      expect(error?.code).toBe(answer ? undefined : "REJECTED");
+      expect((await runInProcess(args("info"))).exitCode === 0).toBe(!answer);
     },
   );
 });

@@ -3,6 +3,7 @@
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { describeSettings } from "../../admin/view/settings.ts";
 import { EXIT_CODE_HELP } from "../../cli/args/errors.ts";
+import { VERB_ALIASES } from "../../cli/args/subcommand.ts";
 import { createProgram } from "../../cli/program.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { ConfigTable } from "../../cluster/config/config-value.ts";
@@ -15,6 +16,16 @@ const NOTICE = "<!-- Generated from the code by `npm run docs`. Do not edit. -->
 /** The options of this command are shared by many others, so the reference lists them only once. */
 const COMMON_OPTIONS_SOURCE = "status";
 
+const CONVENTIONS = `## Conventions
+
+- The usual verbs are \`ls\`, \`info\`, \`create\`, \`set\` and \`rm\`. Their aliases are \`list\`, \`show\` or
+  \`stat\`, \`add\`, \`modify\`, and \`remove\` or \`delete\`.
+- A command that destroys more than one object, or is otherwise irreversible, says what would be lost and
+  asks. Without a terminal, it fails unless you pass \`--yes\` (or Ceph's \`--yes-i-really-mean-it\`).
+- \`--force\` overrides a safety check. It never implies \`--yes\`.
+- The sizes \`10G\` and \`10GiB\` are powers of 1,024, and \`10GB\` is a power of 1,000. A duration needs a
+  unit: \`250ms\`, \`4s\`, \`10m\`, \`1.5h\` or \`7d\`.`;
+
 export async function renderCliReference(): Promise<string> {
   const program = await createProgram("0.0.0");
   const commands = listSubcommands(program);
@@ -25,6 +36,7 @@ export async function renderCliReference(): Promise<string> {
     NOTICE,
     commands.map((command) => `[${command.name()}](#kelp-${command.name()})`).join(" · "),
     `\`\`\`text\n${EXIT_CODE_HELP}\n\`\`\``,
+    CONVENTIONS,
     "## Common options",
     "`--help` shows which of these a command accepts.",
     common.join("\n"),
@@ -51,9 +63,13 @@ function listParameters(command: CommandUnknownOpts): string[] {
 function renderCommand(command: CommandUnknownOpts, parents: string[], common: string[]): string[] {
   const path = [...parents, command.name()];
   const usage = `\`${path.join(" ")} ${command.usage()}\``;
+  const aliases = command
+    .aliases()
+    .filter((alias) => !VERB_ALIASES[command.name()]?.includes(alias));
+  const also = aliases.map((alias) => ` Alias: \`${alias}\`.`).join("");
   return [
     `${parents.length > 1 ? "###" : "##"} ${path.join(" ")}`,
-    `${usage}: ${escapeMarkdown(command.description())}`,
+    `${usage}: ${escapeMarkdown(command.description())}${also}`,
     listParameters(command)
       .filter((item) => !common.includes(item))
       .join("\n"),

@@ -63,7 +63,7 @@ export function registerCluster(program: Command): void {
       collectSetting,
     )
     .action(init);
-  addQueryOptions(cluster.command("info"))
+  addQueryOptions(cluster.command("info").aliases(["show", "stat"]))
     .summary("show the cluster ID, creation time and epoch")
     .description("Show the cluster ID, its creation time and the current map epoch.")
     .action(info);

@@ -64,7 +64,7 @@ export function registerVersions(program: Command): void {
     .command("versions")
     .summary("show the daemons' builds and the cluster features")
     .description("Show which builds the daemons run, and which cluster features are enabled.");
-  addQueryOptions(versions.command("ls", { isDefault: true }))
+  addQueryOptions(versions.command("ls", { isDefault: true }).alias("list"))
     .summary("list the builds and features")
     .description("List the builds of each kind of daemon, and the state of each feature.")
     .action((flags) =>

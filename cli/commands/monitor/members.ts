@@ -27,6 +27,8 @@ import {
   withSession,
 } from "../../connect/coordinator.ts";
 import { writeOut } from "../../output/output.ts";
+import { registerMonitorBackup } from "./backup.ts";
+import { addQuorumStatus } from "./quorum.ts";
 
 const RETRY_MS = 250;
 const FIRST_PROGRESS_MS = 2_000;
@@ -48,7 +50,14 @@ interface ChangeResult {
   readonly isChanged: boolean;
 }
 
-export function registerMemberCommands(monitor: Command): void {
+export function registerMonitor(program: Command): void {
+  const monitor = subcommand(
+    program,
+    "monitor",
+    "run and manage monitors (ZooKeeper-compatible servers)",
+  );
+  registerMonitorBackup(monitor);
+  addQuorumStatus(subcommand(monitor, "ls", "list the monitors and their roles"));
   addClusterOptions(subcommand(monitor, "add", "add running monitors to the ensemble"))
     .argument("<line...>", "server lines, e.g. 'server.4=10.0.0.4:2888:3888;10.0.0.4:2181'")
     .option(

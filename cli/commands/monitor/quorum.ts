@@ -12,7 +12,6 @@ import {
   reconfiguredServers,
 } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { defaultClientAddress, listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
-import { openMonitorKeyring, readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import {
   describeQuorumLoss,
   isRunning,
@@ -24,6 +23,8 @@ import { openServerNetwork } from "../../connect/server-tls.ts";
 import { addServerOptions, resolveServer, type ServerFlags } from "../../connect/zookeeper.ts";
 import { writeOut } from "../../output/output.ts";
 import { type Column, formatTable } from "../../output/table.ts";
+
+const loadMonitor = () => import("../../../monitor/daemon/monitor-process.ts");
 
 const PROBE_TIMEOUT_MS = 2_000;
 const WILDCARDS = new Set(["0.0.0.0", "::"]);
@@ -51,9 +52,16 @@ export function registerQuorum(program: Command): void {
     .command("quorum")
     .summary("show the state of the monitor quorum")
     .description("Show the state of an ensemble of Kelp monitors or ZooKeeper servers.");
-  addServerOptions(quorum.command("status", { isDefault: true }))
-    .alias("info")
-    .summary("show the role of each member")
+  addQuorumStatus(
+    quorum
+      .command("status", { isDefault: true })
+      .alias("info")
+      .summary("show the role of each member"),
+  );
+}
+
+export function addQuorumStatus(command: Command): void {
+  addServerOptions(command)
     .description(
       "Query every member's client port with the srvr four-letter command. Exits with 0 " +
         "if a leader and a majority respond, and with 1 otherwise.",
@@ -120,6 +128,7 @@ async function resolveMembers({
   if (flags.server !== undefined || flags.dir !== undefined) {
     throw new OperationError("INVALID", "--config cannot be used with --server or --dir");
   }
+  const { readZooCfg } = await loadMonitor();
   const cfg = await readZooCfg(config);
   return {
     addresses: membersFromConfig(cfg, config),
@@ -136,6 +145,7 @@ async function openConfigNetwork(cfg: ZooCfg, flags: ServerFlags): Promise<Strea
   const { KELP_KEY_FILE: fromEnvironment } = process.env;
   if (clusterKeyFile === undefined || flags.keyFile || flags.tlsCa || fromEnvironment)
     return await openServerNetwork(flags, fromEnvironment);
+  const { openMonitorKeyring } = await loadMonitor();
   return coordinatorNetwork(DEFAULT_MACHINE.network, await openMonitorKeyring(cfg, clusterKeyFile));
 }
 

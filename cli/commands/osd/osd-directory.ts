@@ -17,8 +17,6 @@ import {
   storeDirectory,
 } from "../../../osd/daemon/data-directory.ts";
 import type { FsckProgress } from "../../../osd/store/fsck.ts";
-import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
-import { fsckDirectory } from "../../../osd/store/offline-store.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseOsd } from "../../args/parsers.ts";
@@ -135,6 +133,7 @@ async function createOsd(
     const { json = "{}" } = await controller.execute({ type: "osdNew", uuid: identity.uuid, osd });
     const id = osdId(JSON.parse(json).osd);
     const { blobStore } = identity;
+    const { openLevelObjectStore } = await import("../../../osd/store/level-object-store.ts");
     const store = await openLevelObjectStore({
       directory: storeDirectory(dir),
       blobStore,
@@ -168,6 +167,7 @@ async function runFsck({ dir, json, repair = false, trustMetadata }: FsckFlags):
       const label = `${formatQuantity(now.objects, "object")}, ${formatBytes(now.bytes)}`;
       progress.show({ done: Math.min(now.bytes, total), total, label });
     };
+    const { fsckDirectory } = await import("../../../osd/store/offline-store.ts");
     let count = 0;
     for await (const finding of fsckDirectory({ ...store, shouldRepair: repair, onProgress })) {
       if (!finding.isRepaired) count += 1;

@@ -51,7 +51,7 @@ interface Flags
   readonly blobStore?: BlobStoreKind;
 }
 
-export function registerOsdRun(osd: Command, version: () => string): void {
+export function registerRun(osd: Command, version: string): void {
   const command = osd.command("run").requiredOption("--dir <path>", "OSD data directory");
   const run = addDaemonOptions(addClusterOptions(command), OSD_SESSION_TIMEOUT_MS)
     .summary("run an OSD")
@@ -97,7 +97,7 @@ export function registerOsdRun(osd: Command, version: () => string): void {
   for (const [key, { about }] of Object.entries(osdConfig)) {
     run.addOption(new Option(`--${keyToName(key)} <value>`, about).hideHelp());
   }
-  run.action((flags) => startOsd(flags, version()));
+  run.action((flags) => startOsd(flags, version));
 }
 
 function parseMemory(text: string): number {

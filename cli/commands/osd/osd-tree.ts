@@ -23,9 +23,6 @@ const INDENT = 2;
 /** Maximum indentation, so that names still fit in deep trees. */
 const MAX_INDENT = 16;
 
-/** Sorts host2 before host10. */
-const NATURAL = new Intl.Collator("en", { numeric: true });
-
 export interface TreeNode {
   readonly id: number;
   readonly name: string;
@@ -51,6 +48,8 @@ export interface OsdTree {
 
 /** With filters, includes only the matching OSDs and their ancestors. */
 export function buildOsdTree(map: OsdMap, filters: readonly OsdFilter[] = []): OsdTree {
+  // Sorts host2 before host10.
+  const collator = new Intl.Collator("en", { numeric: true });
   const { crush } = map;
   const nodes: TreeNode[] = [];
   const linkedDevices = new Set<number>();
@@ -70,7 +69,7 @@ export function buildOsdTree(map: OsdMap, filters: readonly OsdFilter[] = []): O
     // Buckets store items in insertion order; sort them by name.
     const items = bucket.items
       .map((item, index) => ({ item, weight: weights[index] ?? 0, name: itemNameOf(crush, item) }))
-      .sort((left, right) => NATURAL.compare(left.name, right.name));
+      .sort((left, right) => collator.compare(left.name, right.name));
     const children = items.map(({ item }) => item);
     const crushWeight = weight / WEIGHT_ONE;
     nodes.push({ id, name: itemNameOf(crush, id), crushWeight, type, depth, children });

@@ -21,7 +21,6 @@ import { formatOsdDf } from "./osd-df.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
 import { buildOsdReport, formatOsdReport } from "./osd-info.ts";
 import { registerOsdRemove } from "./osd-remove.ts";
-import { registerOsdRun } from "./osd-run.ts";
 import { matchesFilters, OSD_FILTERS, osdIds, unknownOsdError } from "./osd-state.ts";
 import { buildOsdTree, formatOsdTree } from "./osd-tree.ts";
 
@@ -33,7 +32,6 @@ export function registerOsd(program: Command): void {
     .command("osd")
     .summary("run, inspect, add and remove OSDs")
     .description("Run, inspect, add and remove object storage daemons (OSDs).");
-  registerOsdRun(osd, () => program.version() ?? "");
   registerOsdDirectory(osd);
   registerOsdAgent(osd);
   registerOsdRemove(osd);

@@ -22,7 +22,7 @@ import type {
 } from "../../../cluster/coordination/cluster-log.ts";
 import { countPgKinds } from "../../../cluster/map/pg-state.ts";
 import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/message/query.ts";
-import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/core/health-updates.ts";
+import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/health/health-codes.ts";
 import {
   type Cell,
   type Column,

@@ -5,6 +5,7 @@
 
 import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
 import { healthChecks, sortChecks } from "../health/health.ts";
+import { HEALTH_CHECK_PREFIX } from "../health/health-codes.ts";
 import type { HealthInput } from "../health/health-input.ts";
 import { buildHealthReport, expireMutes } from "../health/mutes.ts";
 import { membershipHealth } from "../membership/membership.ts";
@@ -13,9 +14,6 @@ import { countPgsInState, findMinRequiredEpoch, type PgSummary } from "../stats/
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import { baseMapOf } from "./pending-map.ts";
 import { findOverdueVersions } from "./upgrades.ts";
-
-/** The prefix of log lines about a single check. `kelp status` hides them as redundant. */
-export const HEALTH_CHECK_PREFIX = "health check ";
 
 /** Checks based on replica counts, which PGs do not report while peering. */
 const REPLICA_CHECKS: readonly string[] = ["PG_DEGRADED", "PG_UNDERSIZED", "OBJECT_MISPLACED"];

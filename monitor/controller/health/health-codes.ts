@@ -333,3 +333,6 @@ export function healthCheck(code: HealthCode, finding: Finding): HealthCheck {
   const all = omittedCount > 0 ? [...listedDetails, `and ${omittedCount} more`] : listedDetails;
   return { code, ...HEALTH_CODES[code], summary, count, details: all, isMuted: false };
 }
+
+/** The prefix of log lines about a single check. `kelp status` hides them as redundant. */
+export const HEALTH_CHECK_PREFIX = "health check ";

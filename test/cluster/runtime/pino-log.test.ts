@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { createLog, LOG_LEVELS, type LogLevel } from "../../../cluster/runtime/pino-log.ts";
+import { LOG_LEVELS, type LogLevel } from "../../../cluster/base/log.ts";
+import { createLog } from "../../../cluster/runtime/pino-log.ts";
 
 interface Line {
   readonly level: unknown;

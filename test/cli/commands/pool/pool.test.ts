@@ -29,7 +29,7 @@ describe("kelp pool", () => {
     );
     expect(await cluster.out("pool", "ls", "--detail")).toContain("10 GiB\n");
     expect(await cluster.out("pool", "application", "rbd")).toBe("rbd\n");
-    expect((await cluster.run("pool", "application", "rbd", "s3")).err).toContain("--yes-i-really");
+    expect((await cluster.run("pool", "application", "rbd", "s3")).err).toContain("--yes");
     await cluster.out("pool", "application", "rbd", "s3", "--yes-i-really-mean-it");
     expect(await cluster.json("pool", "application", "rbd")).toEqual({ application: "s3" });
     await cluster.reportStats();
@@ -85,7 +85,7 @@ describe("pool settings", () => {
     ["sise", "3", /no such setting "sise" \(did you mean size\?\)/],
     ["constructor", "3", /no such setting "constructor"/],
     ["size", "three", /non-negative integer/],
-    ["quota_bytes", "10GB", /a size such as/],
+    ["quota_bytes", "10XB", /a size such as/],
   ])("%s rejects %s", (name, text, message) => {
     expect(() => requirePoolSetting(name).parse?.(text)).toThrow(message);
   });

@@ -1,12 +1,12 @@
-/** `kelp monitor`: runs a monitor, prepares one to rejoin its ensemble, or changes the members. */
+/** `kelp monitor`: runs a monitor, or prepares one to rejoin its ensemble. */
 
 import { Argument, type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import type { LogLevel } from "../../../cluster/base/log.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
-import type { LogLevel } from "../../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import {
   advertisedControllerAddress,
@@ -32,8 +32,6 @@ import {
 import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
 import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
-import { registerMonitorBackup } from "./backup.ts";
-import { registerMemberCommands } from "./members.ts";
 
 const ACTIONS = ["run", "form", "rejoin"] as const;
 
@@ -52,14 +50,10 @@ interface Options extends DaemonFlags {
   readonly without?: readonly number[];
 }
 
-export function registerMonitor(program: Command): void {
+export function registerRun(monitor: Command, version: string): void {
   const timeoutHelp = "ZooKeeper session timeout of the embedded controller";
-  const monitor = program.command("monitor");
-  registerMemberCommands(monitor);
-  registerMonitorBackup(monitor);
   addDaemonOptions(monitor, CONTROLLER_SESSION_TIMEOUT_MS, timeoutHelp)
     .usage("[options] [action | command]")
-    .summary("run a monitor (a ZooKeeper-compatible server)")
     .description(
       "Run a monitor in the foreground, configured by a standard zoo.cfg. Monitors serve " +
         "the ZooKeeper protocol to any client. Prints one line when ready and logs to " +
@@ -91,7 +85,7 @@ export function registerMonitor(program: Command): void {
         throw new OperationError("INVALID", `${problem}; for example: ${example}`);
       }
       if (action === "rejoin") await rejoin(options);
-      else await run(program.version() ?? "", options);
+      else await run(version, options);
     });
 }
 

@@ -1,4 +1,4 @@
-/** `kelp nfs`: runs an NFS server. */
+/** `kelp nfs run`: runs an NFS server in the foreground. */
 import { hostname } from "node:os";
 import type { Command } from "@commander-js/extra-typings";
 import { splitServerAddress } from "../../../admin/view/mount-command.ts";
@@ -13,7 +13,6 @@ import {
   runNfsServer,
 } from "../../../fs/daemon/nfs-process.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
-import { subcommand } from "../../args/subcommand.ts";
 import {
   addClusterOptions,
   type CoordinatorFlags,
@@ -32,8 +31,7 @@ interface RunFlags extends CoordinatorFlags, DaemonFlags {
   readonly endpointSlice?: ObjectName;
 }
 
-export function registerNfs(program: Command): void {
-  const nfs = subcommand(program, "nfs", "serve file systems over NFS");
+export function registerRun(nfs: Command, version: string): void {
   addDaemonOptions(addClusterOptions(nfs.command("run")), NFS_SESSION_TIMEOUT_MS)
     .summary("run an NFS server")
     .description(
@@ -55,7 +53,7 @@ export function registerNfs(program: Command): void {
       "NAMESPACE/NAME of a Kubernetes EndpointSlice to point at this server while it is active",
       parseObjectName,
     )
-    .action((flags) => run(flags, program.version() ?? ""));
+    .action((flags) => run(flags, version));
 }
 
 async function run(flags: RunFlags, version: string): Promise<void> {

@@ -1,4 +1,4 @@
-/** `kelp nbd`: runs an NBD server, and issues the certificates of its clients. */
+/** `kelp nbd run`: runs an NBD server in the foreground. */
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
@@ -13,7 +13,6 @@ import {
   resolveCluster,
 } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type DaemonFlags, runInForeground } from "../../connect/foreground.ts";
-import { registerCredential } from "./credential.ts";
 
 interface RunFlags extends CoordinatorFlags, DaemonFlags {
   readonly listen: string;
@@ -22,11 +21,7 @@ interface RunFlags extends CoordinatorFlags, DaemonFlags {
   readonly publicHost: readonly string[];
 }
 
-export function registerNbd(program: Command): void {
-  const nbd = program
-    .command("nbd")
-    .summary("serve volumes over NBD")
-    .description("Run an NBD server, or issue a TLS certificate to one of its clients.");
+export function registerRun(nbd: Command, version: string): void {
   addDaemonOptions(addClusterOptions(nbd.command("run")), NBD_SESSION_TIMEOUT_MS)
     .summary("run an NBD server")
     .description(
@@ -47,8 +42,7 @@ export function registerNbd(program: Command): void {
         "host names or addresses by which clients reach the server",
       ).default([], "none"),
     )
-    .action((flags) => run(flags, program.version() ?? ""));
-  registerCredential(nbd);
+    .action((flags) => run(flags, version));
 }
 
 async function run(flags: RunFlags, version: string): Promise<void> {

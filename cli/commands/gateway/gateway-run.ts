@@ -1,5 +1,5 @@
 /**
- * `kelp gateway run` and `kelp gateway gc`. With --workers, several processes share one port, using
+ * `kelp gateway run`. With --workers, several processes share one port, using
  * node:cluster. The primary process only distributes connections and restarts workers that exit.
  */
 
@@ -24,7 +24,6 @@ import {
   readCertificatePaths,
 } from "../../args/certificate-options.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
-import { subcommand } from "../../args/subcommand.ts";
 import {
   addClusterOptions,
   type CoordinatorFlags,
@@ -36,9 +35,6 @@ import {
   type Foreground,
   runInForeground,
 } from "../../connect/foreground.ts";
-import { addOsdOptions, withOsds } from "../../connect/osd-access.ts";
-import { runGc } from "./gc.ts";
-import { registerStorageClass } from "./storage-class.ts";
 
 const RESTART_DELAY_MS = 1_000;
 
@@ -123,13 +119,11 @@ interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
   readonly lifecycleDay: number;
 }
 
-export function registerGateway(program: Command): void {
-  const gateway = program
-    .command("gateway")
-    .summary("run and configure S3 and Swift gateways")
-    .description("Run a gateway, define storage classes, or collect deleted data.");
-  const runCommand = addClusterOptions(gateway.command("run"));
-  addDaemonOptions(runCommand, GATEWAY_SESSION_TIMEOUT_MS)
+export function registerRun(gateway: Command, version: string): void {
+  addDaemonOptions(
+    addCertificateOptions(addClusterOptions(gateway.command("run"))),
+    GATEWAY_SESSION_TIMEOUT_MS,
+  )
     .summary("run an S3 gateway")
     .description(
       "Run an S3 gateway in the foreground. A cluster can have any number of gateways. " +
@@ -178,12 +172,7 @@ export function registerGateway(program: Command): void {
         "tlsCert",
       ),
     )
-    .action((flags) => run(flags, program.version() ?? ""));
-  addCertificateOptions(runCommand);
-  addOsdOptions(subcommand(gateway, "gc", "collect deleted and overwritten S3 data"))
-    .option("--now", "skip the 10-minute grace period for data that is not being read")
-    .action((flags) => withOsds(flags, (access) => runGc(access, flags)));
-  registerStorageClass(gateway);
+    .action((flags) => run(flags, version));
 }
 
 function addPublicUrl(text: string, urls: readonly PublicUrl[]): readonly PublicUrl[] {
