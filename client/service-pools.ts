@@ -40,11 +40,6 @@ export async function ensurePools(
   name = service.poolName,
 ): Promise<PoolId> {
   const map = await access.client.ready();
-  if (!map.features.has(service.feature))
-    throw new OperationError(
-      "BUSY",
-      `the ${service.feature} feature is not enabled; run kelp versions to see why`,
-    );
   if (name !== service.poolName) {
     checkPool(service, map, name);
     await preparePool(service, access, service.poolName);

@@ -2,7 +2,6 @@
 import { assert } from "../cluster/base/assert.ts";
 import { ClusterError } from "../cluster/base/error.ts";
 import { OperationError, type OperationErrorCode } from "../cluster/base/operation-error.ts";
-import type { Feature } from "../cluster/map/features.ts";
 import type { OmapEntry, OperationFailure } from "../cluster/message/osd-op.ts";
 import type { OperationResult } from "./pg-queue.ts";
 
@@ -11,7 +10,6 @@ const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 export interface Service {
   /** What a catalog record describes, as in "volume". */
   readonly noun: string;
-  readonly feature: Feature;
   /** The `application` setting of the service's pools. */
   readonly application: string;
   /** The pool that holds the catalog. */

@@ -27,8 +27,6 @@ const SERVICE_ERRORS = {
   OBJECT_LOCKED: "client",
   LOCK_NEEDS_VERSIONING: "client",
   UNKNOWN_STORAGE_CLASS: "client",
-  /** The request needs a cluster feature that is not enabled yet. */
-  FEATURE_DISABLED: "client",
   MASTER_KEY_NOT_FOUND: "client",
   MASTER_KEY_DISABLED: "client",
   /** The SSE-C key is wrong or missing, or the object has none. */

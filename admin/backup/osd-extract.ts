@@ -29,6 +29,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import { requireBaseline } from "../../osd/daemon/baseline.ts";
 import { readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
 import {
   decodeCheckpoint,
@@ -107,6 +108,7 @@ async function openDirectory(directory: string): Promise<OsdExtract> {
     throw new ClusterError("CONFIG_INVALID", `${directory} is not an OSD data directory`);
   }
   const { cluster, osd, uuid, blobStore, recoveryZxid = 0 } = identity;
+  await requireBaseline(directory);
   const { store, close } = await openStoreCopy({ directory: storeDirectory(directory), blobStore });
   try {
     const { map } = await loadMap(store);

@@ -8,6 +8,7 @@ import { existsSync } from "node:fs";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { requireBaseline } from "../../osd/daemon/baseline.ts";
 import { storeDirectory } from "../../osd/daemon/data-directory.ts";
 import { minimumMemory } from "../layout/daemons.ts";
 import {
@@ -72,6 +73,7 @@ export async function prepareDirectory(
     existing === undefined ? newLayout(randomUUID(), options) : updateLayout(existing, options);
   requireMemory(layout);
   if (existing !== undefined) requireMonitorStores(directory, existing);
+  for (const { id } of existing?.osds ?? []) await requireBaseline(osdDirectory(directory, id));
   // Validation is complete; the steps below modify the directory.
   const exists = hasCluster(directory);
   if (!exists) await createDataDirectory(directory);

@@ -8,7 +8,6 @@ export type { LockClient, ObjectClient } from "../../client/fencing.ts";
 
 export const BLOCK_SERVICE: Service = {
   noun: "volume",
-  feature: "block-volumes",
   application: BLOCK_APPLICATION,
   poolName: BLOCK_POOL_NAME,
 };

@@ -3,8 +3,8 @@
  * method call is one step of an operation (a sub-operation, Ceph's OSDOp), so it can be combined
  * atomically with other steps:
  *
- *   steps: [call(lockClass.assertHeld, { name: "writer", cookie }), { type: "append", length }]
- *   decodeOutput(lockClass.info, response.results[0])
+ *   steps: [call(indexClass.header, {}), { type: "stat" }]
+ *   decodeOutput(indexClass.header, response.results[0])
  */
 
 import { utf8Size } from "../../cluster/base/bytes.ts";

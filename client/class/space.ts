@@ -3,5 +3,5 @@ import { call, cleanup, declareClass } from "./class-method.ts";
 
 export const spaceClass = declareClass("space", { allowWhenFull: cleanup({}, {}) });
 
-/** A step without an effect of its own. It needs the feature `block-volumes` or a later one. */
+/** A step without an effect of its own. */
 export const ALLOW_WHEN_FULL = call(spaceClass.allowWhenFull, {});

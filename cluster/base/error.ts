@@ -7,6 +7,8 @@ export const CLUSTER_ERRORS = {
   CANNOT_LISTEN: "the port is in use or the address is not local; choose another address",
   CONFIG_INVALID: "a setting is unknown or has an invalid value",
   CONNECTION_LOST: "the connection was lost; the request may or may not have taken effect",
+  DATA_OUTDATED:
+    "this build cannot open the data; start the build that wrote it, and copy the data to a new cluster",
   FENCED: "the client was blocklisted; its requests may or may not have taken effect",
   FORBIDDEN: "the credential is invalid or lacks the permission; see kelp auth --help",
   HANDSHAKE_REFUSED: "the peer has a different cluster key or an incompatible protocol version",

@@ -45,7 +45,7 @@ const nfsGroup = record({
   failedIds: list(str, { max: MAX_FILE_SYSTEMS }),
 });
 
-const FIRST_FIELDS = {
+const daemonFields = {
   /** Comma-separated `host:port` addresses. */
   address: str,
   /** Random value that identifies this process. */
@@ -55,20 +55,14 @@ const FIRST_FIELDS = {
   version: str,
   /** UUID of the daemon's store, or any unique value if the daemon has no store. */
   uuid: str,
-};
-const SECOND_FIELDS = {
-  ...FIRST_FIELDS,
   /** The daemon's URL for its clients. Undefined means plain HTTP at `address`. */
   publicUrl: optional(str),
 };
 export const registeredDaemon = extended(
-  versioned(2, record(SECOND_FIELDS), {
-    previous: versioned(1, record(FIRST_FIELDS)),
-    migrate: (old) => old,
-  }),
+  versioned(2, record(daemonFields)),
   record({
-    ...SECOND_FIELDS,
-    /** Set only by NFS servers, whose registrations older builds do not read. */
+    ...daemonFields,
+    /** Set only by NFS servers. */
     group: optional(nfsGroup),
   }),
   ({ group }) => group !== undefined,

@@ -8,14 +8,17 @@ import { ClusterError } from "../base/error.ts";
 import { type Codec, str } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 
-/** The features that this build supports. Names are stored on disk and must never change. */
-export const FEATURES = [
+/** The features that every supported cluster has. Code uses them without a check. */
+const BASELINE = [
   "pg-split",
   "host-maintenance",
   "gateway-extensions",
   "block-volumes",
   "file-systems",
 ] as const;
+
+/** The features that this build supports. Names are stored on disk and must never change. */
+export const FEATURES = [...BASELINE] as const;
 export type Feature = (typeof FEATURES)[number];
 
 export const ALL_FEATURES: ReadonlySet<Feature> = new Set(FEATURES);
@@ -24,6 +27,18 @@ const FEATURE_NAME = /^[a-z0-9-]{1,32}$/;
 
 export function isFeature(name: string): name is Feature {
   return FEATURES.some((feature) => feature === name);
+}
+
+/** Epoch 0 is the empty map of a new cluster. */
+export function predatesBaseline(map: { epoch: number; features: ReadonlySet<Feature> }): boolean {
+  return map.epoch > 0 && !BASELINE.every((feature) => map.features.has(feature));
+}
+
+export function outdatedDataError(subject: string): ClusterError {
+  return new ClusterError(
+    "DATA_OUTDATED",
+    `${subject} was written by a build older than commit a499f06c`,
+  );
 }
 
 export class UnknownFeatureError extends CodecError {

@@ -59,7 +59,7 @@ export interface OsdMap {
   // Cluster state.
   /** The enabled cluster features (see features.ts). A feature is never disabled. */
   readonly features: ReadonlySet<Feature>;
-  /** The hosts in maintenance. Empty without the `host-maintenance` feature. */
+  /** The hosts in maintenance. */
   readonly maintenance: ReadonlySet<string>;
   readonly osds: ReadonlyMap<OsdId, OsdInfo>;
   readonly pools: ReadonlyMap<PoolId, PoolInfo>;

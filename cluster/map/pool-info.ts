@@ -70,7 +70,7 @@ export const poolSettings = record({
 });
 export type PoolSettings = TypeOf<typeof poolSettings>;
 
-/** How a pool's PG count grows. Stored only once the cluster has the `pg-split` feature. */
+/** How a pool's PG count grows. */
 export const poolScaling = record({
   /** The controller raises pg_num and then pgp_num to this value. Never below pg_num. */
   pgNumTarget: u32,

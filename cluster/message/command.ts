@@ -88,7 +88,7 @@ const COMMANDS = {
       confirm: bool,
     }),
   },
-  /** Omitted settings are unchanged. Needs the `pg-split` feature. */
+  /** Omitted settings are unchanged. */
   poolScale: {
     id: 24,
     body: record({ name: str, pgNum: optional(u32), autoscale: optional(bool) }),
@@ -156,7 +156,6 @@ const COMMANDS = {
   undo: { id: 70, body: record({ epoch: epochCodec }) },
 
   featureEnable: { id: 80, body: record({ feature: shortText }) },
-  /** Both need the `host-maintenance` feature. */
   maintenanceEnter: { id: 81, body: record({ host: shortText }) },
   maintenanceExit: { id: 82, body: record({ host: shortText }) },
 } as const;

@@ -57,7 +57,7 @@ export const objectStep = union({
   /** A value of undefined asserts that the attribute or omap key is absent. */
   compareAttribute: { id: 4, body: record({ name: str, value: optional(bytes) }) },
   compareRow: { id: 5, body: record({ key: bytes, value: optional(bytes) }) },
-  /** Also asserts that the object exists. Needs the cluster feature "file-systems". */
+  /** Also asserts that the object exists. */
   assertMinSize: { id: 6, body: record({ size: u53 }) },
 
   /** Returns fewer bytes if the object ends first. */

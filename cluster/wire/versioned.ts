@@ -9,11 +9,10 @@
  *   });
  *
  * Encoding always writes the newest version. Decoding reads the stored version and migrates it step
- * by step. Never edit a released declaration; move it to a *-history.ts file beside the current
- * one.
+ * by step. Never edit a declaration that a supported build has written.
  *
- * During an upgrade, older daemons must still decode what newer ones write. `extended` and
- * `extendedRecord` therefore write the new version only for the values that need it.
+ * `extended` and `extendedRecord` write the new version only for the values that need it, so both
+ * versions remain in use.
  */
 import { assert } from "../base/assert.ts";
 import { type Codec, type Fields, type RecordOf, record } from "./codec.ts";
@@ -68,7 +67,7 @@ export function versioned<T, Old = never>(
 
 /**
  * Adds a version that has further optional fields. A value is encoded in the previous version
- * unless `isExtended` returns true, which must not happen before a cluster feature allows it.
+ * unless `isExtended` returns true.
  */
 export function extended<T>(
   previous: Versioned<NoInfer<T>>,

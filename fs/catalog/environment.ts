@@ -8,7 +8,6 @@ import { FS_APPLICATION, FS_POOL_NAME } from "../../cluster/map/pool-info.ts";
 
 export const FS_SERVICE: Service = {
   noun: "file system",
-  feature: "file-systems",
   application: FS_APPLICATION,
   poolName: FS_POOL_NAME,
 };

@@ -77,7 +77,6 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     uploads: new UploadBudget(),
     findClassPool: (storageClass) =>
       findClassPool({ config, map: client.map, pools }, storageClass),
-    hasExtensions: () => client.map?.features.has("gateway-extensions") === true,
   });
   const secret = deriveGatewaySecret(keyring, "sessionTokens");
   const signers = new Signers({ users, secret, clock, randomBytes });
@@ -107,8 +106,6 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     intervalMs: SWEEP_INTERVAL_MS,
     failureCode: "NOTIFICATIONS_DELAYED",
     async run(signal, alerts) {
-      // An older controller could not decode the health code.
-      if (!objects.hasExtensions) return;
       // Like garbage collection, the sweep has no request timeout and waits for an unavailable PG.
       const pool = { ...index, client };
       const store = new WebhookStore(pool, deriveGatewaySecret(keyring, "webhooks"), randomBytes);

@@ -187,7 +187,6 @@ function createJobs(
       intervalMs: EXPIRY_INTERVAL_MS,
       failureCode: "LIFECYCLE_FAILED",
       async run(signal, alerts) {
-        if (!gateway.objects.hasExtensions) return;
         await runExpiry({ gateway, client, pool, alerts, hasClockSkew }, signal);
       },
     },

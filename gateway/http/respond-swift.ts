@@ -28,7 +28,6 @@ export async function respondToSwift(
     if (route !== undefined) operation = `Swift${route.operation}`;
     if (trace !== undefined) trace.route = toTracedRoute(operation, route);
     if (incoming.isQueuedAfter503) throw new SwiftError(503, "Please reduce your request rate.");
-    gateway.objects.requireExtensions("The Swift API");
     routed = route && { gateway, request, route, body, nowMs, requestId: ids.requestId };
     response =
       routed === undefined

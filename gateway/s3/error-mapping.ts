@@ -23,7 +23,6 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   OBJECT_LOCKED: { code: "AccessDenied", keepsMessage: true },
   LOCK_NEEDS_VERSIONING: { code: "InvalidBucketState", keepsMessage: true },
   UNKNOWN_STORAGE_CLASS: { code: "InvalidStorageClass", keepsMessage: true },
-  FEATURE_DISABLED: { code: "NotImplemented", keepsMessage: true },
   MASTER_KEY_NOT_FOUND: { code: "KMS.NotFoundException", keepsMessage: true },
   MASTER_KEY_DISABLED: { code: "KMS.DisabledException", keepsMessage: true },
   CUSTOMER_KEY_INVALID: { code: "InvalidRequest", keepsMessage: true },

@@ -78,8 +78,6 @@ export interface ObjectServiceOptions extends DataOptions {
   readonly readers: ReadTracker;
   readonly reportDamage: ReportDamage;
   readonly findClassPool: FindClassPool;
-  /** Whether the cluster has enabled the feature `gateway-extensions`. */
-  readonly hasExtensions: () => boolean;
 }
 
 /** Authorizes a request again at commit time, which can be long after it was first authorized. */
@@ -143,7 +141,7 @@ export interface NewVersion {
   readonly etag: string;
   readonly metadata: ObjectMetadata;
   readonly tags: Uint8Array;
-  /** The caller must have checked `requireExtensions`. The bucket's default retention is added. */
+  /** The bucket's default retention is added. */
   readonly extras?: Omit<VersionExtras, "contentType"> | undefined;
   /** Evaluated by the index, atomically with the commit. */
   readonly condition: IndexCondition | undefined;
@@ -177,27 +175,13 @@ export class ObjectService {
     this.#options = options;
   }
 
-  get hasExtensions(): boolean {
-    return this.#options.hasExtensions();
-  }
-
-  /** Throws FEATURE_DISABLED while the cluster may have daemons that cannot handle `subject`. */
-  requireExtensions(subject: string): void {
-    if (this.hasExtensions) return;
-    const message = `${subject} needs the cluster feature gateway-extensions. Finish upgrading the cluster.`;
-    throw new ServiceError("FEATURE_DISABLED", message);
-  }
-
   /** Returns undefined for the default data pool. Throws UNKNOWN_STORAGE_CLASS. */
   resolveStorageClass(name: string) {
-    const pool = resolveStorageClass(name, this.#options.findClassPool);
-    if (pool !== undefined) this.requireExtensions(`Storage class ${name}`);
-    return pool;
+    return resolveStorageClass(name, this.#options.findClassPool);
   }
 
   /** Throws unless the bucket can use this encryption now. */
   async checkEncryption(bucket: Bucket, request: EncryptionRequest): Promise<void> {
-    this.requireExtensions("Encryption");
     await this.#options.keys.getNewest(masterKeyName(bucket, request));
   }
 
@@ -413,7 +397,6 @@ export class ObjectService {
     }: { readonly key: string; readonly version: IndexedVersion; readonly content: VersionContent },
     { headers, expiresAtMs }: Pick<ObjectMetadata, "headers"> & Pick<VersionExtras, "expiresAtMs">,
   ): Promise<void> {
-    this.requireExtensions("Changing the metadata of an object");
     const input = {
       sequence: version.sequence,
       expected: content.details,
@@ -443,7 +426,6 @@ export class ObjectService {
 
   /** Returns undefined if neither the request nor the bucket asks for encryption. */
   #createCipher(bucket: Bucket, { key, encryption }: WriteTarget) {
-    if (encryption !== undefined) this.requireExtensions("Encryption");
     const request = withDefaultEncryption(encryption, bucket);
     return request && createCipher(this.#options.keys, { bucket, key }, request);
   }
@@ -498,21 +480,17 @@ export class ObjectService {
     const { algorithm, type } = metadata.checksum ?? {};
     const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
     const lock = withDefaultRetention(extras?.lock, current, clock.wallMs());
-    // This gateway's map may be older than that of the gateway that set the default retention.
-    const isExtended = this.hasExtensions || lock !== undefined || extras !== undefined;
     return {
       summary: { size, etag, owner, storageClass, checksum },
       details: { metadata: encode(objectMetadata, metadata), acl, tags },
       condition,
       hasDefaultRetention: lock !== extras?.lock || undefined,
-      extras: isExtended
-        ? {
-            lock,
-            expiresAtMs: extras?.expiresAtMs,
-            largeObject: extras?.largeObject,
-            contentType: listedContentType(metadata.headers),
-          }
-        : undefined,
+      extras: {
+        lock,
+        expiresAtMs: extras?.expiresAtMs,
+        largeObject: extras?.largeObject,
+        contentType: listedContentType(metadata.headers),
+      },
     };
   }
 }

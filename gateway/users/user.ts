@@ -54,7 +54,7 @@ const userFields = {
   createdMs: u53,
 };
 
-/** A record with any policy is written as version 2, which needs the feature gateway-extensions. */
+/** A record with any policy is written as version 2. */
 export const userRecord = extended(
   versioned(1, record(userFields)),
   record({ ...userFields, keys: list(userKey, { max: MAX_KEYS_PER_USER }), policy }),

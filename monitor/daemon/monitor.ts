@@ -28,8 +28,7 @@ import type {
 import { whyNotServing } from "../core/status.ts";
 import { TreeStateMachine } from "../core/tree-state-machine.ts";
 import { CONSENSUS_MESSAGES, type Membership } from "../message/paxos.ts";
-import type { MonitorMessage } from "../message/registry.ts";
-import { SESSION_MESSAGES } from "../message/registry.ts";
+import { type MonitorMessage, SESSION_MESSAGES } from "../message/registry.ts";
 import type { Identity } from "../paxos/keys.ts";
 import {
   type ConfiguredMembers,
@@ -41,8 +40,7 @@ import { createReplica } from "../replica/replica.ts";
 import { sendSnapshot } from "../replica/snapshot-transfer.ts";
 import { REJOIN_HINT, recoverReplica, snapshotRange } from "../replica/storage.ts";
 import type { TreeSettings } from "../tree/settings.ts";
-import type { ClientEffect } from "../zookeeper/server-state.ts";
-import { createServer, type ServerOptions } from "../zookeeper/server-state.ts";
+import { type ClientEffect, createServer, type ServerOptions } from "../zookeeper/server-state.ts";
 import { SessionTracker } from "../zookeeper/session-tracker.ts";
 import { type MembersOptions, verifyMembers } from "./store-admin.ts";
 
@@ -132,7 +130,7 @@ export class Monitor {
     const stateMachine = new TreeStateMachine();
     const recovered = await recoverReplica(store, stateMachine);
     verifyStoreOwner(recovered.consensus.identity, options.self);
-    const verified = await verifyMembers(recovered.consensus, stateMachine.tree.settings, options);
+    const verified = await verifyMembers(recovered.consensus, options);
     const nowMs = clock.nowMs();
     const consensus = createConsensus({
       ...options,

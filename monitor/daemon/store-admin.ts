@@ -1,14 +1,13 @@
 /** Startup checks of the monitor's store, and resetting it for `kelp monitor rejoin`. */
 
 import { stat } from "node:fs/promises";
-import { decodeUtf8Lossy, trimTrailing } from "../../cluster/base/bytes.ts";
+import { trimTrailing } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { requireUnlocked } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { identityWrite, membershipWrite } from "../paxos/keys.ts";
 import type { NodeId, RecoveredConsensus } from "../paxos/state.ts";
-import type { TreeSettings } from "../tree/settings.ts";
 
 export interface MembersOptions {
   readonly store: KvStore;
@@ -28,7 +27,6 @@ export interface MembersOptions {
  */
 export async function verifyMembers(
   recovered: RecoveredConsensus,
-  storedSettings: TreeSettings,
   options: MembersOptions,
 ): Promise<RecoveredConsensus> {
   if (options.forceStandalone === true) return await makeStandalone(recovered, options);
@@ -38,8 +36,7 @@ export async function verifyMembers(
   if (membership && (membership.version > 0 || !membership.voters.includes(identity.node)))
     return recovered;
   const members = options.members.toSorted((left, right) => left - right);
-  const storedMembers =
-    membership?.voters ?? identity.members ?? parseMembers(storedSettings) ?? members;
+  const storedMembers = membership?.voters ?? identity.members ?? members;
   if (storedMembers.join() !== members.join()) {
     throw new ClusterError(
       "CONFIG_INVALID",
@@ -48,9 +45,6 @@ export async function verifyMembers(
         '"kelp monitor add" or "kelp monitor rm". If they were changed while this monitor was ' +
         "down, start it once with the old server lines",
     );
-  }
-  if (identity.members === undefined) {
-    await options.store.batch([identityWrite({ ...identity, members })], { durable: true });
   }
   return recovered;
 }
@@ -75,14 +69,6 @@ async function makeStandalone(
   const membership = { slot, version: 0, voters: members, observers: [], config: "" };
   await store.batch([identityWrite(identity), membershipWrite(membership)], { durable: true });
   return { ...recovered, identity, membership };
-}
-
-/**
- * Reads the member ids from /zookeeper/config, for older stores whose identity record lacks them.
- */
-function parseMembers({ config }: TreeSettings): NodeId[] | undefined {
-  const lines = [...decodeUtf8Lossy(config).matchAll(/^server\.(\d+)=/gm)];
-  return lines.length === 0 ? undefined : lines.map(([, id]) => Number(id));
 }
 
 // Moving a store out of the way (`kelp monitor rejoin`). The member then rejoins as if it had lost

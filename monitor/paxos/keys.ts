@@ -42,16 +42,15 @@ export const LOG_KEYS = {
   lt: Uint8Array.of(PAXOS_PREFIX, LOG_PREFIX + 1),
 } as const;
 
-const IDENTITY_V1 = {
-  ensembleId: u53,
-  node: u32,
-  memberState: oneOf("forming", "rejoining", "acceptor"),
-};
-/** `members` is absent only in a migrated record, until the next start fills it in. */
-const identityCodec = versioned(2, record({ ...IDENTITY_V1, members: optional(membersCodec) }), {
-  previous: versioned(1, record(IDENTITY_V1)),
-  migrate: (old) => old,
-});
+const identityCodec = versioned(
+  2,
+  record({
+    ensembleId: u53,
+    node: u32,
+    memberState: oneOf("forming", "rejoining", "acceptor"),
+    members: optional(membersCodec),
+  }),
+);
 /** A member's durable identity. An empty member has none. */
 export type Identity = TypeOf<typeof identityCodec>;
 const storedPromise = versioned(1, promiseCodec);

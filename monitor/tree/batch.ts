@@ -30,7 +30,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import type { Acl } from "../../cluster/zookeeper/protocol/acl.ts";
 import type { ErrorCode } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { SessionId } from "./session-table.ts";
-import { treeSettings, treeSettingsV1, treeSettingsV2, treeSettingsV3 } from "./settings.ts";
+import { treeSettings } from "./settings.ts";
 
 export const MAX_ENCODED_ENTRIES = 65_536;
 /** Maximum identities per client. It has one for its address and one per set of credentials. */
@@ -70,7 +70,7 @@ const CONNECTION_FIELDS = { serverId: u53, connection: u32 };
  * - reap: removes an empty container or expired TTL znode, if it still qualifies.
  * - settings: replaces the tree settings.
  */
-const ENTRIES = {
+export const entry = union({
   request: {
     id: 1,
     body: record({
@@ -96,43 +96,13 @@ const ENTRIES = {
   expireSession: { id: 4, body: record({ session: u53 }) },
   reap: { id: 5, body: record({ path: str, kind: oneOf("container", "ttl") }) },
   settings: { id: 6, body: record({ settings: treeSettings }) },
-} as const;
-export const entry = union(ENTRIES);
+});
 export type Entry = TypeOf<typeof entry>;
 export type EntryOf<Type extends Entry["type"]> = Extract<Entry, { readonly type: Type }>;
 
-const HEADER = { epoch, index: u53, wallMs: u53 };
-const entryV1 = union({
-  ...ENTRIES,
-  settings: { id: 6, body: record({ settings: treeSettingsV1 }) },
-});
-const batchV1 = versioned(
-  1,
-  record({ ...HEADER, entries: list(entryV1, { max: MAX_ENCODED_ENTRIES }) }),
-);
-const entryV2 = union({
-  ...ENTRIES,
-  settings: { id: 6, body: record({ settings: treeSettingsV2 }) },
-});
-const batchV2 = versioned(
-  2,
-  record({ ...HEADER, entries: list(entryV2, { max: MAX_ENCODED_ENTRIES }) }),
-  { previous: batchV1, migrate: (old) => old },
-);
-const entryV3 = union({
-  ...ENTRIES,
-  settings: { id: 6, body: record({ settings: treeSettingsV3 }) },
-});
-const batchV3 = versioned(
-  3,
-  record({ ...HEADER, entries: list(entryV3, { max: MAX_ENCODED_ENTRIES }) }),
-  { previous: batchV2, migrate: (old) => old },
-);
-
 export const batch = versioned(
   4,
-  record({ ...HEADER, entries: list(entry, { max: MAX_ENCODED_ENTRIES }) }),
-  { previous: batchV3, migrate: (old) => old },
+  record({ epoch, index: u53, wallMs: u53, entries: list(entry, { max: MAX_ENCODED_ENTRIES }) }),
 );
 export type Batch = TypeOf<typeof batch>;
 

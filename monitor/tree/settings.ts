@@ -6,7 +6,7 @@
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { bool, bytes, optional, record, str, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
 
-const FIELDS_V1 = {
+export const treeSettings = record({
   /** Digest identity (`user:hash`) of the super user, or empty for none. */
   superDigest: str,
   /** Disables all ACL checks. */
@@ -17,14 +17,7 @@ const FIELDS_V1 = {
   ipv6Acls: bool,
   /** The contents of /zookeeper/config. */
   config: bytes,
-};
-
-/** The settings in version 1 of batches and of the meta record. */
-export const treeSettingsV1 = record(FIELDS_V1);
-
-const FIELDS_V2 = {
-  ...FIELDS_V1,
-  /** See quota.ts. Absent in version 1, whose batches must replay without a limit. */
+  /** See quota.ts. */
   quota: optional(
     record({
       maxBytes: u53,
@@ -32,26 +25,11 @@ const FIELDS_V2 = {
       clusterDigest: str,
     }),
   ),
-};
-
-/** The settings in version 2 of batches and of the meta record. */
-export const treeSettingsV2 = record(FIELDS_V2);
-
-/** The fields added in version 3 are absent in older batches, which must replay without them. */
-const FIELDS_V3 = {
-  ...FIELDS_V2,
   /** Allows "sasl" entries in new ACLs. */
   saslAcls: optional(bool),
   /** Enables quota accounting (see path-quota.ts), and optionally hard limits. */
   pathQuotas: optional(record({ isEnforced: bool })),
-};
-
-/** The settings in version 3 of batches and of the meta record. */
-export const treeSettingsV3 = record(FIELDS_V3);
-
-export const treeSettings = record({
-  ...FIELDS_V3,
-  /** Allows "x509" entries in new ACLs. Absent before version 4. */
+  /** Allows "x509" entries in new ACLs. */
   x509Acls: optional(bool),
 });
 export type TreeSettings = TypeOf<typeof treeSettings>;

@@ -44,7 +44,7 @@ import { parentOf } from "../../cluster/zookeeper/protocol/path.ts";
 import { type AclEntry, OPEN_ACL_ID } from "./acl.ts";
 import { addZnode, afterChange, indexOwner } from "./mutation.ts";
 import type { Session, SessionId } from "./session-table.ts";
-import { treeSettings, treeSettingsV1, treeSettingsV2, treeSettingsV3 } from "./settings.ts";
+import { treeSettings } from "./settings.ts";
 import { createState, RULES_VERSION, type Tree } from "./state.ts";
 import { SYSTEM_PATHS } from "./system-nodes.ts";
 import { computeDigest } from "./tree.ts";
@@ -107,18 +107,9 @@ const sessionRecord = versioned(
 );
 
 const POSITION = { appliedSlot: u53, rulesVersion: u32, epoch: u53, nextIndex: u53, counter: u53 };
-const metaRecordV2 = versioned(2, record({ ...POSITION, settings: treeSettingsV2, digest: u64 }), {
-  previous: versioned(1, record({ ...POSITION, settings: treeSettingsV1, digest: u64 })),
-  migrate: (old) => old,
-});
-const metaRecordV3 = versioned(3, record({ ...POSITION, settings: treeSettingsV3, digest: u64 }), {
-  previous: metaRecordV2,
-  migrate: (old) => old,
-});
 export const metaRecord = versioned(
   4,
   record({ ...POSITION, settings: treeSettings, digest: u64 }),
-  { previous: metaRecordV3, migrate: (old) => old },
 );
 export type MetaRecord = TypeOf<typeof metaRecord>;
 

@@ -74,7 +74,7 @@ export class MapStore {
  * the OSD would discard its PGs as obsolete.
  */
 export async function loadMap(
-  store: ObjectStore,
+  store: Pick<ObjectStore, "scanRows">,
 ): Promise<{ readonly map: OsdMap | undefined; readonly mapStore: MapStore }> {
   let map: OsdMap | undefined;
   let checkpointEpoch = 0;

@@ -1,11 +1,9 @@
 import { spaceClass } from "../../client/class/space.ts";
 import { bucketIndexMethods } from "../class/bucket-index/bucket-index.ts";
-import { lockMethods } from "../class/lock.ts";
 import { type ClassRegistry, implement } from "../class/object-class.ts";
 
 /** The object classes that every OSD process serves. */
 export const OBJECT_CLASSES: ClassRegistry = new Map([
-  ...lockMethods,
   ...bucketIndexMethods,
   ...implement(spaceClass, { allowWhenFull: () => ({}) }),
 ]);

@@ -13,6 +13,7 @@ import type { JournalFile } from "../store/journal-file.ts";
 import { openObjectStore } from "../store/kv-object-store.ts";
 import { openLevelObjectStore } from "../store/level-object-store.ts";
 import type { ObjectStore } from "../store/object-store.ts";
+import { requireBaseline } from "./baseline.ts";
 import { claimDirectory, type DataIdentity, recordOsd, storeDirectory } from "./data-directory.ts";
 
 export interface OsdDisk {
@@ -37,7 +38,10 @@ export function directoryDisk(
 ): OsdDisk {
   return {
     name: directory,
-    claim: (cluster) => claimDirectory(directory, cluster, requestedKind),
+    async claim(cluster) {
+      await requireBaseline(directory);
+      return await claimDirectory(directory, cluster, requestedKind);
+    },
     open: ({ osd, blobStore }, log) =>
       openLevelObjectStore({
         directory: storeDirectory(directory),

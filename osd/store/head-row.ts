@@ -20,7 +20,6 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { headRowV2 } from "./head-row-history.ts";
 import {
   type Chunk,
   chunkIndexOf,
@@ -47,7 +46,7 @@ const extentMapEntry = record({ offset: u32, extent: u53, length: u32, checksum:
 type ExtentMapEntry = TypeOf<typeof extentMapEntry>;
 const EMPTY_EXTENT_MAP: readonly ExtentMapEntry[] = [];
 
-const headRow = versioned(
+export const headRow = versioned(
   3,
   record({
     version: objectVersion,
@@ -59,7 +58,6 @@ const headRow = versioned(
     extentMap: list(extentMapEntry, { max: MAX_EXTENTS }),
     inline: optional(bytes),
   }),
-  { previous: headRowV2, migrate: (old) => ({ omapBytes: 0, ...old }) },
 );
 
 /** Encoded heads are short-lived, so they share one large buffer. */

@@ -113,7 +113,7 @@ function translateError(cause: unknown, copy: ScratchCopy | undefined): unknown 
   return new ClusterError(cause.code, copy.translate(cause.message));
 }
 
-async function createScratchCopy(store: string): Promise<ScratchCopy> {
+export async function createScratchCopy(store: string): Promise<ScratchCopy> {
   // A container may have no writable file system except for the OSD's disk.
   const directory = await mkdtemp(join(tmpdir(), "kelp-store-")).catch(() =>
     mkdtemp(`${store}.scratch-`),

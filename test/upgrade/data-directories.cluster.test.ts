@@ -1,16 +1,16 @@
 /** Starts this build on the data directories of earlier builds (see record-release.ts). */
 import { execFileSync } from "node:child_process";
+import { hash } from "node:crypto";
 import { readdirSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { osdDirectory } from "../../agent/layout/layout.ts";
+import { directoryDisk } from "../../osd/daemon/osd-disk.ts";
 import { runKelp } from "../support/run-kelp.ts";
 import { temporaryDirectory } from "../support/temporary-directory.ts";
 import { startCluster, verifySampleData } from "./sample-data.ts";
 import { changeServiceData, verifyServiceData } from "./service-data.ts";
 
 const DIRECTORY = "test/upgrade/releases";
-/** The build that wrote this archive had no encryption, volumes or file systems. */
-const S3_ONLY = "0.1.0.tar.gz";
 
 test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
   "each blob store serves all data in %s, and accepts writes",
@@ -35,11 +35,10 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
       upgraded.kelp("osd", "primary-affinity", `${osd}`, "1");
       upgraded.kelp("osd", "primary-affinity", `${1 - osd}`, "0");
       await verifySampleData(upgraded.s3);
-      if (archive !== S3_ONLY) await verifyServiceData(upgraded, "original");
+      await verifyServiceData(upgraded, "original");
     }
     const added = { Bucket: "fixture", Key: "new" };
     await upgraded.s3.putObject({ ...added, Body: "written after the upgrade" });
-    if (archive === S3_ONLY) return;
     await changeServiceData(upgraded);
     await upgraded.up.kill("SIGINT");
 
@@ -54,3 +53,21 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
   },
   240_000,
 );
+
+test("a directory from before the baseline is refused and left unchanged", async () => {
+  const directory = temporaryDirectory();
+  execFileSync("tar", [
+    "-xzf",
+    "test/upgrade/before-baseline.tar.gz",
+    "--no-same-owner",
+    "-C",
+    directory,
+  ]);
+  const hashFiles = () => hash("sha256", execFileSync("tar", ["-cz", "-C", directory, "."]));
+  const original = hashFiles();
+  const osd = osdDirectory(directory, 1);
+  await expect(directoryDisk(osd).claim("")).rejects.toMatchObject({ code: "DATA_OUTDATED" });
+  expect(runKelp(["osd", "fsck", "--repair", "--dir", osd]).err).toContain("DATA_OUTDATED");
+  expect(runKelp(["up", "--dir", directory]).err).toContain("DATA_OUTDATED");
+  expect(hashFiles()).toBe(original);
+});

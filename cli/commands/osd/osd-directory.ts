@@ -8,6 +8,7 @@ import {
   toUsageError,
 } from "../../../cluster/base/operation-error.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
+import { requireBaseline } from "../../../osd/daemon/baseline.ts";
 import {
   claimDirectory,
   type DataIdentity,
@@ -154,6 +155,7 @@ async function createOsd(
 async function runFsck({ dir, json, repair = false, trustMetadata }: FsckFlags): Promise<void> {
   const { osd, blobStore } = (await readIdentity(dir)) ?? {};
   if (osd === undefined) throw new OperationError("FAILED", `${dir} is not an OSD data directory`);
+  await requireBaseline(dir);
   const store = { directory: storeDirectory(dir), blobStore, trustMetadata };
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {

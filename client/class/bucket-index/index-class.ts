@@ -22,10 +22,8 @@ import {
   u53,
   union,
 } from "../../../cluster/wire/codec.ts";
-import { extended, extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
 import { boundedString, cleanup, declareClass, mutation, query } from "../class-method.ts";
 import {
-  hasExtras,
   id,
   indexedVersion,
   indexedVersionV1,
@@ -261,16 +259,11 @@ const uploadItems = list(
   { max: MAX_PAGE_ITEMS },
 );
 
-const foundFields = { isCurrent: bool, stored: optional(storedDetails) } as const;
-
+/** The notification to record if the mutation changes anything (invariant G17). */
+const eventFields = { event: optional(newEvent) } as const;
 const newVersionFields = {
   summary: versionSummary,
   details: versionDetails,
-} as const;
-/** The notification to record if the mutation changes anything (invariant G17). */
-const eventFields = { event: optional(newEvent) } as const;
-/** Fields that version 2 of a mutation's input adds for a new version. */
-const extrasFields = {
   extras: optional(versionExtras),
   /** Set if the retention date was computed from the gateway's clock. */
   hasDefaultRetention: optional(bool),
@@ -326,18 +319,11 @@ export const indexClass = declareClass("bucket-index", {
 
   get: query(
     { ...keyFields, selector: versionSelector },
-    extended(
-      versioned(1, record({ version: indexedVersionV1, ...foundFields })),
-      record({ version: indexedVersion, ...foundFields }),
-      ({ version }) => hasExtras(version),
-    ),
+    { version: indexedVersion, isCurrent: bool, stored: optional(storedDetails) },
   ),
   /** Adds a version and consumes the intents of its stripes (invariant G4). */
   put: mutation(
-    extendedRecord(
-      { ...mutationFields, ...newVersionFields, data: objectData, condition: optional(condition) },
-      extrasFields,
-    ),
+    { ...mutationFields, ...newVersionFields, data: objectData, condition: optional(condition) },
     writeResult,
   ),
   /**
@@ -345,21 +331,20 @@ export const indexClass = declareClass("bucket-index", {
    * Returns no version if there was nothing to delete.
    */
   remove: cleanup(
-    extendedRecord(
-      {
-        ...mutationFields,
-        selector: versionSelector,
-        condition: optional(condition),
-        /** Owner of the new delete marker. */
-        owner: str,
-      },
-      { bypassesGovernance: optional(bool), ...eventFields },
-    ),
+    {
+      ...mutationFields,
+      selector: versionSelector,
+      condition: optional(condition),
+      /** Owner of the new delete marker. */
+      owner: str,
+      bypassesGovernance: optional(bool),
+      ...eventFields,
+    },
     { version: optional(versionRef) },
   ),
   /** Replaces the ACL, the tags, or both. */
   amend: mutation(
-    extendedRecord({ ...amendFields, acl: optional(bytes), tags: optional(bytes) }, eventFields),
+    { ...amendFields, acl: optional(bytes), tags: optional(bytes), ...eventFields },
     { version: versionRef },
   ),
   /** Replaces the metadata of a version that is not locked, and all extras other than the lock. */
@@ -400,34 +385,29 @@ export const indexClass = declareClass("bucket-index", {
    * listed part has been replaced.
    */
   completeUpload: mutation(
-    extendedRecord(
-      {
-        ...mutationFields,
-        upload: id,
-        parts: list(record({ number: u16, stripes: str }), { max: MAX_PARTS }),
-        ...newVersionFields,
-        condition: optional(condition),
-      },
-      extrasFields,
-    ),
+    {
+      ...mutationFields,
+      upload: id,
+      parts: list(record({ number: u16, stripes: str }), { max: MAX_PARTS }),
+      ...newVersionFields,
+      condition: optional(condition),
+    },
     writeResult,
   ),
   abortUpload: cleanup({ ...mutationFields, upload: id }, {}),
 
   /** Lifecycle expiration. In a versioned bucket, a current version gets a delete marker. */
   expireVersion: cleanup(
-    extendedRecord(
-      {
-        ...mutationFields,
-        sequence: u53,
-        role: versionRole,
-        /** The tags that the rules were evaluated with, if any rule filters by tag. */
-        tags: optional(bytes),
-        /** Owner of the new delete marker. */
-        owner: str,
-      },
-      eventFields,
-    ),
+    {
+      ...mutationFields,
+      sequence: u53,
+      role: versionRole,
+      /** The tags that the rules were evaluated with, if any rule filters by tag. */
+      tags: optional(bytes),
+      /** Owner of the new delete marker. */
+      owner: str,
+      ...eventFields,
+    },
     {},
   ),
   /** Lists the versions whose `expiresAtMs` has passed. `from` is the last `cursor`. */

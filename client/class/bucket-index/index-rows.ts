@@ -69,7 +69,7 @@ export function isLocked(lock: ObjectLock | undefined, nowMs: number): boolean {
 
 export const MAX_LISTED_TYPE_SIZE = 256;
 
-/** The fields of a version that need the cluster feature `gateway-extensions`. */
+/** The fields of a version for object lock and Swift. Delete markers have none. */
 export const versionExtras = record({
   lock: optional(objectLock),
   /** Swift's X-Delete-At. */
@@ -151,15 +151,14 @@ export type StoredPart = TypeOf<typeof storedPart>;
 /** The record of an uncommitted upload: its number of stripes, and when it was last renewed. */
 export const intent = record({ count: u32, renewedAtMs: u53 });
 
-const deferredFields = {
+export const deferredDelete = record({
   stripes: list(stripes, { max: MAX_PARTS }),
   queuedAtMs: u53,
   /** Delete the stripes again an hour later, because their writer may still be running. */
   needsSecondPass: bool,
-} as const;
-export const deferredDeleteV1 = record(deferredFields);
-/** `bytes` is the size of the stripes, or an upper bound if their upload never finished. */
-export const deferredDelete = record({ ...deferredFields, bytes: u53 });
+  /** The size of the stripes, or an upper bound if their upload never finished. */
+  bytes: u53,
+});
 
 export const VERSIONING = ["off", "enabled", "suspended"] as const;
 export type IndexVersioning = (typeof VERSIONING)[number];

@@ -124,15 +124,6 @@ const ALWAYS_ABSENT_KEYS = [
   "s3:dataaccesspointarn",
 ];
 
-/** Keys that a gateway without the feature `gateway-extensions` rejects in a stored policy. */
-const EXTENSION_KEYS = ["s3:object-lock-remaining-retention-days"];
-
-/** Finds one of EXTENSION_KEYS in a valid policy, whether it is in a condition or a variable. */
-export function findExtensionKey(policy: string): string | undefined {
-  const unescaped = JSON.stringify(JSON.parse(policy)).toLowerCase();
-  return EXTENSION_KEYS.find((key) => unescaped.includes(key));
-}
-
 /** Returns undefined for an unknown key. Names are case-insensitive, except for the tag key. */
 export function conditionKey(name: string): KeyValues | undefined {
   const [, tag] = /^[^/]*\/(.+)$/s.exec(name) ?? [];

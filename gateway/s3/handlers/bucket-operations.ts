@@ -73,7 +73,6 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   if (isLockEnabled) {
     authorize("s3:PutBucketObjectLockConfiguration");
     authorize("s3:PutBucketVersioning");
-    gateway.objects.requireExtensions("Object lock");
     settings.set("objectLock", encode(lockConfiguration, {}));
   }
   const { bucketsMax } = requester;

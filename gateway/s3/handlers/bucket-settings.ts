@@ -19,7 +19,6 @@ import {
   readOwnershipControls,
   readPublicAccessBlock,
 } from "../access/bucket-controls.ts";
-import { findExtensionKey } from "../access/condition-keys.ts";
 import { parseBucketPolicy } from "../access/policy.ts";
 import { MAX_POLICY_BYTES, malformedPolicy } from "../access/policy-json.ts";
 import { checkPolicyNotBlocked, resolveAclUpdate } from "../access/requested-acl.ts";
@@ -45,23 +44,13 @@ interface Setting<T> {
   readonly codec: Codec<T>;
   /** Maximum size of the document, if lower than the general limit for XML. */
   readonly maxBytes?: number;
-  /** Set if the setting needs `gateway-extensions`. It names the setting in the error message. */
-  readonly extension?: string;
   read(body: XmlElement, bucket: Bucket): T;
   write(value: T): XmlNode;
   /** The error returned if the bucket has no such configuration. */
   readonly notFoundCode: S3ErrorCode;
 }
 
-function settingHandlers<T>({
-  name,
-  codec,
-  maxBytes,
-  extension,
-  read,
-  write,
-  notFoundCode,
-}: Setting<T>) {
+function settingHandlers<T>({ name, codec, maxBytes, read, write, notFoundCode }: Setting<T>) {
   return {
     async get(call: ApiCall): Promise<S3Response> {
       const value = readSetting(await call.authorizeBucket(), name, codec);
@@ -70,7 +59,6 @@ function settingHandlers<T>({
     },
     async put(call: ApiCall): Promise<S3Response> {
       await call.authorizeBucket();
-      if (extension !== undefined) call.gateway.objects.requireExtensions(extension);
       const body = await call.readXml(maxBytes);
       await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket)));
       return OK;
@@ -160,7 +148,6 @@ export const publicAccessBlock = settingHandlers({
 
 export const bucketObjectLock = settingHandlers({
   name: "objectLock",
-  extension: "Object lock",
   codec: lockConfiguration,
   read: readLockConfiguration,
   write: lockConfigurationXml,
@@ -169,7 +156,6 @@ export const bucketObjectLock = settingHandlers({
 
 export const bucketWebsite = settingHandlers({
   name: "website",
-  extension: "Website hosting",
   codec: storedWebsite,
   maxBytes: MAX_WEBSITE_BYTES,
   read(body, { tenant }) {
@@ -195,8 +181,6 @@ export const bucketPolicy = {
     if (!isUtf8(body)) throw malformedPolicy("The policy is not valid UTF-8.");
     const text = decodeUtf8(body);
     const policy = parseBucketPolicy(text, bucket);
-    const key = findExtensionKey(text);
-    if (key !== undefined) call.gateway.objects.requireExtensions(`The condition key ${key}`);
     await commitSetting(call, "policy", (current) => {
       checkPolicyNotBlocked(policy, getAccessSettings(current));
       return body;

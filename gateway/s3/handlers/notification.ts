@@ -21,7 +21,6 @@ export async function putBucketNotification(call: ApiCall): Promise<S3Response> 
   const { objects, buckets, webhooks, newId } = call.gateway;
   const { owner } = await call.authorizeBucket();
   const requested = readNotification(await call.readXml(MAX_NOTIFICATION_BYTES), newId);
-  if (requested.length > 0) objects.requireExtensions("A notification rule");
   const found = new Map<string, Webhook>();
   const rules: NotificationRule[] = [];
   for (const { webhookName: name, ...rule } of requested) {

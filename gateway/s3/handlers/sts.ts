@@ -164,8 +164,6 @@ function createSession(
   { gateway, signer }: StsCall,
   { durationS, ...claims }: Pick<Session, "name" | "policy"> & { readonly durationS: number },
 ): Session {
-  // An older gateway would reject the credentials.
-  gateway.objects.requireExtensions("STS");
   const expiresAtMs = (Math.floor(gateway.clock.wallMs() / 1_000) + durationS) * 1_000;
   return gateway.signers.createSession(signer, { expiresAtMs, ...claims });
 }

@@ -14,10 +14,6 @@ export function maintenanceEnter(
   { host }: CommandOf<"maintenanceEnter">,
   { force, stats }: CommandContext,
 ): CommandResult {
-  if (!pending.features.has("host-maintenance")) {
-    const problem = "the host-maintenance feature is not enabled";
-    return rejected("FORBIDDEN", `${problem}; run "kelp versions" to see why`);
-  }
   if (!/^[\w.-]+$/.test(host))
     return rejected("INVALID", `invalid host name ${JSON.stringify(host)}`);
   if (pending.maintenance.has(host)) return edit(pending, `host ${host} is already in maintenance`);

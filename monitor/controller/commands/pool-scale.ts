@@ -17,10 +17,6 @@ export function poolScale(
 ): CommandResult {
   const pool = findPool(pending, command.name);
   if (isRejection(pool)) return pool;
-  if (!pending.features.has("pg-split")) {
-    const problem = "the pg-split feature is not enabled";
-    return rejected("FORBIDDEN", `${problem}; run "kelp versions" to see why`);
-  }
   const changes = [
     ...(command.pgNum === undefined ? [] : [`pg_num ${command.pgNum}`]),
     ...(command.autoscale === undefined

@@ -34,7 +34,6 @@ export function scalePools(
   nowMs: number,
 ): void {
   const { published: map } = leader.pipeline;
-  if (!map.features.has("pg-split")) return;
   // The statistics describe the published map, so wait until earlier steps are part of it.
   const { pools, poolScaling } = pendingMapOf(leader.pipeline);
   if (pools !== map.pools || poolScaling !== map.poolScaling) return;

@@ -7,8 +7,7 @@
  */
 
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { OsdId } from "../../../cluster/base/ids.ts";
-import { type Epoch, epoch, osdId } from "../../../cluster/base/ids.ts";
+import { type Epoch, epoch, type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { ClusterLogWriter } from "../../../cluster/coordination/cluster-log.ts";
 import { guardedWrite, type LeaderTerm } from "../../../cluster/coordination/guarded-write.ts";
@@ -26,6 +25,7 @@ import {
   RegistrationWatch,
 } from "../../../cluster/coordination/registration.ts";
 import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
+import { outdatedDataError, predatesBaseline } from "../../../cluster/map/features.ts";
 import { type JobAlert, jobReport } from "../../../cluster/message/job-report.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
@@ -130,6 +130,7 @@ export class ControllerTerm {
       await client.sync(PATHS.mapEpoch);
       return await readNewestMap(client);
     });
+    if (predatesBaseline(newest.map)) throw outdatedDataError("the cluster map");
     const { requests, oldestEpoch } = await withRetries(client, () =>
       this.#readHistory(newest.map.epoch),
     );

@@ -43,7 +43,7 @@ export function recommendPgNum(
   { autoscaler, autoscalerPgSizeMin }: AutoscalerSettings,
 ): Map<PoolId, PgNumRecommendation> {
   const recommendations = new Map<PoolId, PgNumRecommendation>();
-  const isEnabled = autoscaler === "on" && map.features.has("pg-split");
+  const isEnabled = autoscaler === "on";
   const bytesOf = ({ id }: RootPool): number => pools.get(id)?.sums.bytes ?? 0;
   const reservedOf = ({ pgNum }: RootPool): number => Math.min(pgNum, RESERVED_PG_NUM);
   for (const members of groupPoolsByRoot(map).values()) {

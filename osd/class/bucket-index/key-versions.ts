@@ -12,7 +12,6 @@ import type {
 import { noncurrentSuffix, sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import {
   deferredDelete,
-  deferredDeleteV1,
   detailsRow,
   hasExtras,
   type IndexedVersion,
@@ -42,10 +41,7 @@ export const entryRow = extended(versioned(1, keyEntryV1), keyEntry, ({ version 
 export const noncurrentRow = extended(versioned(1, indexedVersionV1), indexedVersion, hasExtras);
 export const expiryRow = versioned(1, record({ expiresAtMs: u53 }));
 const EXPIRY_ROW_SIZE = encode(expiryRow, { expiresAtMs: 0 }).byteLength;
-export const deferredRow = versioned(2, deferredDelete, {
-  previous: versioned(1, deferredDeleteV1),
-  migrate: (old) => ({ ...old, bytes: maxStripeBytes(old.stripes) }),
-});
+export const deferredRow = versioned(2, deferredDelete);
 
 export class KeyVersions {
   readonly #rows: KeyRows;

@@ -18,7 +18,6 @@ import {
   type Segment,
   type StoredPart,
   storedPart,
-  uploadedPart,
 } from "../../../client/class/bucket-index/index-rows.ts";
 import { decodeUtf8, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
@@ -38,10 +37,7 @@ import {
   type Shard,
 } from "./shard.ts";
 
-export const partRow = versioned(2, storedPart, {
-  previous: versioned(1, uploadedPart),
-  migrate: (old) => ({ ...old, isCounted: false }),
-});
+export const partRow = versioned(2, storedPart);
 /** A part's row key ends in the upload ID, which has a fixed length, and a u16 part number. */
 const PART_NUMBER_SIZE = 2;
 

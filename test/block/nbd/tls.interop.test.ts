@@ -35,7 +35,6 @@ beforeAll(async () => {
   cluster = await SecureCluster.start();
   await cluster.startOsd("key");
   await cluster.createPool("volumes", 1);
-  await waitFor("volumes are enabled", () => cluster.map.features.has("block-volumes"));
   for (const name of ["disk", "secret"]) await kelp("volume", "create", name, "--size", "4MiB");
   await kelp("nbd", "credential", "alice", "--out", cluster.pathOf("alice"));
   await kelp("volume", "grant", "disk", "alice");

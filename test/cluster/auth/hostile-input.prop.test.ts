@@ -6,7 +6,7 @@ import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import type { ClassMethod } from "../../../client/class/class-method.ts";
-import { lockClass } from "../../../client/class/lock.ts";
+import { spaceClass } from "../../../client/class/space.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
 import { parseKeyFile } from "../../../cluster/auth/key-file.ts";
 import { decodeRevocations, encodeRevocations } from "../../../cluster/auth/revocations.ts";
@@ -186,7 +186,7 @@ describe("a running cluster", () => {
       { ...osd, name: "osd.0" },
       osdRegistry,
     );
-    const methods = [indexClass, lockClass].flatMap((each) =>
+    const methods = [indexClass, spaceClass].flatMap((each) =>
       Object.values<ClassMethod<unknown, unknown>>(each),
     );
     const createStep = (prng: Prng): ObjectStep => {

@@ -19,7 +19,6 @@ beforeAll(async () => {
   cluster = await SecureCluster.start();
   await cluster.startOsd("key");
   await cluster.createPool("filesystems", 1);
-  await waitFor("file systems are enabled", () => cluster.map.features.has("file-systems"));
   await cluster.issue("nfs", "nfs");
   const { client: zookeeper, keyring } = cluster.owner;
   const common = { log: SILENT_LOG, fail: (error: unknown) => cluster.failures.push(error) };

@@ -56,7 +56,6 @@ export interface AssemblyOptions<Client extends OsdClient & PoolListing["client"
   readonly post?: NotifierOptions["sender"]["post"];
   /** The storage classes that the operator has defined. */
   readonly classPools?: ReadonlyMap<string, PoolId>;
-  readonly hasExtensions?: () => boolean;
   readonly marker?: RootMarker;
   /** By default, damage is logged as an error. */
   readonly reportDamage?: ReportDamage;
@@ -76,7 +75,6 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
   users,
   post = () => Promise.reject(new Error("no receiver")),
   classPools,
-  hasExtensions = () => true,
   keystone,
   marker = createMemoryMarker(),
   reportDamage = (subject, error) => log.error(`${subject.name} is damaged`, { error }),
@@ -101,7 +99,6 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
-    hasExtensions,
     reportDamage,
     keys: new KeyStore({ ...index, clock, keyring: KEYRING, randomBytes }),
     uploads: new UploadBudget(),

@@ -46,13 +46,11 @@ test("collects the stripes of a rejected upload from the pool of its class", asy
 });
 
 test("accepts only defined classes and Amazon's classes with immediate access", async () => {
-  const { fixture, alice } = await start();
+  const { alice } = await start();
   const put = async (name: string) =>
     (await alice.put("/bucket/a", "", { "x-amz-storage-class": name })).outcome;
   expect([await put("STANDARD_IA"), await put("GLACIER")]).toEqual([
     "200",
     "400 InvalidStorageClass",
   ]);
-  fixture.hasExtensions = false;
-  expect([await put("STANDARD_IA"), await put("COLD")]).toEqual(["200", "501 NotImplemented"]);
 });

@@ -168,10 +168,3 @@ test("buckets named info and auth stay usable through S3", async () => {
   expect(JSON.parse((await root.get("/info")).text)).toHaveProperty("slo");
   expect((await root.get("/healthcheck")).text).toBe("OK");
 });
-
-test("needs the cluster feature gateway-extensions", async () => {
-  const { fixture, alice } = await startContainer();
-  fixture.hasExtensions = false;
-  const { status, text } = await alice.put("/box/a", "a");
-  expect([status, text]).toEqual([501, expect.stringContaining("gateway-extensions")]);
-});

@@ -82,9 +82,6 @@ async function startSuiteCluster() {
     const flags = Object.entries(user).flatMap(([flag, value]) => [`--${flag}`, value]);
     await cluster.createUser(name, ...flags);
   }
-  await cluster.until("the gateway's features are enabled", ({ features }) =>
-    features.has("gateway-extensions"),
-  );
   for (const key of ["testkey-1", "testkey-2"]) await cluster.kelp("kms", "create", key);
   await cluster.createPool({ name: "cold", pgNum: 8 });
   for (const name of ["LUKEWARM", "FROZEN"])

@@ -1,25 +1,19 @@
 import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
-import { utf8 } from "../../../cluster/base/bytes.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { setStoreAside, verifyMembers } from "../../../monitor/daemon/store-admin.ts";
 import { IDENTITY_KEY, type Identity, readIdentity } from "../../../monitor/paxos/keys.ts";
-import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
-/** Version 1 record of mon.3, an acceptor. */
-const V1_IDENTITY = readIdentity(Buffer.from("0102010000000000000300000002", "hex"));
-const CONFIG = utf8("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=0");
-const MEMBER = { ...V1_IDENTITY, members: [1, 2, 3] };
+const MEMBER: Identity = { ensembleId: 258, node: 3, memberState: "acceptor", members: [1, 2, 3] };
 
 /** Returns the identity that was written, if any. */
 async function verify(identity: Identity | undefined, members: number[], forceStandalone = false) {
   const store = new MemoryStore();
-  const settings = { ...DEFAULT_SETTINGS, config: CONFIG };
   const recovered = { identity, promise: undefined, entries: [], applied: 0 };
-  await verifyMembers(recovered, settings, {
+  await verifyMembers(recovered, {
     store,
     members,
     forceStandalone,
@@ -29,13 +23,13 @@ async function verify(identity: Identity | undefined, members: number[], forceSt
   return written && readIdentity(written);
 }
 
-test("a version 1 store takes its members from /zookeeper/config", async () => {
-  await expect(verify(V1_IDENTITY, [3])).rejects.toThrow("members 1, 2, 3, but zoo.cfg lists 3");
-  expect(await verify(V1_IDENTITY, [1, 2, 3])).toEqual(MEMBER);
+test("the members in zoo.cfg must match the store", async () => {
+  await expect(verify(MEMBER, [3])).rejects.toThrow("members 1, 2, 3, but zoo.cfg lists 3");
+  expect(await verify(MEMBER, [1, 2, 3])).toBeUndefined();
 });
 
 test("--force-standalone records the monitor as the only member of a new ensemble", async () => {
-  expect(await verify(MEMBER, [3], true)).toEqual({ ...V1_IDENTITY, ensembleId: 5, members: [3] });
+  expect(await verify(MEMBER, [3], true)).toEqual({ ...MEMBER, ensembleId: 5, members: [3] });
 });
 
 test.each<[string, Identity | undefined, number[]]>([

@@ -1,10 +1,8 @@
 import { expect, test } from "vitest";
-import { decode } from "../../../cluster/wire/codec.ts";
 import { ERRORS } from "../../../cluster/zookeeper/protocol/errors.ts";
-import { batch } from "../../../monitor/tree/batch.ts";
 import { usedBytes } from "../../../monitor/tree/quota.ts";
-import { metaRecord, takeDirtyRecords } from "../../../monitor/tree/snapshot.ts";
-import { applyBatch, computeDigest, createTree } from "../../../monitor/tree/tree.ts";
+import { takeDirtyRecords } from "../../../monitor/tree/snapshot.ts";
+import { createTree } from "../../../monitor/tree/tree.ts";
 import { MAX_ZNODES } from "../../../monitor/tree/znode.ts";
 import { type Client, createFields, SnapshotStore, TreeFixture } from "./tree-fixture.ts";
 
@@ -82,15 +80,4 @@ test("a tree loaded from a snapshot has the same limit and usage", () => {
   store.write(takeDirtyRecords(fixture.tree, 1));
   const { tree } = store.load();
   expect([tree.settings.quota, usedBytes(tree)]).toEqual([QUOTA, usedBytes(fixture.tree)]);
-});
-
-test("version 1 batches replay without a limit and give the digest in the version 1 meta record", () => {
-  const batchV1 =
-    "0101000000000000000000000000000000050000000000000001000000060000000001000100000000";
-  const metaV1 =
-    "01010000000000000001000000010000000000000001000000000000000000000000000000000000000100010000000017492cd5be4e1dd0";
-  const tree = createTree();
-  applyBatch(tree, decode(batch, Buffer.from(batchV1, "hex")));
-  expect(tree.settings.quota).toBeUndefined();
-  expect(computeDigest(tree)).toBe(decode(metaRecord, Buffer.from(metaV1, "hex")).digest);
 });

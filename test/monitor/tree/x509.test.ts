@@ -1,12 +1,8 @@
 import { X509Certificate } from "node:crypto";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { decode } from "../../../cluster/wire/codec.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { batch } from "../../../monitor/tree/batch.ts";
 import { formatSubject } from "../../../monitor/tree/distinguished-name.ts";
-import { metaRecord } from "../../../monitor/tree/snapshot.ts";
-import { applyBatch, computeDigest, createTree } from "../../../monitor/tree/tree.ts";
 import { createThirdPartyCa } from "../../support/third-party-ca.ts";
 import { TreeFixture } from "./tree-fixture.ts";
 
@@ -33,14 +29,6 @@ test.each([
 ])("with x509Acls %s, the id %s gives %s", (x509Acls, id, error) => {
   const fixture = new TreeFixture({ settings: { x509Acls } });
   expect(fixture.create(fixture.connect(), "/a", aclOf("x509", id)).error).toBe(error);
-});
-
-test("a version 3 log replays to its original digest", () => {
-  const batchV3 = "AwEAAAAAAAAAAAAAAAAAAAABAAAAAAAAAAEAAAAGAAAAAAAAAQAAAAAAAQEA";
-  const metaV3 = "AwEAAAAAAAAAAQAAAAEAAAAAAAAAAQAAAAAAAAAAAAAAAAAAAAAAAAAAAAEAAAAAAAEBAOSQqYAfID2q";
-  const tree = createTree();
-  applyBatch(tree, decode(batch, Buffer.from(batchV3, "base64")));
-  expect(computeDigest(tree)).toBe(decode(metaRecord, Buffer.from(metaV3, "base64")).digest);
 });
 
 test("formatSubject escapes separators, and does not throw on a corrupt certificate", async () => {

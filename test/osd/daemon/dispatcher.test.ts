@@ -1,9 +1,10 @@
 import { describe, expect, test, vi } from "vitest";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { call } from "../../../client/class/class-method.ts";
-import { lockClass } from "../../../client/class/lock.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, fenceableName, type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { HEADER } from "../class/bucket-index/index-fixture.ts";
 import { APPEND, CREATE, PgCluster, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";
 
 const CLIENT = peerName("client.a");
@@ -68,13 +69,12 @@ describe("an operation", () => {
   test("counts the input and output of class methods in the statistics", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
     const { activity } = cluster.osd(cluster.acting[0] as OsdId);
-    const lock = { name: "l", cookie: "", kind: "exclusive", tag: "", renewal: "allowed" } as const;
-    const acquire = call(lockClass.lock, lock);
-    await cluster.execute("a", [acquire]);
-    const read = await cluster.execute("a", [call(lockClass.info, { name: "l" })]);
+    const create = call(indexClass.create, { header: HEADER });
+    await cluster.execute("a", [create]);
+    const read = await cluster.execute("a", [call(indexClass.header, {})]);
     const [output] = read.type === "operationResult" ? read.results : [];
     expect(activity.counts).toMatchObject({
-      writtenBytes: acquire.input.byteLength,
+      writtenBytes: create.input.byteLength,
       readBytes: output?.type === "output" ? output.output.byteLength : 0,
     });
   });

@@ -19,7 +19,7 @@ import {
   stripCallerPrefix,
   stripOmapPrefix,
 } from "../../../osd/store/meta-keys.ts";
-import { type Chunk, createExtent, EXTENT_BYTES } from "../../../osd/store/object-data.ts";
+import { type Chunk, EXTENT_BYTES } from "../../../osd/store/object-data.ts";
 
 const anyNumber = fc.maxSafeNat();
 const anyBytes = fc.uint8Array({ maxLength: 10 });
@@ -124,41 +124,6 @@ test("object metadata (a head) round-trips through its encoding", () => {
       expect(decodeHead(encodeHead(head))).toEqual(head);
     }),
   );
-});
-
-test("a head in encoding version 1 is migrated", () => {
-  const row = Buffer.from(
-    "0103000000000000000700000000000000c02709000000000000000000000000000000000002000000" +
-      "000000000500000000000000000004000b00000000000000" +
-      "020000000600000000000000640000000c0000000000000000",
-    "hex",
-  );
-  expect(decodeHead(row)).toEqual({
-    version: { epoch: 3, number: 7 },
-    size: 600_000,
-    omap: 0,
-    omapBytes: 0,
-    attributes: new Map(),
-    data: {
-      extentMap: [
-        [{ offset: 0, length: EXTENT_BYTES, extent: createExtent(5, 11n) }],
-        [],
-        [{ offset: 2 * EXTENT_BYTES, length: 100, extent: createExtent(6, 12n) }],
-      ],
-    },
-  });
-});
-
-test("a head in encoding version 2 has an omap size of 0", () => {
-  const row = Buffer.from(
-    "020300000000000000070000000000000000000000000000000900000000000000000000000000000000",
-    "hex",
-  );
-  expect(decodeHead(row)).toMatchObject({
-    version: { epoch: 3, number: 7 },
-    omap: 9,
-    omapBytes: 0,
-  });
 });
 
 test("random bytes fail to decode", () => {

@@ -1,19 +1,11 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
-import { readLatestMap } from "../../../../cluster/coordination/map-reader.ts";
 import { identityPolicyJson } from "../../../gateway/s3/access/fixture.ts";
-import { waitFor } from "../../../support/cluster/wait.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const cluster = KelpCluster.use(beforeAll);
-// The controller enables the features shortly after it is elected.
-beforeAll(async () => {
-  const isEnabled = async () =>
-    (await readLatestMap(cluster.client)).features.has("gateway-extensions");
-  await waitFor("the features are enabled", isEnabled);
-}, 30_000);
 const directory = useTemporaryDirectory(beforeAll);
 const policy = identityPolicyJson({ Action: "s3:GetObject" });
 

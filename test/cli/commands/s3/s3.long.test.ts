@@ -401,9 +401,6 @@ describe("object lock", () => {
     const args = ["lock", "bucket", ...GOVERNANCE, "--days", "30"];
     expect((await s3(...args)).err).toContain("can never be turned off");
     expect((await s3("mb", "--object-lock", "bucket")).err).toContain("without object lock");
-    gateway.hasExtensions = false;
-    expect((await s3(...args, CONFIRM)).exitCode).toBe(3);
-    gateway.hasExtensions = true;
     expect(await json("info", "bucket")).toEqual({
       bucket: "bucket",
       versioning: "off",

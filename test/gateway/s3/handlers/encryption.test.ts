@@ -220,17 +220,6 @@ test("a policy that requires encryption sees the encryption of an upload in its 
   await expectBody(alice.get(KEY), Buffer.of());
 });
 
-test("refuses encryption until the cluster has enabled the feature", async () => {
-  const { fixture, alice } = await start();
-  fixture.hasExtensions = false;
-  const responses = [
-    await alice.put(KEY, "a", S3),
-    await alice.post(`${KEY}?uploads`, "", CUSTOMER),
-    await setDefault(alice),
-  ];
-  expect(responses.map(({ outcome }) => outcome)).toEqual(Array(3).fill("501 NotImplemented"));
-});
-
 describe("default encryption", () => {
   test("is stored, applied unless a request overrides it, and removed", async () => {
     const { alice } = await start();

@@ -54,8 +54,6 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   readonly damaged = new Set<string>();
   /** The storage classes that the operator has defined. */
   readonly classPools = new Map<string, PoolId>();
-  /** Whether the cluster has enabled the feature `gateway-extensions`. */
-  hasExtensions = true;
   /** Receives the bucket notifications of all gateways. */
   post: NotifierOptions["sender"]["post"] = () => Promise.reject(new Error("no receiver"));
   readonly #users = createUserIndex(USERS);
@@ -78,7 +76,6 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
       users: this.#users,
       post: (webhook, message) => this.post(webhook, message),
       classPools: this.classPools,
-      hasExtensions: () => this.hasExtensions,
       keystone,
       marker: this.cluster.marker,
       reportDamage: ({ kind, name }) => this.damaged.add(`${kind} ${name}`),

@@ -75,11 +75,3 @@ test.each([
   const responses = [await alice.put(PATH, body), await carol.put(PATH, body)];
   expect(responses.map(({ outcome }) => outcome)).toEqual(outcomes);
 });
-
-test("rejects rules while the cluster may have gateways that would ignore them", async () => {
-  const { fixture, alice } = await start();
-  fixture.hasExtensions = false;
-  const response = await alice.put(PATH, configurationXml(ruleXml("hook")));
-  expect(response.outcome).toBe("501 NotImplemented");
-  expect((await alice.put(PATH, configurationXml())).outcome).toBe("200");
-});

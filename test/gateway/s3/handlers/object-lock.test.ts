@@ -236,34 +236,6 @@ describe("the bucket", () => {
     await alice.put("/bucket/key?legal-hold", holdXml("ON"));
     expect((await alice.delete("/bucket/key?versionId=null")).outcome).toBe(DENIED);
   });
-
-  test("cannot get object lock while older daemons may be running", async () => {
-    const fixture = await startBucket();
-    fixture.hasExtensions = false;
-    const alice = fixture.caller();
-    await alice.put("/bucket?versioning", ENABLE_VERSIONING);
-    expect((await alice.put("/bucket?object-lock", configurationXml())).status).toBe(501);
-    expect(
-      (await alice.put("/other", "", { "x-amz-bucket-object-lock-enabled": "true" })).status,
-    ).toBe(501);
-  });
-
-  test("cannot get a policy that older gateways would fail to parse", async () => {
-    const fixture = await startBucket();
-    const putPolicy = async (key: string) => {
-      const statement = { Effect: "Deny", Principal: "*", Action: "s3:PutObject", Resource: "*" };
-      const policy = JSON.stringify({
-        Statement: { ...statement, Condition: { Null: { KEY: true } } },
-      });
-      return (await fixture.caller().put("/bucket?policy", policy.replace("KEY", key))).status;
-    };
-    fixture.hasExtensions = false;
-    expect(await putPolicy("s3:object-lock-mode")).toBe(204);
-    expect(await putPolicy("s3:object-lock-remaining-retention-days")).toBe(501);
-    expect(await putPolicy("S3\\u003aobject-lock-remaining-retention-days")).toBe(501);
-    fixture.hasExtensions = true;
-    expect(await putPolicy("s3:object-lock-remaining-retention-days")).toBe(204);
-  });
 });
 
 test.each([

@@ -276,8 +276,6 @@ test("STS rejects what it does not support, in its own error format", async () =
     expect(response.outcome, Object.keys(fields).join()).toBe(outcome);
     expect(response.text).toMatch(/<ErrorResponse xmlns="https:..sts[^>]+><Error><Type>Sender/);
   }
-  fixture.hasExtensions = false;
-  expect((await callSts(fixture, ASSUME)).one("Message")).toContain("gateway-extensions");
 });
 
 test("STS needs a signature that is meant for it and covers the body", async () => {

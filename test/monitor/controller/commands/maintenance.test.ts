@@ -30,7 +30,6 @@ test("a host in maintenance counts as stopped while its OSDs are still up", () =
 const crowded = new Set(Array.from({ length: MAX_HOSTS_IN_MAINTENANCE }, (_, at) => `x${at}`));
 
 test.each<[string, Partial<OsdMap>, string, string]>([
-  ["without the feature", { features: new Set() }, FIRST, "FORBIDDEN"],
   ["for an invalid name", {}, "a b", "INVALID"],
   ["for too many hosts", { maintenance: crowded }, FIRST, "IN_USE"],
 ])("maintenance is rejected %s, even with --force", (_, fields, host, code) => {

@@ -168,14 +168,6 @@ describe("the autoscaler", () => {
     }
     expect(off.events).toContainEqual(expect.stringContaining("POOL_TOO_FEW_PGS"));
   });
-
-  test("and the command write nothing without the pg-split feature", () => {
-    const edit = (map: OsdMap): OsdMap => ({ ...map, features: new Set() });
-    const cluster = storing(new Scaling(buildOsdMap(TREE, { pools: [{ pgNum: 4 }], edit })), GIB);
-    expect(cluster.scale({ pgNum: 8 })).toMatchObject({ type: "rejected", code: "FORBIDDEN" });
-    cluster.run(5);
-    expect(cluster.map.poolScaling.size).toBe(0);
-  });
 });
 
 test("the balancer waits for a split, and starts with the pool that has the most data", () => {

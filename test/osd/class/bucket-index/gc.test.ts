@@ -1,12 +1,5 @@
 import { beforeEach, expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
-import {
-  deferredDeleteV1,
-  STRIPE_BYTES,
-} from "../../../../client/class/bucket-index/index-rows.ts";
-import { decode, encode } from "../../../../cluster/wire/codec.ts";
-import { versioned } from "../../../../cluster/wire/versioned.ts";
-import { deferredRow } from "../../../../osd/class/bucket-index/key-versions.ts";
 import { BUCKET, HEADER, IndexFixture, striped } from "./index-fixture.ts";
 
 let fixture: IndexFixture;
@@ -94,12 +87,6 @@ test("garbage collection ignores rows that a split has moved", async () => {
   await fixture.call(indexClass.abandon, { bucket, intents });
   await fixture.call(indexClass.deleted, { bucket, deletes });
   expect((await fixture.header()).counts).toEqual(counts);
-});
-
-test("reads deferred deletes that were written without a size", () => {
-  const old = { stripes: [{ id: "s", count: 2 }], queuedAtMs: 1, needsSecondPass: false };
-  const row = encode(versioned(1, deferredDeleteV1), old);
-  expect(decode(deferredRow, row)).toEqual({ ...old, bytes: 2 * STRIPE_BYTES });
 });
 
 test("a listing without a minimum age includes deletes that are dated in the future", async () => {

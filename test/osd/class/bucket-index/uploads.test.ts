@@ -1,11 +1,11 @@
 import { beforeEach, expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES, uploadedPart } from "../../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-rows.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, fromHex, utf8 } from "../../../../cluster/base/bytes.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
-import { versioned } from "../../../../cluster/wire/versioned.ts";
 import { MAX_SINGLE_REMOVALS } from "../../../../osd/class/bucket-index/shard.ts";
+import { partRow } from "../../../../osd/class/bucket-index/uploads.ts";
 import {
   AUTHORIZED,
   BUCKET,
@@ -88,7 +88,7 @@ test("removing an uncounted part from an older release leaves the counters at ze
     "the part's row",
   );
   const part = { size: 6, etag: "s1", checksum: EMPTY_BYTES, stripes: "s1" };
-  const value = encode(versioned(1, uploadedPart), { part, modifiedAtMs: 0 });
+  const value = encode(partRow, { part, isCounted: false, modifiedAtMs: 0 });
   await fixture.operate([{ type: "setRows", rows: [{ key, value }] }]);
   expect(await fixture.call(indexClass.abortUpload, request)).toEqual({});
   expect((await fixture.header()).counts.bytes).toBe(0);

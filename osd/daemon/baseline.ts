@@ -1,0 +1,50 @@
+/** Recognizes the data directories of builds that are no longer supported (invariant C12). */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import { openLevelStore } from "../../cluster/kv/level-store.ts";
+import type { KvStore } from "../../cluster/kv/store.ts";
+import { outdatedDataError, predatesBaseline } from "../../cluster/map/features.ts";
+import { headRow } from "../store/head-row.ts";
+import { callerRange, kindRange, stripCallerPrefix } from "../store/meta-keys.ts";
+import { createScratchCopy } from "../store/offline-store.ts";
+import { storeDirectory } from "./data-directory.ts";
+import { loadMap } from "./map-store.ts";
+
+/**
+ * Throws DATA_OUTDATED if an OSD's directory is too old, and changes nothing. Opening a store adds
+ * the witness database and locks out the build that wrote it, so call this first.
+ */
+export async function requireBaseline(directory: string): Promise<void> {
+  const store = storeDirectory(directory);
+  if (existsSync(join(store, "witness")) || !existsSync(join(store, "meta"))) return;
+  const copy = await createScratchCopy(join(store, "meta"));
+  try {
+    const database = await openLevelStore({ directory: copy.directory });
+    if (await isOutdated(database).finally(() => database.close()))
+      throw outdatedDataError(directory);
+  } catch (error) {
+    // Opening the store itself reports these errors, with the right path and advice.
+    if (!isClusterError(error, "STORE_CORRUPT") && !isClusterError(error, "STORE_LOCKED"))
+      throw error;
+  } finally {
+    await copy.remove();
+  }
+}
+
+async function isOutdated(database: KvStore): Promise<boolean> {
+  const meta = await openChecksummedStore(database, { name: "the metadata", remedy: "" });
+  const { map } = await loadMap({
+    async *scanRows(range) {
+      for await (const [key, value] of meta.iterateLenient(callerRange(range)))
+        yield [stripCallerPrefix(key), value];
+    },
+  });
+  if (map !== undefined && predatesBaseline(map)) return true;
+  // Upgrades enabled the features but did not rewrite objects.
+  for await (const [, head] of meta.iterateLenient(kindRange("o"))) {
+    if (head?.[0] !== undefined && head[0] < headRow.version) return true;
+  }
+  return false;
+}
