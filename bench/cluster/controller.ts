@@ -6,15 +6,13 @@
 
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
-import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { MapSubscription } from "../../cluster/coordination/map-subscription.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { WorkerPool } from "../../cluster/runtime/worker-pool.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { applyBalancerPlan } from "../../monitor/controller/commands/balancer-plan.ts";
 import {
-  type BalanceTask,
+  BalancerThread,
   buildBalanceTask,
 } from "../../monitor/controller/daemon/balancer-worker.ts";
 import { buildOsdMap } from "../../test/cluster/map/osd-map-fixture.ts";
@@ -61,10 +59,6 @@ const MAX_DOWN_MS = 6_000;
 const APACHE_TICK_MS = 2_000;
 const MAX_BALANCE_MS = 30_000;
 const MAX_STALL_MS = 50;
-const BALANCER_WORKER = new URL(
-  "../../monitor/controller/daemon/balancer-worker.js",
-  import.meta.url,
-);
 
 export const controllerBench: Bench = {
   name: "controller",
@@ -227,11 +221,7 @@ async function measureBalancerRound({ osdCount, pgCount }: Sizes): Promise<Measu
     { racks: Math.ceil(osdCount / 400), hosts: 20, osds: Math.min(20, osdCount) },
     { pools: [{ pgNum: pgCount, size: 3, minSize: 2 }] },
   );
-  const pool = new WorkerPool<BalanceTask, UpmapChanges>({
-    module: BALANCER_WORKER,
-    threadCount: 1,
-    maxQueuedTasks: 1,
-  });
+  const pool = new BalancerThread();
   const loop = monitorEventLoopDelay({ resolution: 1 });
   try {
     loop.enable();

@@ -4,10 +4,10 @@
  */
 import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
+import { Tinypool } from "tinypool";
 import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
-import { WorkerPool } from "../../cluster/runtime/worker-pool.ts";
 import { compileText } from "../../crush/format/text.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { compile } from "../../crush/mapper/compiled.ts";
@@ -175,17 +175,18 @@ async function measurePool(scale: Scale): Promise<Measurement[]> {
   }
   const threadCount = availableParallelism();
   const module = new URL("./crush-worker.js", import.meta.url);
-  const threads = new WorkerPool<PoolMappingTask, Int32Array>({
-    module,
-    threadCount,
-    maxQueuedTasks: threadCount,
+  const threads = new Tinypool({
+    filename: module.href,
+    name: "work",
+    minThreads: threadCount,
+    maxThreads: threadCount,
   });
   const workerThreads: PoolMapper = { threadCount, run: (task) => threads.run(task) };
   const [serial = [], concurrent = []] = await poolRates(map, [mainThread, workerThreads], {
     pgCount,
     roundCount: POOL_ROUND_COUNT,
   });
-  await threads.close();
+  await threads.destroy();
   const ratios = concurrent.map((value, round) => value / (serial[round] ?? Number.NaN));
   return [
     rate(`${what}, on this thread`, serial),

@@ -2,10 +2,10 @@
 
 import { type CatalogAccess, RecordCatalog } from "../../client/record-catalog.ts";
 import { type Epoch, parsePeerName } from "../../cluster/base/ids.ts";
-import { parseIpRange } from "../../cluster/base/ip-range.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
+import { parseIpRange } from "../../cluster/net/ip-range.ts";
 import {
   bool,
   bytes,

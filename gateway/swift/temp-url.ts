@@ -2,7 +2,7 @@
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { formatHttpDate, parseExtended } from "../../client/s3/protocol/timestamp.ts";
 import { encodeUri } from "../../client/s3/protocol/uri.ts";
-import { isInRange, parseIpRange } from "../../cluster/base/ip-range.ts";
+import { isInRange, parseIpRange } from "../../cluster/net/ip-range.ts";
 import { findContainer, type SwiftRequest } from "./call.ts";
 import { type Principal, resolveOwner } from "./principal.ts";
 import type { SwiftRoute } from "./route.ts";

@@ -5,7 +5,7 @@
 
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { parseTime } from "../../../client/s3/protocol/timestamp.ts";
-import { isBroad, isInRange, parseIpRange } from "../../../cluster/base/ip-range.ts";
+import { isBroad, isInRange, parseIpRange } from "../../../cluster/net/ip-range.ts";
 import { type ConditionContext, conditionKey, type KeyValues } from "./condition-keys.ts";
 import { asList, asObject, malformedPolicy } from "./policy-json.ts";
 import { expandText, isFixed, matchesText, parsePolicyText } from "./policy-text.ts";

@@ -3,15 +3,16 @@
  * only what placement needs, with the large tables packed into typed arrays.
  */
 
+import type { Tinypool } from "tinypool";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
+import { ClusterError, messageOf } from "../../../cluster/base/error.ts";
 import { type OsdId, osdId, type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntries, pgTable } from "../../../cluster/map/pg-table.ts";
-import type { PlacementOsd, UpmapPair } from "../../../cluster/map/placement.ts";
-import { CrushMapper } from "../../../cluster/map/placement.ts";
+import { CrushMapper, type PlacementOsd, type UpmapPair } from "../../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../../cluster/map/pool.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 
@@ -104,4 +105,33 @@ function toPairs(numbers: readonly number[]): UpmapPair[] {
     pairs.push({ from: osdId(numbers[at] ?? 0), to: osdId(numbers[at + 1] ?? 0) });
   }
   return pairs;
+}
+
+/** Runs `work` on a thread that starts with the first task. At most one further task may wait. */
+export class BalancerThread {
+  readonly #filename: string;
+  #pool: Tinypool | undefined;
+  #isClosed = false;
+
+  /** `module` is the compiled form of this file. */
+  constructor(module = new URL("./balancer-worker.js", import.meta.url)) {
+    this.#filename = module.href;
+  }
+
+  /** Rejects only with a ClusterError. */
+  async run(task: BalanceTask): Promise<UpmapChanges> {
+    const { Tinypool } = await import("tinypool");
+    if (this.#isClosed) throw new ClusterError("INTERRUPTED", "the balancer has stopped");
+    const options = { filename: this.#filename, name: "work", maxThreads: 1, maxQueue: 1 };
+    // The pool replaces a thread that fails while it is idle.
+    this.#pool ??= new Tinypool(options).on("error", () => {});
+    return await this.#pool.run(task).catch((cause: unknown) => {
+      throw new ClusterError("REMOTE_FAILED", messageOf(cause), { cause });
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#pool?.destroy();
+  }
 }

@@ -5,14 +5,15 @@
 
 import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
-import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { type Config, loadConfig } from "../../../cluster/config/config.ts";
 import { registerControllerBuild } from "../../../cluster/coordination/build-survey.ts";
 import { CentralConfigWatch } from "../../../cluster/coordination/central-config.ts";
-import type { ClusterIdentity } from "../../../cluster/coordination/cluster-node.ts";
-import { waitForCluster } from "../../../cluster/coordination/cluster-node.ts";
+import {
+  type ClusterIdentity,
+  waitForCluster,
+} from "../../../cluster/coordination/cluster-node.ts";
 import {
   type CredentialRecord,
   CredentialStore,
@@ -24,11 +25,10 @@ import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE, type Machine } from "../../../cluster/runtime/machine.ts";
 import type { Shutdown } from "../../../cluster/runtime/shutdown.ts";
-import { WorkerPool } from "../../../cluster/runtime/worker-pool.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { listEnsembleServers } from "../../../cluster/zookeeper/client/ensemble-config.ts";
-import { type BalanceTask, buildBalanceTask } from "./balancer-worker.ts";
+import { BalancerThread, buildBalanceTask } from "./balancer-worker.ts";
 import { BuildWatch } from "./build-watch.ts";
 import { ExpiryWatch, withRenewals } from "./certificates.ts";
 import { Controller } from "./controller.ts";
@@ -38,7 +38,6 @@ import { QuorumWatch } from "./quorum-watch.ts";
 
 export const CONTROLLER_SESSION_TIMEOUT_MS = 10_000;
 const ID_SIZE = 8;
-const BALANCER_MODULE = new URL("./balancer-worker.js", import.meta.url);
 
 export interface RunControllerOptions {
   /** The clock and network to run on. */
@@ -116,7 +115,8 @@ async function start(
   const { machine = DEFAULT_MACHINE, keyring, log, shutdown, fail } = options;
   const name = peerName(`controller.${options.name}`);
   const config = loadConfig(controllerConfig, {});
-  const pool = startBalancerThread(shutdown);
+  const balancer = new BalancerThread();
+  shutdown.register({ name: "balancer", phase: "drain", close: () => balancer.close() });
   // The election znode contains the address, so listen first. Early requests are queued.
   const { attach, messenger } = createDeferredMessenger({
     machine,
@@ -145,7 +145,7 @@ async function start(
     // Do nothing irreversible until the central configuration, which may forbid it, has been read.
     settings: { ...config.values, autoEnableFeatures: false, autoscaler: "off" },
     balance: (map, { maxMisplacedRatio, pools }) =>
-      pool.run(buildBalanceTask(map, maxMisplacedRatio, pools)),
+      balancer.run(buildBalanceTask(map, maxMisplacedRatio, pools)),
     onLeading: (isLeading) => {
       for (const job of leaderJobs) job.stop();
       leaderJobs = isLeading ? startLeaderJobs(controller, context) : [];
@@ -172,16 +172,6 @@ async function start(
   });
   const listCredentials = () => leaderJobs.find((job) => job instanceof ExpiryWatch)?.records ?? [];
   return { controller, address, client, listCredentials };
-}
-
-function startBalancerThread(shutdown: Shutdown): WorkerPool<BalanceTask, UpmapChanges> {
-  const pool = new WorkerPool<BalanceTask, UpmapChanges>({
-    module: BALANCER_MODULE,
-    threadCount: 1,
-    maxQueuedTasks: 1,
-  });
-  shutdown.register({ name: "balancer", phase: "drain", close: () => pool.close() });
-  return pool;
 }
 
 function startLeaderJobs(

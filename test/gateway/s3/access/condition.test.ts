@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { isBroad, isInRange, parseIpRange } from "../../../../cluster/base/ip-range.ts";
+import { isBroad, isInRange, parseIpRange } from "../../../../cluster/net/ip-range.ts";
 import { parseConditions } from "../../../../gateway/s3/access/condition.ts";
 import { conditionKey, type RequestContext } from "../../../../gateway/s3/access/condition-keys.ts";
 import { ALICE, CAROL, conditionContext, NOW_MS, requestContext, variable } from "./fixture.ts";
@@ -117,6 +117,8 @@ test.each([
   ["2001:db8::/33", "2001:db8:ffff::1", false],
   ["fe80::/10", "fe80::1%eth0", true],
   ["::1", "0:0:0:0:0:0:0:1", true],
+  ["10.0.0.0/8", "::10.0.0.1", false],
+  ["010.0.0.0/8", "10.0.0.1", true],
   ["10.0.0.0/8", "nonsense", false],
 ])("%s contains %s: %s", (text, address, expected) => {
   const range = parseIpRange(text);
@@ -136,6 +138,10 @@ test.each([
   "1:2:3:4:5:6:7::8",
   "::/129",
   "12345::",
+  "167772161",
+  "0xa.0.0.1",
+  "::ffff:0xa.0.0.1",
+  "10.0.0.1%eth0",
 ])("rejects the IP range %j", (text) => {
   expect(parseIpRange(text)).toBeUndefined();
 });

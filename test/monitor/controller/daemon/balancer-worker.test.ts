@@ -1,18 +1,18 @@
 import { expect, test } from "vitest";
 import { balanceUpmaps } from "../../../../cluster/balancer/upmap.ts";
-import type { UpmapChanges } from "../../../../cluster/balancer/upmap-changes.ts";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
-import { WorkerPool } from "../../../../cluster/runtime/worker-pool.ts";
 import {
+  BalancerThread,
   type BalanceTask,
   buildBalanceTask,
   MAX_CHANGES_PER_RUN,
   work,
 } from "../../../../monitor/controller/daemon/balancer-worker.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
+import { expectRejection } from "../../../support/expect-rejection.ts";
 
 const DIST = new URL("../../../../dist/", import.meta.url);
 const TREE = { racks: 3, hosts: 3, osds: 2 };
@@ -50,14 +50,13 @@ test("a balancer task includes the misplaced ratio limit", () => {
   expect(throttled).toBeLessThan(work(buildBalanceTask(map, 1)).set.length);
 });
 
-test("a worker thread computes the same plan", async () => {
-  const pool = new WorkerPool<BalanceTask, UpmapChanges>({
-    module: new URL("monitor/controller/daemon/balancer-worker.js", DIST),
-    threadCount: 1,
-    maxQueuedTasks: 1,
-    entry: new URL("cluster/runtime/worker-thread.js", DIST),
-  });
+test("the thread survives a failed task, bounds its queue and computes the same plan", async () => {
+  const thread = new BalancerThread(new URL("monitor/controller/daemon/balancer-worker.js", DIST));
+  await expectRejection(thread.run({} as BalanceTask), "REMOTE_FAILED");
   const task = buildBalanceTask(unevenMap(), 1);
-  expect(await pool.run(task)).toEqual(work(task));
-  await pool.close();
+  const results = await Promise.allSettled([task, task, task].map((each) => thread.run(each)));
+  const value = work(task);
+  expect(results).toMatchObject([{ value }, { value }, { status: "rejected" }]);
+  await thread.close();
+  await expectRejection(thread.run(task), "INTERRUPTED");
 });
