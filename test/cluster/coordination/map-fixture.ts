@@ -10,6 +10,7 @@ import { createAclPolicy, openCoordinator } from "../../../cluster/coordination/
 import { MapPublisher, type Publication } from "../../../cluster/coordination/map-publisher.ts";
 import { readNewestMap } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { diffMaps, toIncremental } from "../../../cluster/map/incremental.ts";
 import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -26,7 +27,7 @@ export const ACL = createAclPolicy(KEYRING)(PATHS.map);
 export function changeHost(map: OsdMap, { osd = 0, host = "a", size = 0 } = {}): Publication {
   const name = `${host}${"x".repeat(size)}`;
   const osds = new Map(map.osds).set(osdId(osd), { ...NEW_OSD, host: name });
-  return publicationOf(map, { ...map, osds }, `osd.${osd} is on ${host}`);
+  return publicationOf(map, { ...map, osds, features: ALL_FEATURES }, `osd.${osd} is on ${host}`);
 }
 
 export function publicationOf(map: OsdMap, draft: OsdMap, what: string): Publication {

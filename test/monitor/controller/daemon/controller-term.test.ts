@@ -11,6 +11,7 @@ import {
   type Controller,
   changeHost,
   MapFixture,
+  publicationOf,
 } from "../../../cluster/coordination/map-fixture.ts";
 import { ADDRESSES } from "../../../cluster/zookeeper/client/client-fixture.ts";
 
@@ -98,6 +99,15 @@ describe("a new controller term", () => {
     expect(elected).toMatchObject({ map: { epoch: 3, digest: third.map.digest }, oldestEpoch: 1 });
     expect(elected?.requests.at(-1)).toEqual({ ids: ["r1", "r2"], epoch: 3 });
     expect(elected?.mutes).toMatchObject([mute]);
+  });
+
+  test("refuses a map without the baseline features", async () => {
+    const elected = await fixture.controller();
+    const old = publicationOf(elected.map, { ...elected.map, features: new Set(["pg-split"]) }, "");
+    await fixture.until(elected.publisher.publish(old));
+    const running = await startTerm(elected);
+    await fixture.untilTrue(() => running.failures.length > 0);
+    expect(running).toMatchObject({ events: [], failures: [{ code: "DATA_OUTDATED" }] });
   });
 
   test("warns about and ignores unreadable mutes", async () => {
