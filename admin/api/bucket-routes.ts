@@ -5,27 +5,33 @@
  * directly to a gateway, which authorizes them as it does for any client. Only changes to a bucket
  * itself are forwarded from here, so that their outcome can be recorded in the cluster log.
  */
-import { once } from "node:events";
-import { readFile } from "node:fs/promises";
-import http, { type IncomingMessage } from "node:http";
-import https from "node:https";
-import { text as readText } from "node:stream/consumers";
-import { rootCertificates } from "node:tls";
 import type { FastifyRequest } from "fastify";
-import { Type } from "typebox";
 import type { ListCursor } from "../../client/list-page.ts";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
-import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { httpUrlOf } from "../../cluster/coordination/registration.ts";
 import { isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { ORIGIN_TOKEN_PARAMETER, signOrigin } from "../../gateway/http/dashboard-access.ts";
-import { checkKey, readBucketAddress } from "../../gateway/s3/protocol/names.ts";
+import { checkKey } from "../../gateway/s3/protocol/names.ts";
+import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";
+import { STANDARD } from "../../gateway/service/storage-classes.ts";
 import { listBucketPage } from "../../gateway/store/bucket-record.ts";
+import type { Bucket } from "../../gateway/store/buckets.ts";
 import { CLUSTER_TIMEOUT_MS } from "../../gateway/store/operation.ts";
+import { Quotas } from "../../gateway/store/quotas.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
+import { allowsOwner } from "../../gateway/webhooks/webhook.ts";
+import { changeBucket, gatewayError, PRESIGNED_SECONDS } from "../operations/buckets.ts";
+import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
+import { runOperation } from "../operations/operation.ts";
+import { getUser } from "../operations/users.ts";
+import { json } from "../view/json-schema.ts";
 import { locateObject } from "../view/object-location.ts";
 import {
+  type BucketOptions,
   bucketChangeBody,
   bucketOptionsView,
   bucketPageView,
@@ -33,27 +39,27 @@ import {
   objectLocationView,
   presignBody,
   s3ResponseView,
+  usageView,
 } from "../view/schemas.ts";
 import { accessDenied } from "./access.ts";
-import { listBucketOptions } from "./bucket-options.ts";
+import type { AdminContext } from "./context.ts";
 import type { RouteContext } from "./routing.ts";
+import { describeOperation } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
 
-const PRESIGNED_SECONDS = 900;
-const GATEWAY_TIMEOUT_MS = 25_000;
 const MAX_LOCATED_STRIPES = 1_000;
 /** Limit per user and monitor, so that one user cannot flood the cluster log. */
 const BUCKET_CHANGE_RATE = { max: 60, timeWindow: 60_000 };
 const USER_ROUTE = { audience: "user" } as const;
 
 const CURSOR = /^(\d{1,10})\.((?:[0-9a-f]{2})*)$/;
-const page = Type.Object({
-  after: Type.Optional(
-    Type.String({ pattern: CURSOR.source, description: "The `next` value of the previous page." }),
+const page = json.object({
+  after: json.optional(
+    json.matching(CURSOR, { description: "The `next` value of the previous page." }),
   ),
 });
-const params = Type.Object({ bucket: Type.String() });
-const tenant = Type.Optional(Type.String());
+const params = json.object({ bucket: json.string() });
+const tenant = json.optional(json.string());
 
 export function addBucketRoutes(routes: RouteContext): void {
   const { app, context } = routes;
@@ -68,7 +74,7 @@ export function addBucketRoutes(routes: RouteContext): void {
       },
     },
     async ({ query: { after } }) => {
-      const { client, pools } = await context.openStorage();
+      const { client, pools } = await openIndex(context);
       const scan = { client, pool: pools.index, timeoutMs: CLUSTER_TIMEOUT_MS };
       const found = await listBucketPage(scan, parseCursor(after));
       const buckets = found.buckets.map(({ tenant, name }) => ({ tenant, name }));
@@ -82,7 +88,7 @@ export function addBucketRoutes(routes: RouteContext): void {
       schema: {
         summary: "Get a bucket and its usage",
         params,
-        querystring: Type.Object({ tenant }),
+        querystring: json.object({ tenant }),
         response: { 200: bucketView },
       },
     },
@@ -99,10 +105,10 @@ export function addBucketRoutes(routes: RouteContext): void {
       schema: {
         summary: "Get the stripes, PGs and OSDs of an object",
         params,
-        querystring: Type.Object({
+        querystring: json.object({
           tenant,
-          key: Type.String({ minLength: 1 }),
-          versionId: Type.Optional(Type.String({ maxLength: 256 })),
+          key: json.string({ minLength: 1 }),
+          versionId: json.optional(json.string({ maxLength: 256 })),
         }),
         response: { 200: objectLocationView },
       },
@@ -120,7 +126,7 @@ export function addBucketRoutes(routes: RouteContext): void {
       schema: {
         summary: "List the storage classes, KMS keys and webhooks that a bucket can use",
         params,
-        querystring: Type.Object({ tenant }),
+        querystring: json.object({ tenant }),
         response: { 200: bucketOptionsView },
       },
     },
@@ -129,13 +135,23 @@ export function addBucketRoutes(routes: RouteContext): void {
       return await listBucketOptions(context, bucket);
     },
   );
+  addUsageRoute(routes);
   addPresignRoute(routes);
   addBucketChangeRoute(routes);
 }
 
+function addUsageRoute({ app, context, contextOf }: RouteContext): void {
+  const summary = "Get the total usage of a user's buckets";
+  const schema = { summary, params: json.object(getUser.input), response: { 200: usageView } };
+  app.get("/v1/users/:user/usage", { schema }, async (request) => {
+    const { id } = await runOperation(contextOf(request), getUser, request.params);
+    return await new Quotas((await openIndex(context)).buckets, realClock).totalUsage(id);
+  });
+}
+
 function addPresignRoute(routes: RouteContext): void {
   const { app, context, access } = routes;
-  const response = { 200: Type.Object({ url: Type.String() }) };
+  const response = { 200: json.object({ url: json.string() }) };
   app.post(
     "/v1/s3/presigned-urls",
     {
@@ -152,7 +168,7 @@ function addPresignRoute(routes: RouteContext): void {
         throw usageError(`A share link must use GET, not ${method}.`);
       }
       const [gateway] = listUrls(context.gateways, request.host);
-      if (gateway === undefined) throw noGateway();
+      if (gateway === undefined) throw gatewayError();
       const query = { ...target.query };
       if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
         if (access.isSecure(request)) rejectMixedContent(new URL(gateway.url));
@@ -171,50 +187,28 @@ function addPresignRoute(routes: RouteContext): void {
 }
 
 function addBucketChangeRoute(routes: RouteContext): void {
-  const { app, context, access, audit } = routes;
-  let agent: Promise<https.Agent> | undefined;
-  const openAgent = () => (agent ??= createGatewayAgent(context.options.keyring));
+  const { app, context, access, contextOf } = routes;
   const keyGenerator = (request: FastifyRequest) => access.callerOf(request).user.id;
   app.post(
     "/v1/s3/bucket-changes",
     {
       config: { ...USER_ROUTE, rateLimit: { ...BUCKET_CHANGE_RATE, keyGenerator } },
       schema: {
-        summary: "Create, configure or delete a bucket, and record that in the cluster log",
+        ...describeOperation(changeBucket),
         body: bucketChangeBody,
         response: { 200: s3ResponseView },
       },
     },
     async (request) => {
-      const { user, method, bucket, setting, document, hasObjectLock } = request.body;
-      if (hasObjectLock && (method !== "PUT" || setting !== undefined)) {
-        throw usageError("hasObjectLock applies only to the creation of a bucket.");
-      }
-      const address = readBucketAddress(bucket);
+      const { user } = request.body;
       // Use the gateway that the browser reads from, whose cache then has the new setting.
       const gateway = context.gateways.daemons.get(listUrls(context.gateways)[0]?.name ?? "");
-      if (gateway === undefined) throw noGateway();
-      const target = { endpoint: httpUrlOf(gateway), method, bucket };
-      const query = {
-        ...(setting && { [setting]: "" }),
-        ...(hasObjectLock && { "x-amz-bucket-object-lock-enabled": "true" }),
-      };
-      const url = presignUrl(
-        { ...target, query, nowMs: Date.now(), expiresSeconds: PRESIGNED_SECONDS },
-        selectCredentials(routes, request, user),
-      );
-      const response = await forward(url, { method, document }, openAgent);
-      if (response.status < 300) {
-        const verbs = setting === undefined ? ["created", "deleted"] : ["set", "removed"];
-        const actor = context.users.byId(user ?? access.callerOf(request).user.id);
-        const tenant = address.tenant ?? actor?.tenant;
-        const name = tenant ? `${tenant}:${address.bucket}` : address.bucket;
-        const lock = hasObjectLock ? " with object lock" : "";
-        const what = `${setting === undefined ? "" : `the ${setting} of `}bucket ${name}${lock}`;
-        const owner = user === undefined ? "" : ` as user ${user}`;
-        await audit(request, `${verbs[method === "PUT" ? 0 : 1]} ${what}${owner}`);
-      }
-      return response;
+      if (gateway === undefined) throw gatewayError();
+      return await runOperation(contextOf(request), changeBucket, request.body, {
+        endpoint: httpUrlOf(gateway),
+        credentials: selectCredentials(routes, request, user),
+        tenant: context.users.byId(user ?? access.callerOf(request).user.id)?.tenant,
+      });
     },
   );
 }
@@ -222,45 +216,9 @@ function addBucketChangeRoute(routes: RouteContext): void {
 /** Browsers do not let an HTTPS page send plain HTTP requests, except to loopback. */
 function rejectMixedContent({ protocol, hostname, host }: URL): void {
   if (protocol === "https:" || isLoopbackHost(hostname.replace(/^\[|\]$/g, ""))) return;
-  throw noGateway(
+  throw gatewayError(
     `The S3 gateway at ${host} serves plain HTTP, which browsers block on an HTTPS page. Start it with --tls, --tls-cert or an https --public-url.`,
   );
-}
-
-/** Trusts the cluster's CA in addition to the usual ones, which Node's `ca` option replaces. */
-async function createGatewayAgent(keyring: Keyring): Promise<https.Agent> {
-  const { NODE_EXTRA_CA_CERTS: path } = process.env;
-  // Node has already warned at startup if the file is unreadable.
-  const extra = path
-    ? await readFile(path, "utf8").then(
-        (pem) => [pem],
-        () => [],
-      )
-    : [];
-  const { certificate } = await keyring.authority();
-  return new https.Agent({ ca: [...rootCertificates, ...extra, certificate.toString()] });
-}
-
-async function forward(
-  url: string,
-  { method, document }: { readonly method: string; readonly document: string | undefined },
-  openAgent: () => Promise<https.Agent>,
-) {
-  const agent = url.startsWith("https:") && (await openAgent());
-  try {
-    const signal = AbortSignal.timeout(GATEWAY_TIMEOUT_MS);
-    const headers = { "content-length": Buffer.byteLength(document ?? "") };
-    const outgoing = (agent ? https : http).request(url, { method, headers, signal, agent });
-    outgoing.on("error", () => {}).end(document);
-    const [response] = (await once(outgoing, "response")) as [IncomingMessage];
-    return { status: response.statusCode ?? 0, document: await readText(response) };
-  } catch (cause) {
-    const { code = "", message } = cause as NodeJS.ErrnoException;
-    const problem = /CERT|SIGNATURE/.test(code)
-      ? `has a certificate that the admin API rejects: ${message}`
-      : "did not respond. Try again.";
-    throw noGateway(`The S3 gateway at ${new URL(url).host} ${problem}`, cause);
-  }
 }
 
 /**
@@ -285,21 +243,14 @@ function selectCredentials(
 
 async function openOwnBucket(
   { context, access }: RouteContext,
-  request: FastifyRequest & { params: { bucket: string }; query: { tenant?: string } },
+  request: FastifyRequest & { params: { bucket: string }; query: { tenant?: string | undefined } },
 ) {
   const { user } = access.callerOf(request);
   const { params, query } = request;
-  const storage = await context.openStorage();
+  const storage = await openIndex(context);
   const bucket = await storage.buckets.get({ tenant: query.tenant ?? "", name: params.bucket });
   if (user.isAdmin || bucket.owner === user.id) return { ...storage, bucket };
   throw accessDenied(`Bucket ${bucket.name} belongs to another user.`);
-}
-
-function noGateway(
-  message = "No S3 gateway is running. Start one to use buckets.",
-  cause?: unknown,
-): OperationError {
-  return new OperationError("NO_GATEWAY", message, { cause });
 }
 
 function formatCursor({ start, pgCursor }: ListCursor): string {
@@ -310,4 +261,31 @@ function parseCursor(text = ""): ListCursor | undefined {
   const [, start, hex = ""] = CURSOR.exec(text) ?? [];
   if (start === undefined) return undefined;
   return { start: Number(start), pgCursor: hex === "" ? undefined : Buffer.from(hex, "hex") };
+}
+
+/** Lists the storage classes, KMS keys and webhooks that a bucket can use. S3 cannot list them. */
+async function listBucketOptions(context: AdminContext, bucket: Bucket): Promise<BucketOptions> {
+  const [entries, keys, webhooks = []] = await Promise.all([
+    listCentralConfig(context.zookeeper),
+    openMasterKeys(context).then((store) => store.list()),
+    openWebhooks(context).then((store) => store.list()),
+  ]);
+  const [gateway] = listUrls(context.gateways);
+  const readSetting = (name: string) =>
+    [`gateway.${gateway?.name}`, "gateway", "global"]
+      .map((who) => entries.find((entry) => entry.who === who && entry.name === name))
+      .find((entry) => entry !== undefined)?.text;
+  const classes = gatewayConfig.storageClasses.parse(readSetting("storage-classes") ?? "");
+  const domain = readSetting("website-domain") ?? gatewayConfig.websiteDomain.default;
+  const prefix = bucket.tenant && `${bucket.tenant}:`;
+  return {
+    storageClasses: [...new Set([STANDARD, ...(classes?.keys() ?? [])])],
+    kmsKeys: keys
+      .filter(({ name, isEnabled }) => isEnabled && name.slice(0, name.indexOf(":") + 1) === prefix)
+      .map(({ name }) => name.slice(prefix.length)),
+    webhooks: webhooks
+      .filter(({ webhook }) => allowsOwner(webhook, bucket.owner))
+      .map(({ webhook }) => webhook.name),
+    websiteUrl: gateway && formatWebsiteUrl(gateway.url, bucket, domain),
+  };
 }

@@ -1,13 +1,8 @@
 /** Admin API routes for what the coordinator stores: configuration, history, the log and znodes. */
 import { isUtf8 } from "node:buffer";
-import { Type } from "typebox";
 import { epoch } from "../../cluster/base/ids.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
-import {
-  listCentralConfig,
-  removeCentral,
-  setCentralConfig,
-} from "../../cluster/coordination/central-config.ts";
+import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { MAX_EVENTS, readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { readEpochNode, readHistory, readUndo } from "../../cluster/coordination/map-reader.ts";
 import type { EpochRecord, UndoRecord } from "../../cluster/map/epoch-record.ts";
@@ -18,6 +13,7 @@ import { formatPerms } from "../../cluster/zookeeper/protocol/acl.ts";
 import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { buildEpochReport } from "../view/epochs.ts";
+import { json } from "../view/json-schema.ts";
 import {
   configView,
   epochListView,
@@ -27,7 +23,7 @@ import {
   znodeView,
 } from "../view/schemas.ts";
 import { CONFIG_TABLES, describeSettings } from "../view/settings.ts";
-import { decimal, NO_CONTENT, type RouteContext } from "./routing.ts";
+import { decimal, type RouteContext } from "./routing.ts";
 
 const EPOCHS_PER_PAGE = 50;
 const MAX_EPOCH_ENTRIES = 500;
@@ -44,7 +40,7 @@ export function addCoordinatorRoutes(routes: RouteContext): void {
     { schema: { summary: "Get the cluster log, oldest event first", response: { 200: logView } } },
     () => readClusterLog(context.zookeeper, MAX_EVENTS),
   );
-  const querystring = Type.Object({ path: Type.String({ maxLength: 4_096 }) });
+  const querystring = json.object({ path: json.string({ maxLength: 4_096 }) });
   app.get(
     "/v1/znodes",
     { schema: { summary: "Get a znode", querystring, response: { 200: znodeView } } },
@@ -52,7 +48,7 @@ export function addCoordinatorRoutes(routes: RouteContext): void {
   );
 }
 
-function addConfigRoutes({ app, context: { zookeeper }, audit }: RouteContext): void {
+function addConfigRoutes({ app, context: { zookeeper } }: RouteContext): void {
   app.get(
     "/v1/config",
     { schema: { summary: "List all settings and their values", response: { 200: configView } } },
@@ -60,36 +56,6 @@ function addConfigRoutes({ app, context: { zookeeper }, audit }: RouteContext): 
       settings: describeSettings(CONFIG_TABLES),
       entries: await listCentralConfig(zookeeper),
     }),
-  );
-  const params = Type.Object({
-    who: Type.String({
-      description: "global, a daemon type (controller, osd, gateway) or a daemon (osd.3).",
-    }),
-    name: Type.String(),
-  });
-  const body = Type.Object(
-    { text: Type.String({ maxLength: 1_024 }) },
-    { additionalProperties: false },
-  );
-  app.put(
-    "/v1/config/:who/:name",
-    { schema: { summary: "Set a setting", params, body, response: NO_CONTENT } },
-    async (request, reply) => {
-      const entry = { ...request.params, ...request.body };
-      await setCentralConfig(zookeeper, CONFIG_TABLES, entry);
-      await audit(request, `set ${entry.name} to ${entry.text} for ${entry.who}`);
-      return reply.status(204).send(null);
-    },
-  );
-  app.delete(
-    "/v1/config/:who/:name",
-    { schema: { summary: "Remove a setting", params, response: NO_CONTENT } },
-    async (request, reply) => {
-      const { who, name } = request.params;
-      const isRemoved = await removeCentral(zookeeper, { who, name });
-      if (isRemoved) await audit(request, `removed the setting ${name} for ${who}`);
-      return reply.status(204).send(null);
-    },
   );
 }
 
@@ -105,7 +71,7 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
     {
       schema: {
         summary: "List changes to the cluster map, newest first",
-        querystring: Type.Object({ to: Type.Optional(decimal("The newest epoch to list.")) }),
+        querystring: json.object({ to: json.optional(decimal("The newest epoch to list.")) }),
         response: { 200: epochListView },
       },
     },
@@ -125,7 +91,7 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
     {
       schema: {
         summary: "Get the map entries that an epoch changed",
-        params: Type.Object({ epoch: decimal("Epoch number.") }),
+        params: json.object({ epoch: decimal("Epoch number.") }),
         response: { 200: epochView },
       },
     },

@@ -6,10 +6,10 @@
  */
 import type { ServerResponse } from "node:http";
 import { setTimeout as delay } from "node:timers/promises";
-import { Type } from "typebox";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { json } from "../view/json-schema.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../view/live.ts";
 import type { AdminContext } from "./context.ts";
 import { toErrorResponse } from "./errors.ts";
@@ -129,7 +129,7 @@ const DESCRIPTION =
 
 export function addLiveFeed({ app, context, access }: RouteContext): void {
   const feed = new LiveFeed(context);
-  const content = { "text/event-stream": { schema: Type.String() } };
+  const content = { "text/event-stream": { schema: json.string() } };
   const schema = {
     summary: "Follow the cluster's state",
     description: DESCRIPTION,

@@ -1,14 +1,14 @@
 /** Prometheus HTTP service discovery (`http_sd_configs`). */
-import { Type } from "typebox";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { readMetricsTargets } from "../../cluster/coordination/metrics-targets.ts";
+import { json } from "../view/json-schema.ts";
 import type { RouteContext } from "./routing.ts";
 
-const targetGroups = Type.Array(
-  Type.Object({
-    targets: Type.Array(Type.String({ description: "The host and port that serve /metrics." })),
+const targetGroups = json.array(
+  json.object({
+    targets: json.array(json.string({ description: "The host and port that serve /metrics." })),
     // The label is not named "kind", because several metrics have a label of that name.
-    labels: Type.Object({ daemon: Type.String(), daemon_kind: Type.String(), host: Type.String() }),
+    labels: json.object({ daemon: json.string(), daemon_kind: json.string(), host: json.string() }),
   }),
 );
 

@@ -1,24 +1,31 @@
-/** The types and validation that all routes of the admin API share. */
+/** The types that all routes of the admin API share, and the adapter from routes to operations. */
 import type {
   FastifyBaseLogger,
   FastifyInstance,
   FastifyRequest,
+  FastifySchema,
   FastifyTypeProvider,
   RawReplyDefaultExpression,
   RawRequestDefaultExpression,
   RawServerDefault,
 } from "fastify";
-import { type Static, type TSchema, Type } from "typebox";
-import { Value } from "typebox/value";
-import { usageError } from "../../cluster/base/operation-error.ts";
-import type { View } from "../view/schemas.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { OperationContext } from "../operations/context.ts";
+import { type Operation, runOperation } from "../operations/operation.ts";
+import {
+  type Fields,
+  json,
+  noExtraProperties,
+  type Schema,
+  type View,
+} from "../view/json-schema.ts";
 import type { Access } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 
 /** Derives the types of a route's request and response from the route's schemas. */
 interface SchemaTypeProvider extends FastifyTypeProvider {
-  readonly validator: this["schema"] extends TSchema ? Static<this["schema"]> : unknown;
-  readonly serializer: this["schema"] extends TSchema ? View<this["schema"]> : unknown;
+  readonly validator: this["schema"] extends Schema ? View<this["schema"]> : unknown;
+  readonly serializer: this["schema"] extends Schema ? View<this["schema"]> : unknown;
 }
 
 export type AdminApp = FastifyInstance<
@@ -33,45 +40,65 @@ export interface RouteContext {
   readonly app: AdminApp;
   readonly context: AdminContext;
   readonly access: Access;
-  /** Writes an audit record to the cluster log, with the request's caller as its author. */
-  readonly audit: (request: FastifyRequest, text: string) => Promise<void>;
+  /** Returns the context in which operations run on behalf of the request's caller. */
+  readonly contextOf: (request: FastifyRequest) => OperationContext;
 }
 
-export const NO_CONTENT = { 204: Type.Null({ description: "Done." }) };
+export const NO_CONTENT = { 204: json.raw<null>({ type: "null", description: "Done." }) };
 
 /** A number in a path or a query. */
 export function decimal(description: string) {
-  return Type.String({ pattern: "^[0-9]{1,15}$", description });
+  return json.matching(/^[0-9]{1,15}$/, { description });
 }
 
-interface TaggedUnion {
-  readonly oneOf?: readonly { readonly properties: { readonly type: { enum: string[] } } }[];
+export type Route = `${"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} /v1/${string}`;
+
+/** Runs the operations of a route, and turns their results into responses. */
+interface Responder<Output> {
+  readonly output?: Schema;
+  respond(run: () => Promise<Output>): Promise<unknown>;
 }
 
-/**
- * Validates without converting types or dropping unknown properties. The schemas are interpreted,
- * because compiling them all would delay the first request.
- */
-export function validate(
-  schema: TSchema,
-  value: unknown,
-  part = "request",
-): true | { error: Error } {
-  const invalid = (problem: string) => ({ error: usageError(problem) });
-  const variants = (schema as TaggedUnion).oneOf;
-  if (variants !== undefined) {
-    // Select the variant first, so that the error is about that variant only.
-    const { type } = Object(value);
-    const variant = variants.find(({ properties }) => properties.type.enum.includes(type));
-    if (variant !== undefined) return validate(variant, value, part);
-    const types = variants.flatMap(({ properties }) => properties.type.enum);
-    return invalid(`${part}/type must be one of ${types.join(", ")}`);
-  }
-  if (Value.Check(schema, value)) return true;
-  const [first] = Value.Errors(schema, value);
-  if (first?.keyword === "additionalProperties") {
-    const names = first.params.additionalProperties.join(", ");
-    return invalid(`${part}${first.instancePath} has unknown properties: ${names}`);
-  }
-  return invalid(`${part}${first?.instancePath} ${first?.message}`);
+/** Serves an operation. The path has some fields of its input, and the body has the others. */
+export function addRoute<F extends Fields, Output>(
+  { app, contextOf }: RouteContext,
+  route: Route,
+  operation: Operation<F, Output>,
+  {
+    status = 200,
+    output = operation.output,
+    respond = (run) => run(),
+  }: { status?: number } & Partial<Responder<NoInfer<Output>>> = {},
+): void {
+  const [method = "", url = ""] = route.split(" ");
+  const select = (part: "params" | "body") => {
+    const fields = Object.entries(operation.input).filter(
+      ([name]) => url.split("/").includes(`:${name}`) === (part === "params"),
+    );
+    return (
+      fields.length > 0 && { [part]: json.object(Object.fromEntries(fields), noExtraProperties) }
+    );
+  };
+  const schema = {
+    ...describeOperation(operation),
+    ...select("params"),
+    ...(method !== "DELETE" && select("body")),
+    response:
+      status === 204 ? NO_CONTENT : { [status]: assertDefined(output, `the output of ${route}`) },
+  };
+  app.route({
+    method,
+    url,
+    schema: schema as FastifySchema,
+    async handler(request, reply) {
+      const input = { ...Object(request.body), ...Object(request.params) };
+      const result = await respond(() => runOperation(contextOf(request), operation, input));
+      return reply.status(status).send(status === 204 ? null : result);
+    },
+  });
+}
+
+/** Returns the OpenAPI fields of a route that runs the operation. */
+export function describeOperation({ name, summary }: { name: string; summary: string }) {
+  return { summary, "x-operation": name };
 }

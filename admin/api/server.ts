@@ -9,11 +9,12 @@ import rateLimit from "@fastify/rate-limit";
 import staticFiles from "@fastify/static";
 import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
-import { type TSchema, Type } from "typebox";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { requireHttps } from "../../gateway/http/https.ts";
 import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
+import { type CallerRole, OperationContext } from "../operations/context.ts";
+import { findProblem, json, type Schema } from "../view/json-schema.ts";
 import { SHARED_SCHEMAS } from "../view/schemas.ts";
 import { Access, isRead } from "./access.ts";
 import { addBucketRoutes } from "./bucket-routes.ts";
@@ -22,15 +23,11 @@ import { limitConnections, serializePipelinedRequests } from "./connections.ts";
 import type { AdminContext } from "./context.ts";
 import { addCoordinatorRoutes } from "./coordinator-routes.ts";
 import { toErrorResponse } from "./errors.ts";
-import { addFileSystemRoutes } from "./file-system-routes.ts";
-import { addKmsRoutes } from "./kms-routes.ts";
 import { addLiveFeed } from "./live-feed.ts";
+import { addOperationRoutes } from "./operation-routes.ts";
 import { addPrometheusRoutes } from "./prometheus-routes.ts";
-import { type AdminApp, type RouteContext, validate } from "./routing.ts";
+import type { AdminApp, RouteContext } from "./routing.ts";
 import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
-import { addUserRoutes } from "./user-routes.ts";
-import { addVolumeRoutes } from "./volume-routes.ts";
-import { addWebhookRoutes } from "./webhook-routes.ts";
 
 const MAX_BODY_BYTES = 64 << 10;
 const REQUEST_TIMEOUT_MS = 20_000;
@@ -57,7 +54,12 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     app,
     context,
     access,
-    audit: (request, text) => context.audit(access.callerOf(request).author, text),
+    contextOf(request) {
+      const { user, author } = access.callerOf(request);
+      const role: CallerRole = user.isAdmin ? "apiAdmin" : "apiUser";
+      const onAudit = (text: string) => log.info(text, { author });
+      return new OperationContext(context.session, { role, author, onAudit });
+    },
   };
   limitConnections(routes);
   serializePipelinedRequests(routes);
@@ -66,12 +68,8 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   await addDashboard(app);
   await addOpenApi(app);
   addSessionRoutes(routes);
-  addUserRoutes(routes);
+  addOperationRoutes(routes);
   addBucketRoutes(routes);
-  addKmsRoutes(routes);
-  addWebhookRoutes(routes);
-  addVolumeRoutes(routes);
-  addFileSystemRoutes(routes);
   addClusterRoutes(routes);
   addCoordinatorRoutes(routes);
   addPrometheusRoutes(routes);
@@ -142,8 +140,9 @@ function addJson({ app, context, access }: RouteContext): void {
     await access.authorize(request);
     return bytes.byteLength === 0 ? undefined : parseJson(bytes);
   });
-  app.setValidatorCompiler<TSchema>(({ schema, httpPart }) => {
-    return (value) => validate(schema, value, httpPart);
+  app.setValidatorCompiler<Schema>(({ schema, httpPart = "request" }) => (value) => {
+    const problem = findProblem(schema, value, httpPart);
+    return problem === undefined || { error: usageError(problem) };
   });
   app.setSerializerCompiler(() => JSON.stringify);
   app.setErrorHandler(async (error: Error, { method, routeOptions }, reply) => {
@@ -203,7 +202,7 @@ async function addOpenApi(app: AdminApp): Promise<void> {
     },
   });
   for (const schema of SHARED_SCHEMAS) app.addSchema(schema);
-  const response = { 200: Type.Unknown({ description: "An OpenAPI 3.1 document." }) };
+  const response = { 200: json.raw<unknown>({ description: "An OpenAPI 3.1 document." }) };
   const schema = { summary: "Get this OpenAPI document", response };
   app.get("/v1/openapi.json", { schema }, async () => app.swagger());
   app.get("/v1/openapi.yaml", { schema }, async () => app.swagger({ yaml: true }));

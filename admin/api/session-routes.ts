@@ -4,10 +4,10 @@ import { hostname } from "node:os";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
+import { LIFETIME_MS } from "../operations/sign-ins.ts";
 import { type SessionView, type SignInRequest, sessionView, signInBody } from "../view/schemas.ts";
 import { type Caller, POLICY_REFUSAL } from "./access.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
-import { LIFETIME_MS } from "./sign-ins.ts";
 
 /** Limit of sign-in attempts per client address and monitor. */
 const SIGN_IN_RATE = { max: 20, timeWindow: 60_000 };
@@ -22,7 +22,10 @@ export function cookieOptions(secure: boolean) {
  * whose name is used for the daemons on this machine that listen on a wildcard address. HTTPS
  * URLs come first, because browsers block plain HTTP requests from an HTTPS page.
  */
-export function listUrls({ daemons }: RegistrationWatch, host = ""): SessionView["dashboards"] {
+export function listUrls(
+  { daemons }: Pick<RegistrationWatch, "daemons">,
+  host = "",
+): SessionView["dashboards"] {
   const localName = /^([\w.-]+)(?::\d+)?$/.exec(host)?.[1];
   const urls = [...daemons].map(([name, daemon]) => {
     const isLocal = daemon.host.split(".")[0] === hostname().split(".")[0];

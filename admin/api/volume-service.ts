@@ -1,29 +1,11 @@
-/** The admin API's connection to the volumes, and the bounds on what its requests can start. */
-import { hostname } from "node:os";
-import { BlockConnection } from "../../block/connect/connect.ts";
-import {
-  checkComplete,
-  checkName,
-  checkSize,
-  DEFAULT_OBJECT_SIZE,
-  hasPendingWork,
-  type VolumeRecord,
-} from "../../block/volume/record.ts";
+/** The admin API's view of the volumes, and the bounds on what its requests can start. */
+import { hasPendingWork, type VolumeRecord } from "../../block/volume/record.ts";
 import type { Volumes } from "../../block/volume/volumes.ts";
-import { processIo } from "../../client/service-connection.ts";
-import type { Keyring } from "../../cluster/auth/keyring.ts";
-import type { Log } from "../../cluster/base/log.ts";
-import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
-import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
-import { RegistrationWatch } from "../../cluster/coordination/registration.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import type {
-  VolumeDetail,
-  VolumeEntry,
-  VolumePage,
-  VolumeResize,
-  VolumeUsage,
-} from "../view/volume-schemas.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { OperationContext } from "../operations/context.ts";
+import { openVolumes } from "../operations/volumes.ts";
+import type { VolumeDetail, VolumeEntry, VolumePage, VolumeUsage } from "../view/volume-schemas.ts";
 import { describeVolume, summarizeVolume, type VolumeContext } from "../view/volumes.ts";
 import { MAX_JOBS, VolumeWorkQueue } from "./volume-work.ts";
 
@@ -32,20 +14,8 @@ const PAGE_SIZE = 50;
 const MAX_REQUESTS = 16;
 const MAX_RUNNING_MEASUREMENTS = 2;
 
-interface ServiceOptions {
-  readonly zookeeper: ZooKeeperClient;
-  readonly keyring: Keyring;
-  readonly log: Log;
-  readonly fail: (error: unknown) => void;
-}
-
 export class VolumeService {
-  /** The running NBD servers. */
-  readonly servers: RegistrationWatch;
-  /** Resolves when the cluster map and the list of servers have been read. */
-  readonly loaded: Promise<unknown>;
-  readonly #connection: BlockConnection;
-  readonly #volumes: Volumes;
+  readonly #context: OperationContext;
   readonly #work: VolumeWorkQueue;
   readonly #changes = new Set<Promise<unknown>>();
   /** Running and waiting measurements, by volume ID and revision. */
@@ -53,26 +23,15 @@ export class VolumeService {
   readonly #measurementSlots = new Semaphore(MAX_RUNNING_MEASUREMENTS);
   #isDraining = false;
 
-  constructor({ zookeeper, keyring, log, fail }: ServiceOptions) {
-    const io = processIo({ keyring, log, fail });
-    const label = `admin API on ${hostname()}`;
-    this.#connection = new BlockConnection({ zookeeper, io, log, label, fail });
-    const { client, volumes } = this.#connection;
-    this.#volumes = volumes;
-    this.#work = new VolumeWorkQueue(volumes, log);
-    const { release: onChange, released } = new Latch();
-    this.servers = new RegistrationWatch({
-      client: zookeeper,
-      kind: "nbd",
-      log,
-      onChange,
-      onFailure: fail,
-    });
-    this.loaded = Promise.all([client.ready(), released]);
+  constructor(context: OperationContext) {
+    this.#context = context;
+    const finishPendingWork: Volumes["finishPendingWork"] = async (...job) =>
+      await (await this.#open()).finishPendingWork(...job);
+    this.#work = new VolumeWorkQueue({ finishPendingWork }, context.session.log);
   }
 
   async list({ prefix = "", after = "" }): Promise<VolumePage> {
-    const { catalog } = this.#volumes;
+    const { catalog } = await this.#open();
     const context = await this.#readContext();
     const isFirstPage = after < prefix;
     // `list` starts after a name, so it would miss a volume whose name is the prefix itself.
@@ -87,7 +46,7 @@ export class VolumeService {
   }
 
   async describe(name: string): Promise<Omit<VolumeDetail, "urls">> {
-    const { catalog } = this.#volumes;
+    const { catalog } = await this.#open();
     const volume = await catalog.require({ name });
     const context = await this.#readContext();
     return {
@@ -98,14 +57,14 @@ export class VolumeService {
 
   /** Concurrent requests for the same revision of a volume share one measurement. */
   async measure(name: string): Promise<VolumeUsage> {
-    const volume = await this.#volumes.catalog.require({ name });
+    const volume = await (await this.#open()).catalog.require({ name });
     const key = `${volume.id} ${volume.revision}`;
     let measurement = this.#measurements.get(key);
     if (measurement === undefined) {
       if (this.#measurements.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "measurements");
       measurement = this.#measurementSlots
         .acquire()
-        .then(() => this.#volumes.measure(volume))
+        .then(async () => (await this.#open()).measure(volume))
         .finally(() => {
           this.#measurements.delete(key);
           this.#measurementSlots.release();
@@ -116,40 +75,18 @@ export class VolumeService {
   }
 
   /** Runs `operation`, and queues its pending work. If the queue is full, the work stays paused. */
-  async change(operation: (volumes: Volumes) => Promise<VolumeRecord>): Promise<VolumeEntry> {
+  async change(operation: () => Promise<VolumeRecord>): Promise<VolumeEntry> {
     if (this.#isDraining) throw new OperationError("INTERRUPTED", "The daemon is shutting down.");
     if (this.#changes.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "changes");
-    const running = operation(this.#volumes);
+    const running = operation();
     this.#changes.add(running);
     const volume = await running.finally(() => this.#changes.delete(running));
     if (hasPendingWork(volume)) this.#work.add(volume);
     return this.#toEntry(volume, await this.#readContext());
   }
 
-  /** `author` appears in the map history if the pool has to be created. */
-  create(name: string, size: number, author: string): Promise<VolumeEntry> {
-    return this.change(async (volumes) => {
-      // An invalid request must not create the pool.
-      checkName("volume", name);
-      checkSize(size, DEFAULT_OBJECT_SIZE);
-      await this.#connection.ensurePools(author);
-      return await volumes.create(name, { size });
-    });
-  }
-
-  resize(name: string, { size, allowShrink = false }: VolumeResize): Promise<VolumeEntry> {
-    const check = (volume: VolumeRecord): void => {
-      checkComplete(volume);
-      if (allowShrink || size >= volume.size) return;
-      throw usageError(
-        `volume ${name} has ${volume.size} bytes; to discard its data beyond ${size}, set allowShrink`,
-      );
-    };
-    return this.change((volumes) => volumes.resize(name, size, check));
-  }
-
   async resume(name: string): Promise<VolumeEntry> {
-    const volume = await this.#volumes.catalog.require({ name });
+    const volume = await (await this.#open()).catalog.require({ name });
     if (hasPendingWork(volume) && !this.#work.add(volume)) throw tooMany(MAX_JOBS, "jobs");
     return this.#toEntry(volume, await this.#readContext());
   }
@@ -160,8 +97,12 @@ export class VolumeService {
     await Promise.allSettled([this.#work.stop(), ...this.#changes]);
   }
 
+  async #open(): Promise<Volumes> {
+    return (await openVolumes(this.#context)).volumes;
+  }
+
   async #readContext(): Promise<VolumeContext> {
-    return { map: await this.#connection.client.ready() };
+    return { map: await (await openVolumes(this.#context)).client.ready() };
   }
 
   #toEntry(volume: VolumeRecord, context: VolumeContext): VolumeEntry {

@@ -45,7 +45,7 @@ async function serve(settings: AdminSettings): Promise<void> {
 
 function drainAndExit(): void {
   setTimeout(() => process.exit(), CHILD_DRAIN_MS);
-  void Promise.resolve(context?.drain()).finally(() => process.exit());
+  void Promise.resolve(context?.volumes.drain()).finally(() => process.exit());
 }
 
 process.on("message", (message: ToChild, socket) => messages.emit(message.type, message, socket));

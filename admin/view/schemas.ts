@@ -4,7 +4,6 @@
  * the CLI's `--json` does, so their schemas come from the wire codecs.
  */
 
-import { type Static, type TSchema, Type } from "typebox";
 import { poolSettings } from "../../cluster/map/pool-info.ts";
 import { commandCodec, impactCodec } from "../../cluster/message/command.ts";
 import {
@@ -15,140 +14,129 @@ import {
   pgRow,
   poolDfRow,
 } from "../../cluster/message/query.ts";
-import { type Codec, jsonSchemaOf } from "../../cluster/wire/codec.ts";
+import { jsonSchemaOf } from "../../cluster/wire/codec.ts";
+import {
+  count,
+  json,
+  noExtraProperties,
+  optionalText,
+  type Schema,
+  text,
+  timeMs,
+  type View,
+} from "./json-schema.ts";
 import type { PoolEntry } from "./pools.ts";
-
-/** The type of a response: deeply read-only, and an optional property may be undefined. */
-export type View<Schema extends TSchema> = Loose<Static<Schema>>;
-type Loose<T> = T extends string | number | boolean | null | undefined
-  ? T
-  : unknown extends T
-    ? T
-    : { readonly [K in keyof T]: Loose<T[K]> | (undefined extends T[K] ? undefined : never) };
-
-function fromCodec<T>(codec: Codec<T>) {
-  return Type.Unsafe<T>(jsonSchemaOf(codec));
-}
 
 /** Schemas that appear once in the OpenAPI document, under their ID. */
 export const SHARED_SCHEMAS: object[] = [];
 
-export function share<Schema extends TSchema>($id: string, schema: Schema) {
+export function share<T>($id: string, schema: Schema<T>): Schema<T> {
   SHARED_SCHEMAS.push({ $id, ...schema });
-  return Type.Unsafe<Static<Schema>>({ $ref: `${$id}#` });
+  return json.raw({ $ref: `${$id}#` });
 }
-
-export const noExtraProperties = { additionalProperties: false } as const;
-export const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
-export const timeMs = Type.Integer({ description: "Milliseconds since 1970-01-01 UTC." });
-
-const text = Type.String();
-const optionalText = Type.Optional(text);
 
 const failure = share(
   "Failure",
-  Type.Object({ code: text, message: text, details: Type.Optional(Type.Record(text, text)) }),
+  json.object({ code: text, message: text, details: json.optional(json.record(text)) }),
 );
 export type Failure = View<typeof failure>;
 
-export const webhookView = Type.Object({
+export const webhookView = json.object({
   name: text,
   arn: text,
-  origin: Type.String({ description: "The URL without its path and query, which may be secret." }),
-  owners: Type.Array(text, { description: "Bucket owners that may use it: ID, TENANT$* or *." }),
-  hasToken: Type.Boolean(),
-  isSigned: Type.Boolean(),
-  hasCa: Type.Boolean(),
+  origin: json.string({ description: "The URL without its path and query, which may be secret." }),
+  owners: json.array(text, { description: "Bucket owners that may use it: ID, TENANT$* or *." }),
+  hasToken: json.boolean(),
+  isSigned: json.boolean(),
+  hasCa: json.boolean(),
   pendingEvents: count,
-  oldestEventMs: Type.Optional(timeMs),
+  oldestEventMs: json.optional(timeMs),
   lastError: optionalText,
-  isFull: Type.Boolean({ description: "Whether writes that would add an event are refused." }),
+  isFull: json.boolean({ description: "Whether writes that would add an event are refused." }),
 });
 export type WebhookView = View<typeof webhookView>;
 
-const quota = Type.Object(
-  { bytesMax: Type.Optional(count), objectsMax: Type.Optional(count) },
+const quota = json.object(
+  { bytesMax: json.optional(count), objectsMax: json.optional(count) },
   {
     ...noExtraProperties,
-    description: "Limits on the total of all the user's buckets. An omitted limit means unlimited.",
+    description:
+      "Limits on the total of all the user's buckets. In a request, 0 removes a limit and an omitted limit is unchanged. A response has only the limits that apply.",
   },
 );
 
-const policy = Type.String({
+export const policyText = json.string({
   description: "An identity policy, as JSON text. It can only restrict access.",
 });
-export const policyBody = Type.Object({ policy }, noExtraProperties);
 
 /** Omits secret keys, which are returned only when they are created. */
-const user = Type.Object({
-  name: Type.String(),
-  id: Type.String({ description: "The owner ID shown in S3 responses." }),
-  displayName: Type.String(),
-  email: Type.String(),
-  tenant: Type.String(),
-  isAdmin: Type.Boolean(),
-  isSuspended: Type.Boolean(),
-  keys: Type.Array(
-    Type.Object({ accessKey: Type.String(), createdMs: timeMs, policy: Type.Optional(policy) }),
+const user = json.object({
+  name: json.string(),
+  id: json.string({ description: "The owner ID shown in S3 responses." }),
+  displayName: json.string(),
+  email: json.string(),
+  tenant: json.string(),
+  isAdmin: json.boolean(),
+  isSuspended: json.boolean(),
+  keys: json.array(
+    json.object({ accessKey: json.string(), createdMs: timeMs, policy: json.optional(policyText) }),
   ),
   bucketsMax: count,
   quota,
-  policy: Type.Optional(policy),
+  policy: json.optional(policyText),
   createdMs: timeMs,
 });
 
 export const userView = share("User", user);
 export type UserView = View<typeof user>;
 
-const keyPairView = { accessKey: Type.String(), secretKey: Type.String() };
-export const keyView = Type.Object(keyPairView);
-export const createdUserView = Type.Object({ ...user.properties, ...keyPairView });
+const keyPairView = { accessKey: json.string(), secretKey: json.string() };
+export const keyView = json.object(keyPairView);
+export const createdUserView = json.object({ ...user.properties, ...keyPairView });
 
 const optionalKeyPair = {
-  accessKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
-  secretKey: Type.Optional(Type.String({ description: "Generated if omitted." })),
+  accessKey: json.optional(json.string({ description: "Generated if omitted." })),
+  secretKey: json.optional(json.string({ description: "Generated if omitted." })),
 };
-export const newKey = Type.Object(
-  { ...optionalKeyPair, policy: Type.Optional(policy) },
+export const newKey = json.object(
+  { ...optionalKeyPair, policy: json.optional(policyText) },
   noExtraProperties,
 );
 
 const editableFields = {
-  displayName: Type.Optional(Type.String()),
-  email: Type.Optional(Type.String()),
-  isAdmin: Type.Optional(Type.Boolean()),
-  isSuspended: Type.Optional(Type.Boolean()),
-  bucketsMax: Type.Optional(count),
-  quota: Type.Optional(quota),
+  displayName: json.optional(json.string()),
+  email: json.optional(json.string()),
+  isAdmin: json.optional(json.boolean()),
+  isSuspended: json.optional(json.boolean()),
+  bucketsMax: json.optional(count),
+  quota: json.optional(quota),
 };
-export const newUserBody = Type.Object(
+export const newUserBody = json.object(
   {
-    name: Type.String(),
-    id: Type.Optional(Type.String()),
-    reuseId: Type.Optional(
-      Type.Boolean({ description: "Allow the ID of a removed user, and inherit its buckets." }),
+    name: json.string(),
+    id: json.optional(json.string()),
+    reuseId: json.optional(
+      json.boolean({ description: "Allow the ID of a removed user, and inherit its buckets." }),
     ),
-    tenant: Type.Optional(Type.String()),
+    tenant: json.optional(json.string()),
     ...editableFields,
     ...optionalKeyPair,
-    policy: Type.Optional(policy),
+    policy: json.optional(policyText),
   },
   noExtraProperties,
 );
-export const userChange = Type.Object(editableFields, noExtraProperties);
+export const userChange = json.object(editableFields, noExtraProperties);
 
-export const usageView = Type.Object({ objects: count, bytes: count });
+export const usageView = json.object({ objects: count, bytes: count });
 
-export const newMasterKey = Type.Object(
-  { name: Type.String({ description: "NAME, or TENANT:NAME for the buckets of a tenant." }) },
-  noExtraProperties,
-);
-export const masterKeyChange = Type.Object({ isEnabled: Type.Boolean() }, noExtraProperties);
+export const masterKeyName = json.string({
+  description: "NAME, or TENANT:NAME for the buckets of a tenant.",
+});
 export const masterKeyView = share(
   "MasterKey",
-  Type.Object({
-    ...newMasterKey.properties,
-    ...masterKeyChange.properties,
+  json.object({
+    name: masterKeyName,
+    isEnabled: json.boolean(),
     versionCount: count,
     createdMs: timeMs,
     rotatedMs: timeMs,
@@ -156,82 +144,75 @@ export const masterKeyView = share(
 );
 export type MasterKeyView = View<typeof masterKeyView>;
 
-const bucketName = { tenant: Type.String(), name: Type.String() };
-export const bucketPageView = Type.Object({
-  buckets: Type.Array(Type.Object(bucketName)),
-  next: Type.Optional(Type.String({ description: "Pass as `after` to get the next page." })),
+const bucketName = { tenant: json.string(), name: json.string() };
+export const bucketPageView = json.object({
+  buckets: json.array(json.object(bucketName)),
+  next: json.optional(json.string({ description: "Pass as `after` to get the next page." })),
 });
-export const bucketView = Type.Object({
+export const bucketView = json.object({
   ...bucketName,
-  owner: Type.String(),
+  owner: json.string(),
   createdMs: timeMs,
-  versioning: Type.String(),
+  versioning: json.string(),
   usage: usageView,
 });
 
 export type BucketView = View<typeof bucketView>;
 
-export const bucketOptionsView = Type.Object({
-  storageClasses: Type.Array(text, { description: "STANDARD and the operator's classes." }),
-  kmsKeys: Type.Array(text, { description: "The enabled keys of the bucket's tenant." }),
-  webhooks: Type.Array(text, { description: "The webhooks that the bucket's owner may use." }),
-  websiteUrl: Type.Optional(Type.String({ description: "Omitted if no gateway is running." })),
+export const bucketOptionsView = json.object({
+  storageClasses: json.array(text, { description: "STANDARD and the operator's classes." }),
+  kmsKeys: json.array(text, { description: "The enabled keys of the bucket's tenant." }),
+  webhooks: json.array(text, { description: "The webhooks that the bucket's owner may use." }),
+  websiteUrl: json.optional(json.string({ description: "Omitted if no gateway is running." })),
 });
 export type BucketOptions = View<typeof bucketOptionsView>;
 
-export const objectLocationView = Type.Object({
+export const objectLocationView = json.object({
   size: count,
   versionId: optionalText,
   stripeCount: count,
-  pieces: Type.Array(
-    Type.Object({
-      role: Type.Enum(["index", "stripe"]),
+  pieces: json.array(
+    json.object({
+      role: json.enum(["index", "stripe"]),
       object: text,
       pool: text,
       offset: count,
       length: count,
       pg: text,
-      up: Type.Array(count),
-      acting: Type.Array(count),
+      up: json.array(count),
+      acting: json.array(count),
     }),
   ),
 });
 
-const actingUser = Type.Optional(
-  Type.String({ description: "The ID of the user to act as. Only for admins." }),
+const actingUser = json.optional(
+  json.string({ description: "The ID of the user to act as. Only for admins." }),
 );
 /** A bucket name that is safe in a URL path. The gateway enforces the other naming rules. */
-const bucketAddress = Type.String({ pattern: "^[\\w:][\\w.:-]{2,320}$" });
+const bucketAddress = json.matching(/^[\w:][\w.:-]{2,320}$/);
 
-export const presignBody = Type.Object(
+export const presignBody = json.object(
   {
     user: actingUser,
-    method: Type.Enum(["GET", "HEAD", "PUT", "POST", "DELETE"]),
-    bucket: Type.Optional(bucketAddress),
-    key: Type.Optional(Type.String({ maxLength: 1_024 })),
-    // Type.Record would not check the value of a name that contains a line break.
-    query: Type.Optional(
-      Type.Unsafe<Record<string, string>>({
-        type: "object",
-        additionalProperties: text,
-        maxProperties: 32,
-      }),
-    ),
-    shareSeconds: Type.Optional(
-      Type.Integer({ minimum: 1, maximum: 604_800, description: "Makes a share link." }),
+    method: json.enum(["GET", "HEAD", "PUT", "POST", "DELETE"]),
+    bucket: json.optional(bucketAddress),
+    key: json.optional(json.string({ maxLength: 1_024 })),
+    query: json.optional(json.record(text, { maxProperties: 32 })),
+    shareSeconds: json.optional(
+      json.integer({ minimum: 1, maximum: 604_800, description: "Makes a share link." }),
     ),
   },
   noExtraProperties,
 );
 export type PresignRequest = View<typeof presignBody>;
 
-export const bucketChangeBody = Type.Object(
+export const bucketChangeBody = json.object(
   {
     user: actingUser,
-    method: Type.Enum(["PUT", "DELETE"]),
+    method: json.enum(["PUT", "DELETE"]),
     bucket: bucketAddress,
-    setting: Type.Optional(
-      Type.Enum(
+    setting: json.optional(
+      json.enum(
         [
           "policy",
           "lifecycle",
@@ -246,20 +227,20 @@ export const bucketChangeBody = Type.Object(
         },
       ),
     ),
-    document: Type.Optional(Type.String({ description: "The body of the S3 request." })),
-    hasObjectLock: Type.Optional(
-      Type.Boolean({ description: "Whether a new bucket gets object lock." }),
+    document: json.optional(json.string({ description: "The body of the S3 request." })),
+    hasObjectLock: json.optional(
+      json.boolean({ description: "Whether a new bucket gets object lock." }),
     ),
   },
   noExtraProperties,
 );
 export type BucketChange = View<typeof bucketChangeBody>;
-export const s3ResponseView = Type.Object(
-  { status: count, document: text },
+export const s3ResponseView = json.object(
+  { status: count, document: text, bucket: text },
   { description: "The gateway's response, which may be an S3 error." },
 );
 
-export const signInBody = Type.Object(
+export const signInBody = json.object(
   { token: optionalText, accessKey: optionalText, secretKey: optionalText },
   noExtraProperties,
 );
@@ -267,18 +248,21 @@ export type SignInRequest = View<typeof signInBody>;
 
 export const sessionView = share(
   "Session",
-  Type.Object({
-    user: Type.Optional(
-      Type.Pick(user, ["name", "id", "tenant", "displayName", "isAdmin"], {
-        description: "Omitted if the caller is not signed in.",
-      }),
+  json.object({
+    user: json.optional(
+      json.object(
+        { name: text, id: text, tenant: text, displayName: text, isAdmin: json.boolean() },
+        {
+          description: "Omitted if the caller is not signed in.",
+        },
+      ),
     ),
-    csrfToken: Type.Optional(Type.String({ description: "Send it as X-CSRF-Token." })),
-    s3Url: Type.Optional(Type.String({ description: "Omitted if no gateway is running." })),
-    dashboards: Type.Array(Type.Object({ name: text, url: text })),
-    canManageOsds: Type.Boolean({ description: "Whether an agent can start and stop OSDs." }),
-    needsDisk: Type.Optional(
-      Type.Boolean({
+    csrfToken: json.optional(json.string({ description: "Send it as X-CSRF-Token." })),
+    s3Url: json.optional(json.string({ description: "Omitted if no gateway is running." })),
+    dashboards: json.array(json.object({ name: text, url: text })),
+    canManageOsds: json.boolean({ description: "Whether an agent can start and stop OSDs." }),
+    needsDisk: json.optional(
+      json.boolean({
         description: "Whether a new OSD needs a host and a disk, as it does outside kelp up.",
       }),
     ),
@@ -286,29 +270,25 @@ export const sessionView = share(
 );
 export type SessionView = View<typeof sessionView>;
 
-export const healthView = share("Health", fromCodec(healthReport));
-export const statusView = fromCodec(clusterStatus);
-export const osdDfView = fromCodec(osdDf);
-export const pgView = fromCodec(pgRow);
-export const impactView = share("Impact", fromCodec(impactCodec));
-export const commandBody = fromCodec(commandCodec);
-export const commandResultView = Type.Object({
+export const healthView = share("Health", json.fromCodec(healthReport));
+export const statusView = json.fromCodec(clusterStatus);
+export const osdDfView = json.fromCodec(osdDf);
+export const pgView = json.fromCodec(pgRow);
+export const impactView = share("Impact", json.fromCodec(impactCodec));
+export const commandBody = json.fromCodec(commandCodec);
+export const commandResultView = json.object({
   epoch: count,
   text,
-  isChanged: Type.Boolean({ description: "False if the map was already as requested." }),
+  isChanged: json.boolean({ description: "False if the map was already as requested." }),
 });
 export type CommandResultView = View<typeof commandResultView>;
-export const muteBody = Type.Object(
-  { durationMs: Type.Optional(Type.Integer({ minimum: 1, maximum: 2 ** 40 })) },
-  noExtraProperties,
-);
 
 export const OSD_ACTIONS = ["start", "stop", "kill", "corrupt"] as const;
 export type OsdAction = (typeof OSD_ACTIONS)[number];
-export const osdResultView = Type.Object({ osd: Type.Optional(count), text });
+export const osdResultView = json.object({ osd: json.optional(count), text });
 
 const { properties: settingSchemas } = jsonSchemaOf(poolSettings) as { properties: object };
-const poolEntry = Type.Unsafe<PoolEntry & { readonly usage?: PoolDfRow | undefined }>({
+const poolEntry = json.raw<PoolEntry & { readonly usage?: PoolDfRow | undefined }>({
   type: "object",
   properties: {
     ...settingSchemas,
@@ -316,48 +296,48 @@ const poolEntry = Type.Unsafe<PoolEntry & { readonly usage?: PoolDfRow | undefin
     pgNum: count,
     pgpNum: count,
     pgNumTarget: count,
-    autoscale: Type.Boolean(),
+    autoscale: json.boolean(),
     rule: text,
-    usage: fromCodec(poolDfRow),
+    usage: json.fromCodec(poolDfRow),
   },
 });
-export const poolsView = Type.Object({
-  pools: Type.Array(poolEntry),
-  rules: Type.Array(text, { description: "The names of all CRUSH rules." }),
+export const poolsView = json.object({
+  pools: json.array(poolEntry),
+  rules: json.array(text, { description: "The names of all CRUSH rules." }),
 });
 export type PoolsView = View<typeof poolsView>;
 
-export const placementView = Type.Object({
-  crush: Type.String({ description: "The CRUSH map in Ceph's binary format, as base64." }),
-  reweights: Type.Array(count, { description: "By OSD ID, in 16.16 fixed point. 0 means out." }),
-  pools: Type.Array(
-    Type.Object({
+export const placementView = json.object({
+  crush: json.string({ description: "The CRUSH map in Ceph's binary format, as base64." }),
+  reweights: json.array(count, { description: "By OSD ID, in 16.16 fixed point. 0 means out." }),
+  pools: json.array(
+    json.object({
       pool: count,
       name: text,
       pgNum: count,
       size: count,
-      ruleId: Type.Optional(count),
+      ruleId: json.optional(count),
     }),
   ),
 });
 export type PlacementView = View<typeof placementView>;
 
-export const logView = Type.Array(
-  Type.Object({ number: count, wallMs: timeMs, level: Type.Enum(["info", "warn", "error"]), text }),
+export const logView = json.array(
+  json.object({ number: count, wallMs: timeMs, level: json.enum(["info", "warn", "error"]), text }),
 );
 
-export const configView = Type.Object({
-  settings: Type.Array(
-    Type.Object({
-      kind: Type.String({ description: "The daemon type that has the setting." }),
+export const configView = json.object({
+  settings: json.array(
+    json.object({
+      kind: json.string({ description: "The daemon type that has the setting." }),
       name: text,
       default: text,
       expects: text,
       about: text,
-      isRuntime: Type.Boolean({ description: "Whether a change applies without a restart." }),
+      isRuntime: json.boolean({ description: "Whether a change applies without a restart." }),
     }),
   ),
-  entries: Type.Array(Type.Object({ who: text, name: text, text })),
+  entries: json.array(json.object({ who: text, name: text, text })),
 });
 export type ConfigView = View<typeof configView>;
 
@@ -365,43 +345,43 @@ const epochHeader = {
   epoch: count,
   wallMs: timeMs,
   controller: text,
-  causes: Type.Array(Type.Object({ author: text, what: text })),
-  isConfiguration: Type.Boolean({ description: "Whether the epoch changed any configuration." }),
-  isUndoable: Type.Boolean({ description: "An undo may still conflict with a later epoch." }),
+  causes: json.array(json.object({ author: text, what: text })),
+  isConfiguration: json.boolean({ description: "Whether the epoch changed any configuration." }),
+  isUndoable: json.boolean({ description: "An undo may still conflict with a later epoch." }),
 };
-export const epochListView = Type.Array(Type.Object(epochHeader));
+export const epochListView = json.array(json.object(epochHeader));
 export type EpochListView = View<typeof epochListView>;
 
-const entryValue = Type.Union([Type.Record(text, Type.Unknown()), Type.Null()]);
-export const epochView = Type.Object({
+const entryValue = json.raw<Readonly<Record<string, unknown>> | null>({ type: ["object", "null"] });
+export const epochView = json.object({
   ...epochHeader,
-  requests: Type.Array(text),
-  rowCount: Type.Integer({ description: "The number of changed entries; `rows` may omit some." }),
-  rows: Type.Array(
-    Type.Object({
+  requests: json.array(text),
+  rowCount: json.integer({ description: "The number of changed entries; `rows` may omit some." }),
+  rows: json.array(
+    json.object({
       kind: text,
       what: text,
-      isIntent: Type.Boolean({ description: "True for configuration, false for observed state." }),
-      before: Type.Optional(entryValue),
+      isIntent: json.boolean({ description: "True for configuration, false for observed state." }),
+      before: json.optional(entryValue),
       after: entryValue,
     }),
   ),
-  isInverseKept: Type.Boolean({ description: "Whether the undo record is still retained." }),
+  isInverseKept: json.boolean({ description: "Whether the undo record is still retained." }),
 });
 export type EpochView = View<typeof epochView>;
 
-export const znodeView = Type.Object(
+export const znodeView = json.object(
   {
     path: text,
-    version: Type.Integer(),
+    version: json.integer(),
     dataLength: count,
     numChildren: count,
     createdMs: timeMs,
     modifiedMs: timeMs,
     ephemeralOwner: optionalText,
-    data: Type.Optional(Type.Object({ encoding: Type.Enum(["utf8", "hex"]), text })),
-    acl: Type.Optional(Type.Array(Type.Object({ scheme: text, id: text, permissions: text }))),
-    children: Type.Optional(Type.Array(text)),
+    data: json.optional(json.object({ encoding: json.enum(["utf8", "hex"]), text })),
+    acl: json.optional(json.array(json.object({ scheme: text, id: text, permissions: text }))),
+    children: json.optional(json.array(text)),
   },
   {
     description:

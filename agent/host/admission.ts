@@ -2,11 +2,10 @@
  * Adds a host to the cluster, and issues the tokens that permit it. Every check precedes the first
  * write, and every later step is idempotent, so a join is refused cleanly or can be repeated.
  */
-import { randomBytes } from "node:crypto";
-import { keyIdOf } from "../../cluster/auth/certificate.ts";
+
+import { isExpected } from "../../admin/operations/context.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
-import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { enrollOsd } from "../../cluster/coordination/host-osds.ts";
@@ -20,27 +19,17 @@ import {
   readHostTotals,
   readJoinedHosts,
 } from "../../cluster/coordination/host-store.ts";
-import {
-  findToken,
-  hashSecret,
-  storeToken,
-  tokenIdOf,
-} from "../../cluster/coordination/join-tokens.ts";
+import { findToken, hashSecret } from "../../cluster/coordination/join-tokens.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
-import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
 import { DEFAULT_ROOT } from "../../monitor/controller/edit/crush-location.ts";
-import { isExpected } from "../supervisor/daemon-agent.ts";
 import {
   type Applicant,
   deriveStores,
-  formatToken,
   type Grant,
   type JoinRequest,
   type JoinResult,
-  MAX_TOKEN_SERVERS,
-  SECRET_SIZE,
 } from "./join-protocol.ts";
 
 export const DEFAULT_TOKEN_LIFETIME_MS = 86_400_000;
@@ -48,30 +37,6 @@ export const DEFAULT_TOKEN_LIFETIME_MS = 86_400_000;
 /** A session with the cluster key, and the settings that every host shares. */
 export type AdmissionContext = ControllerAccess &
   Pick<Grant, "cluster" | "coordinator" | "externalTls">;
-
-/** The token lists hosts that hold the cluster key, those with a running agent first. */
-export async function createToken(
-  { client, keyring }: ControllerAccess,
-  roles: readonly HostRole[],
-  lifetimeMs: number,
-) {
-  const running = await readRegistrations(client, "agent");
-  const servers = [...(await readJoinedHosts(client))]
-    .filter(([, host]) => host.roles.includes("monitor") && !host.isLeaving)
-    .toSorted(([left], [right]) => Number(running.has(right)) - Number(running.has(left)))
-    .slice(0, MAX_TOKEN_SERVERS)
-    .map(([, { address }]) => address);
-  if (servers.length === 0) {
-    const hint = "Hosts can only join a cluster that kelp bootstrap created.";
-    throw errorWithHint("REJECTED", "this cluster has no host that accepts joins", hint);
-  }
-  const secret = randomBytes(SECRET_SIZE);
-  const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
-  await storeToken(client, secret, { roles, expiresAtMs });
-  const authority = Buffer.from(keyIdOf((await keyring.authority()).certificate.publicKey), "hex");
-  const token = formatToken({ authority, secret, roles, servers });
-  return { id: tokenIdOf(secret), token, roles, expiresAtMs };
-}
 
 export async function handleJoin(
   context: AdmissionContext,

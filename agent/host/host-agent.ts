@@ -8,6 +8,7 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { isExpected } from "../../admin/operations/context.ts";
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -43,7 +44,6 @@ import {
   DaemonAgent,
   type DaemonAgentOptions,
   done,
-  isExpected,
   type PendingStart,
   refuse,
 } from "../supervisor/daemon-agent.ts";

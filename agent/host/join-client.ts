@@ -5,13 +5,13 @@ import { connect, type TLSSocket } from "node:tls";
 import { keyIdOf, readPrincipal } from "../../cluster/auth/certificate.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import type { JoinToken } from "../../cluster/coordination/join-tokens.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { HOST_PORTS } from "../layout/host-layout.ts";
 import {
   type Applicant,
   frameMessage,
   type JoinResult,
-  type JoinToken,
   joinRequest,
   joinResponse,
   MAX_RESPONSE_SIZE,

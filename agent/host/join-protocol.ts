@@ -1,13 +1,17 @@
 /**
- * The join token, and the messages between `kelp join` and an agent that holds the cluster key.
+ * The messages between `kelp join` and an agent that holds the cluster key.
  * Over TLS, each side sends one message, preceded by its length in four bytes.
  */
 import { createHash } from "node:crypto";
-import { isIP, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { hostRoles, MAX_DISKS_PER_JOIN } from "../../cluster/coordination/host-store.ts";
-import { hashSecret } from "../../cluster/coordination/join-tokens.ts";
+import {
+  addressCodec as address,
+  hashSecret,
+  secretCodec as secret,
+} from "../../cluster/coordination/join-tokens.ts";
 import { osdIdCodec } from "../../cluster/map/osd-info.ts";
 import {
   bytes,
@@ -25,44 +29,13 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 
-export const SECRET_SIZE = 16;
-export const MAX_TOKEN_SERVERS = 5;
 export const MAX_REQUEST_SIZE = 1 << 10;
 export const MAX_RESPONSE_SIZE = 1 << 20;
 const LENGTH_SIZE = 4;
-const TOKEN_PREFIX = "kelp1_";
 
 /** A host name also names the host's credentials and peers, which limits its length. */
 export function isHostName(text: string): boolean {
   return /^[a-z0-9][a-z0-9-]{0,39}$/.test(text);
-}
-
-export function isHostAddress(text: string): boolean {
-  return isIP(text) !== 0 && !text.includes("%") && !/^[0:.]+$/.test(text);
-}
-
-const secret = checked(bytes, (value) => (value.byteLength === SECRET_SIZE ? value : undefined));
-const address = checked(str, (text) => (isHostAddress(text) ? text : undefined));
-
-const tokenCodec = record({
-  /** The key ID of the cluster's CA. */
-  authority: secret,
-  secret,
-  /** Tells the joining host which daemons to prepare for. The server uses its own record. */
-  roles: hostRoles,
-  /** The addresses of hosts that accept joins. */
-  servers: list(address, { max: MAX_TOKEN_SERVERS }),
-});
-export type JoinToken = TypeOf<typeof tokenCodec>;
-
-export function formatToken(token: JoinToken): string {
-  return TOKEN_PREFIX + Buffer.from(encode(tokenCodec, token)).toString("base64url");
-}
-
-export function parseToken(text: string): JoinToken | undefined {
-  if (!text.startsWith(TOKEN_PREFIX)) return undefined;
-  const token = tryDecode(tokenCodec, Buffer.from(text.slice(TOKEN_PREFIX.length), "base64url"));
-  return token?.servers.length === 0 ? undefined : token;
 }
 
 const applicant = {

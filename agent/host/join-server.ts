@@ -5,11 +5,11 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
+import { isExpected } from "../../admin/operations/context.ts";
 import { formatPrivateKey } from "../../cluster/auth/credential.ts";
 import type { Keyring, OwnCertificate } from "../../cluster/auth/keyring.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
-import { isExpected } from "../supervisor/daemon-agent.ts";
 import {
   frameMessage,
   type JoinRequest,

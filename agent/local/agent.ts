@@ -5,6 +5,7 @@
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
+import { isExpected } from "../../admin/operations/context.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
@@ -26,7 +27,6 @@ import {
   type AgentResponse,
   DaemonAgent,
   type DaemonAgentOptions,
-  isExpected,
   type PendingStart,
   refuse,
   unknownOsd,

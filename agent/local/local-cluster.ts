@@ -6,7 +6,7 @@
  */
 
 import { setTimeout as delay } from "node:timers/promises";
-import { formatSignInLink, SignIns } from "../../admin/api/sign-ins.ts";
+import { formatSignInLink, SignIns } from "../../admin/operations/sign-ins.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";

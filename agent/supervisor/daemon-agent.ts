@@ -2,19 +2,18 @@
  * Base class of the agent of `kelp up` and of a joined host. It serves agent requests, and
  * starts, stops, restarts and removes daemons. Layout changes are serialized.
  */
+
+import { isExpected } from "../../admin/operations/context.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
-import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
 import { agentName } from "../../cluster/coordination/agent-requests.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
 import {
   createDeferredMessenger,
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Daemon } from "../layout/daemons.ts";
 import { type OsdEntry, withoutOsd, withStopped } from "../layout/layout.ts";
 import type { Supervisor } from "./supervisor.ts";
@@ -238,9 +237,4 @@ export function unknownOsd(osd: OsdId): AgentResponse {
 function toErrorResponse(error: unknown): AgentResponse {
   if (isExpected(error)) return refuse(error.message);
   throw error;
-}
-
-export function isExpected(error: unknown): error is Error {
-  if (error instanceof OperationError || isSystemError(error)) return true;
-  return isClusterError(error) || isZooKeeperError(error);
 }

@@ -3,8 +3,8 @@
  * the balancer run with their default settings. BENCH_MIB sets the amount of stored data.
  */
 import { setTimeout as delay } from "node:timers/promises";
+import { storeUsage } from "../../admin/operations/osds.ts";
 import type { PoolEntry } from "../../admin/view/pools.ts";
-import { storeUsage } from "../../cli/commands/osd/osd-df.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";

@@ -1,5 +1,6 @@
 /** How S3 throughput, memory use, balance and recovery hold up as a bucket grows. */
-import { storeUsage } from "../../cli/commands/osd/osd-df.ts";
+
+import { storeUsage } from "../../admin/operations/osds.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";

@@ -2,20 +2,19 @@
 import type { Command } from "@commander-js/extra-typings";
 import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
 import { subcommand } from "../args/subcommand.ts";
+import { addOsdOptions } from "../connect/controller.ts";
 import { withCluster } from "../connect/coordinator.ts";
 import { addQueryOptions } from "../connect/latest-map.ts";
-import { addOsdOptions, withOsds } from "../connect/osd-access.ts";
 import { print } from "../output/output.ts";
 import { formatTable } from "../output/table.ts";
-import { runGc } from "./gateway/gc.ts";
-import { registerStorageClass } from "./gateway/storage-class.ts";
+import { registerStorageClass, runGc } from "./gateway/storage.ts";
 import { registerCredential } from "./nbd/credential.ts";
 
 export function registerGateway(program: Command): void {
   const gateway = addServerGroup(program, "gateway", "S3 and Swift gateways");
   addOsdOptions(subcommand(gateway, "gc", "collect deleted and overwritten S3 data"))
     .option("--now", "skip the 10-minute grace period for data that is not being read")
-    .action((flags) => withOsds(flags, (access) => runGc(access, flags)));
+    .action((flags) => runGc(flags));
   registerStorageClass(gateway);
 }
 

@@ -4,13 +4,6 @@ import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
 import { OperationError, toUsageError } from "../../cluster/base/operation-error.ts";
-import type { StreamNetwork } from "../../cluster/net/stream.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
-import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
-import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
-import { parseDuration } from "../args/parsers.ts";
-import { optionGroup } from "../args/subcommand.ts";
 import {
   describeQuorumLoss,
   describeTlsFailure,
@@ -19,7 +12,14 @@ import {
   isTlsFailure,
   type ProbedMember,
   probeMember,
-} from "./monitor-probe.ts";
+} from "../../cluster/coordination/monitor-probe.ts";
+import type { StreamNetwork } from "../../cluster/net/stream.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
+import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
+import { parseDuration } from "../args/parsers.ts";
+import { optionGroup } from "../args/subcommand.ts";
 import { addTlsOptions, openServerNetwork, type TlsFlags } from "./server-tls.ts";
 
 const DEFAULT_SERVER = "127.0.0.1:2181";

@@ -3,9 +3,21 @@
  * and its expiry, and never the secret itself (invariant S5).
  */
 import { createHash, timingSafeEqual } from "node:crypto";
+import { isIP } from "node:net";
 import { toHex } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
-import { bytes, decode, encode, record, type TypeOf, u53 } from "../wire/codec.ts";
+import {
+  bytes,
+  checked,
+  decode,
+  encode,
+  list,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u53,
+} from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
@@ -15,6 +27,9 @@ import { hostRoles } from "./host-store.ts";
 import { PATHS, TOKENS_PATH } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
 
+export const SECRET_SIZE = 16;
+export const MAX_TOKEN_SERVERS = 5;
+const TOKEN_PREFIX = "kelp1_";
 const MAX_TOKENS = 256;
 const TOKEN_ID_SIZE = 6;
 
@@ -73,4 +88,35 @@ export async function findToken(
   });
   const token = node && decode(tokenRecord, node.data);
   return token && timingSafeEqual(token.hash, hashSecret(secret)) ? token : undefined;
+}
+
+export function isHostAddress(text: string): boolean {
+  return isIP(text) !== 0 && !text.includes("%") && !/^[0:.]+$/.test(text);
+}
+
+export const secretCodec = checked(bytes, (value) =>
+  value.byteLength === SECRET_SIZE ? value : undefined,
+);
+export const addressCodec = checked(str, (text) => (isHostAddress(text) ? text : undefined));
+
+const tokenCodec = record({
+  /** The key ID of the cluster's CA. */
+  authority: secretCodec,
+  secret: secretCodec,
+  /** Tells the joining host which daemons to prepare for. The server uses its own record. */
+  roles: hostRoles,
+  /** The addresses of hosts that accept joins. */
+  servers: list(addressCodec, { max: MAX_TOKEN_SERVERS }),
+});
+
+export type JoinToken = TypeOf<typeof tokenCodec>;
+
+export function formatToken(token: JoinToken): string {
+  return TOKEN_PREFIX + Buffer.from(encode(tokenCodec, token)).toString("base64url");
+}
+
+export function parseToken(text: string): JoinToken | undefined {
+  if (!text.startsWith(TOKEN_PREFIX)) return undefined;
+  const token = tryDecode(tokenCodec, Buffer.from(text.slice(TOKEN_PREFIX.length), "base64url"));
+  return token?.servers.length === 0 ? undefined : token;
 }

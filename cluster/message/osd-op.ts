@@ -127,7 +127,7 @@ const failure = record({
 });
 export type Failure = TypeOf<typeof failure>;
 
-const PG_COMMANDS = [
+export const PG_COMMANDS = [
   "scrub",
   "deep-scrub",
   /** A deep scrub that takes the primary's copy as authoritative if there is no clear winner. */

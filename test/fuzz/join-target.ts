@@ -3,22 +3,20 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { connect as connectTls } from "node:tls";
 import {
-  formatToken,
   frameMessage,
-  isHostAddress,
   isHostName,
   type JoinRequest,
   type JoinResult,
   joinRequest,
   joinResponse,
   MAX_RESPONSE_SIZE,
-  parseToken,
   readMessage,
 } from "../../agent/host/join-protocol.ts";
 import { JoinServer } from "../../agent/host/join-server.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { forkPrng, randomChance, randomInt } from "../../cluster/base/prng.ts";
 import { HOST_ROLES, MAX_DISKS_PER_JOIN } from "../../cluster/coordination/host-store.ts";
+import { formatToken, isHostAddress, parseToken } from "../../cluster/coordination/join-tokens.ts";
 import { mutateBinary, mutateText } from "./mutate.ts";
 import type { Outcome, System, Target } from "./runner.ts";
 

@@ -1,29 +1,26 @@
 /** `kelp config`: reads and changes the central configuration. */
 import type { Command } from "@commander-js/extra-typings";
 import {
+  removeSetting,
+  requireTable,
+  setSetting,
+  unknownSettingError,
+} from "../../../admin/operations/config.ts";
+import {
   CONFIG_TABLES,
   describeSettings,
   parseSettingName,
   resolveSettings,
   type SettingHelp,
 } from "../../../admin/view/settings.ts";
-import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
-import type { ConfigTable } from "../../../cluster/config/config-value.ts";
-import {
-  hasSetting,
-  listCentralConfig,
-  removeCentral,
-  setCentralConfig,
-} from "../../../cluster/coordination/central-config.ts";
+import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import {
   type CentralEntry,
-  daemonTypeOf,
   type EffectiveSetting,
-  findOverrides,
   GLOBAL,
 } from "../../../cluster/coordination/config-scopes.ts";
-import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { subcommand } from "../../args/subcommand.ts";
+import { perform } from "../../connect/controller.ts";
 import { withCluster } from "../../connect/coordinator.ts";
 import { addQueryOptions } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
@@ -91,40 +88,21 @@ function registerChanges(config: Command): void {
     .argument("<who>", SCOPE_HELP)
     .argument("<name>", NAME_HELP, parseSettingName)
     .argument("<value>", "new value")
-    .action((who, name, text, flags) =>
-      withCluster(flags, async ({ client }) => {
-        if (!hasSetting(requireTable(who), name)) throw unknownSettingError(name);
-        await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch(
-          (error: unknown) => {
-            throw toUsageError(error);
-          },
-        );
-        const overrides = findOverrides(await listCentralConfig(client), { who, name });
-        const lines = (): string[] => [
-          `${who}: set ${name} to ${text}${isRuntime(name) ? "" : " (takes effect after a restart)"}\n`,
-          ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
-        ];
-        await print(flags, { who, name, value: text, covered: overrides }, lines);
-      }),
+    .action(async (who, name, text, flags) =>
+      print(flags, await perform(flags, setSetting, { who, name, text }), ({ covered }) => [
+        `${who}: set ${name} to ${text}${isRuntime(name) ? "" : " (takes effect after a restart)"}\n`,
+        ...covered.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
+      ]),
     );
   addQueryOptions(subcommand(config, "rm", "remove a setting, restoring the inherited value"))
     .argument("<who>", SCOPE_HELP)
     .argument("<name>", NAME_HELP, parseSettingName)
-    .action((who, name, flags) =>
-      withCluster(flags, async ({ client }) => {
-        const isRemoved = await removeCentral(client, { who, name });
-        const table = findTable(who);
-        const entries = await listCentralConfig(client);
-        const effective =
-          table && resolveSettings(table, entries, who).find((entry) => entry.name === name);
-        const { value, source } = effective ?? {};
-        const outcome = isRemoved ? "removed" : "was not set";
-        const note = effective === undefined ? "" : `; effective value: ${value} (${source})`;
-        await print(flags, { who, name, isRemoved, value, source }, () => [
-          `${who}: ${name} ${outcome}${note}\n`,
-        ]);
-      }),
-    );
+    .action(async (who, name, flags) => {
+      const result = await perform(flags, removeSetting, { who, name });
+      const outcome = result.isRemoved ? "removed" : "was not set";
+      const note = result.source ? `; effective value: ${result.value} (${result.source})` : "";
+      await print(flags, result, () => [`${who}: ${name} ${outcome}${note}\n`]);
+    });
 }
 
 function registerViews(config: Command): void {
@@ -172,27 +150,4 @@ function registerViews(config: Command): void {
 
 function isRuntime(name: string): boolean {
   return describeSettings(CONFIG_TABLES).every((help) => help.name !== name || help.isRuntime);
-}
-
-function findTable(who: string): ConfigTable | undefined {
-  const tables: Readonly<Record<string, ConfigTable>> = CONFIG_TABLES;
-  const kind = daemonTypeOf(who);
-  return Object.hasOwn(tables, kind) ? tables[kind] : undefined;
-}
-
-function requireTable(who: string): ConfigTable {
-  // A global setting applies to every daemon type that defines it.
-  if (who === GLOBAL) return Object.assign({}, ...Object.values(CONFIG_TABLES));
-  const table = findTable(who);
-  if (table !== undefined) return table;
-  const known = [GLOBAL, ...Object.keys(CONFIG_TABLES)];
-  throw new OperationError(
-    "INVALID",
-    formatUnknownName({ kind: "daemon type", plural: "types" }, who, known),
-  );
-}
-
-function unknownSettingError(name: string): OperationError {
-  const known = describeSettings(CONFIG_TABLES).map((help: SettingHelp) => help.name);
-  return new OperationError("INVALID", formatUnknownName({ kind: "setting" }, name, known));
 }

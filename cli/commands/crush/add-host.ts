@@ -1,5 +1,7 @@
 /** `kelp crush add-host`: puts a host bucket in its zone before the host's OSDs boot. */
 import { type Command, Option } from "@commander-js/extra-typings";
+import { changeMap } from "../../../admin/operations/cluster.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
@@ -42,7 +44,10 @@ async function addHost(host: string, flags: Flags): Promise<void> {
     }
     const results: { readonly epoch: number; readonly text: string }[] = [];
     for (const command of commands) {
-      const { epoch, text } = await controller.execute(command, flags);
+      const { epoch, text } = await runOperation(controller, changeMap, {
+        command,
+        force: flags.force,
+      });
       results.push({ epoch, text });
     }
     const lines = results.map(({ epoch, text }) => `epoch ${epoch}: ${sanitize(text)}\n`);

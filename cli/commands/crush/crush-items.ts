@@ -1,5 +1,6 @@
 /** Lists and formats the buckets, rules, tunables and hierarchy of a CRUSH map. */
 
+import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { formatDecimalWeight, truncate } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ruleLines } from "../../../crush/format/text-printer.ts";
@@ -14,7 +15,6 @@ import {
   type Tunables,
 } from "../../../crush/map/types.ts";
 import { formatWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { type Column, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
 
 export interface CrushItem {

@@ -1,24 +1,26 @@
 /** `kelp fs`: creates, changes and removes file systems. */
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+import {
+  createFileSystem,
+  openFileSystems,
+  removeFileSystem,
+  updateFileSystem,
+} from "../../../admin/operations/file-systems.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
-import type { Changes } from "../../../fs/catalog/file-systems.ts";
-import type { Settings } from "../../../fs/catalog/record.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import {
   addConfirmOption,
   type ConfirmFlags,
   optionGroup,
-  requireConfirmation,
   subcommand,
 } from "../../args/subcommand.ts";
-import { author } from "../../connect/controller.ts";
+import { perform, withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { withInterrupt } from "../../connect/service.ts";
 import { print } from "../../output/output.ts";
 import { registerMountCommand } from "./mount-command.ts";
 import { formatDetails, registerReports } from "./reports.ts";
-import { withFileSystems } from "./session.ts";
 
 const CREATE_HELP = `
 By default, a file system belongs to the group "default", has no quota, and is
@@ -74,7 +76,7 @@ const addSettingOptions = optionGroup((command) =>
     .option("--group <name>", "the group of NFS servers that exports it"),
 );
 
-function toChanges(flags: SettingFlags): Changes<Settings> {
+function toChanges(flags: SettingFlags) {
   const { group, clients, readOnly, rootSquash, quota, maxFiles } = flags;
   return {
     group,
@@ -88,10 +90,8 @@ function toChanges(flags: SettingFlags): Changes<Settings> {
 
 async function create(name: string, flags: CreateFlags): Promise<void> {
   const root = { ...flags.owner, mode: flags.mode };
-  const options = { settings: toChanges(flags), root, dataPool: flags.pool, author: author() };
-  const entry = await withFileSystems(flags, async ({ fileSystems, describe }) =>
-    describe(await fileSystems.create(name, options)),
-  );
+  const input = { name, root, pool: flags.pool, ...toChanges(flags) };
+  const entry = await perform(flags, createFileSystem, input);
   await print(flags, entry, () => [
     `Created file system ${name}.\n`,
     entry.servers.length > 0
@@ -104,32 +104,24 @@ async function set(name: string, flags: SettingFlags): Promise<void> {
   const changes = toChanges(flags);
   if (Object.values(changes).every((value) => value === undefined))
     throw usageError("nothing to change; pass an option such as --clients or --quota");
-  const entry = await withFileSystems(flags, async ({ fileSystems, describe }) =>
-    describe(await fileSystems.set(name, changes)),
-  );
-  await print(flags, entry, formatDetails);
+  await print(flags, await perform(flags, updateFileSystem, { name, ...changes }), formatDetails);
 }
 
 async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<void> {
-  await withFileSystems(flags, async ({ fileSystems, progress }) => {
-    const record = await fileSystems.startRemoval(name, () =>
-      requireConfirmation(
-        flags,
-        `removing file system ${name} deletes all its files, even if it is mounted`,
-      ),
-    );
-    await withInterrupt(progress, async (signal) => {
-      try {
-        await fileSystems.finishRemoval(record, {
-          signal,
-          onProgress: ({ fraction, deletedCount }) =>
-            progress.showFraction("Removing", fraction, formatQuantity(deletedCount, "object")),
-        });
-      } catch (error) {
-        const hint = "To continue, run the same command again.";
-        throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
-      }
-    });
+  await withInterrupt(flags, async (context, signal) => {
+    const record = await runOperation(context, removeFileSystem, { name });
+    const { fileSystems } = await openFileSystems(context);
+    const { progress } = context.caller;
+    try {
+      await fileSystems.finishRemoval(record, {
+        signal,
+        onProgress: ({ fraction, deletedCount }) =>
+          progress.showFraction("Removing", fraction, formatQuantity(deletedCount, "object")),
+      });
+    } catch (error) {
+      const hint = "To continue, run the same command again.";
+      throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
+    }
   });
   await print(flags, { name, removed: true }, () => [`Removed file system ${name}.\n`]);
 }

@@ -1,5 +1,6 @@
 /** `kelp fs mount-command`. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { describeResult, openFileSystems } from "../../../admin/operations/file-systems.ts";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import {
   formatMountCommand,
@@ -12,10 +13,10 @@ import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { checkNotRemoving, DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
 import { subcommand } from "../../args/subcommand.ts";
+import { withController } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { shellQuote } from "../../output/banner.ts";
 import { print } from "../../output/output.ts";
-import { withFileSystems } from "./session.ts";
 
 interface Flags extends MapFlags {
   readonly os?: Platform;
@@ -33,13 +34,14 @@ export function registerMountCommand(fs: Command): void {
 
 async function printCommand(name: string, directory: string | undefined, flags: Flags) {
   const { os = process.platform === "darwin" ? "macos" : "linux" } = flags;
-  const server = await withFileSystems(flags, async ({ fileSystems, describe, progress }) => {
+  const server = await withController(flags, async (context) => {
+    const { fileSystems } = await openFileSystems(context);
     const record = await fileSystems.require(name);
     checkNotRemoving(record);
-    const chosen = flags.server ?? findServer(await describe(record));
+    const chosen = flags.server ?? findServer(await describeResult(context, async () => record));
     const isLoopbackOnly = record.settings.clients.join() === DEFAULT_SETTINGS.clients.join();
     if (isLoopbackOnly && !isLoopbackHost(chosen.host.replaceAll(/[[\]]/g, "")))
-      progress.printLine(
+      context.caller.progress.printLine(
         `kelp: only loopback clients have access; to change that, run kelp fs set ${name} --clients LIST`,
       );
     return chosen;

@@ -1,10 +1,10 @@
 /** `kelp fs ls`, `info` and `check`. */
 import { type Command, Option } from "@commander-js/extra-typings";
+import { getFileSystem, listFileSystems } from "../../../admin/operations/file-systems.ts";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
-import { checkNotRemoving } from "../../../fs/catalog/record.ts";
-import { createFileSystemChecker } from "../../../fs/check/checker.ts";
 import { subcommand } from "../../args/subcommand.ts";
+import { perform } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import {
@@ -14,7 +14,6 @@ import {
   RIGHT,
   type TableOptions,
 } from "../../output/table.ts";
-import { withFileSystems } from "./session.ts";
 
 const CHECK_HELP = `
 The check changes nothing, and can run while the file system is in use. It exits
@@ -26,12 +25,9 @@ export function registerReports(fs: Command): void {
     .action(list);
   addQueryOptions(subcommand(fs, "info", "show a file system's usage, settings and servers"))
     .argument("<fs>", "file system name")
-    .action(async (name, flags) => {
-      const entry = await withFileSystems(flags, async ({ fileSystems, describe }) =>
-        describe(await fileSystems.require(name)),
-      );
-      await print(flags, entry, formatDetails);
-    });
+    .action(async (name, flags) =>
+      print(flags, await perform(flags, getFileSystem, { name }), formatDetails),
+    );
   addQueryOptions(subcommand(fs, "check", "check a file system's consistency"))
     .argument("<fs>", "file system name")
     .addHelpText("after", CHECK_HELP)
@@ -39,20 +35,14 @@ export function registerReports(fs: Command): void {
 }
 
 async function list(flags: MapFlags & { readonly names?: true }): Promise<void> {
-  const entries = await withFileSystems(flags, async ({ fileSystems, describe }) =>
-    Promise.all((await fileSystems.list()).map(describe)),
-  );
+  const { fileSystems: entries } = await perform(flags, listFileSystems, {});
   const formatNames = () => entries.map(({ name }) => `${name}\n`);
   await print(flags, entries, flags.names ? formatNames : formatEntries);
 }
 
 async function check(name: string, flags: MapFlags): Promise<void> {
   const { runCheck } = await import("../cluster/check.ts");
-  await withFileSystems(flags, async (session) => {
-    checkNotRemoving(await session.fileSystems.require(name));
-    const checker = createFileSystemChecker(session.connection.environment);
-    await runCheck(flags, session, new Map([["nfs", checker]]), { kind: "file-system", name });
-  });
+  await runCheck(flags, name);
 }
 
 function formatEntries(entries: readonly FileSystemEntry[], options: TableOptions): string[] {

@@ -2,12 +2,9 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import type { Command } from "@commander-js/extra-typings";
-import { formatSignInLink, SignIns } from "../../../admin/api/sign-ins.ts";
-import {
-  admitHost,
-  createToken,
-  DEFAULT_TOKEN_LIFETIME_MS,
-} from "../../../agent/host/admission.ts";
+import { createToken } from "../../../admin/operations/credentials.ts";
+import { formatSignInLink, SignIns } from "../../../admin/operations/sign-ins.ts";
+import { admitHost, DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { POOL_SIZE_SETTING } from "../../../agent/host/growth.ts";
 import type { Grant } from "../../../agent/host/join-protocol.ts";
 import { requireLocalAddress } from "../../../agent/host/preflight.ts";

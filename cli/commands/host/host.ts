@@ -1,28 +1,37 @@
 /** `kelp host`: lists, drains and removes hosts, and puts them into maintenance. */
 import type { Command } from "@commander-js/extra-typings";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
-import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { removeHost, SETTLE_TIMEOUT_MS } from "../../../admin/operations/host-removal.ts";
+import {
+  cancelDrain,
+  drainHost,
+  enterMaintenance,
+  exitMaintenance,
+  type HostReport,
+  listHosts,
+} from "../../../admin/operations/hosts.ts";
+import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
+import { waitUntilDrained } from "../../../admin/operations/osds.ts";
+import { formatBytes, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
+import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
   addControllerOptions,
   type ControllerFlags,
-  type ControllerSession,
-  executeOrPreview,
-  withController,
+  perform,
+  performDryRun,
+  printMapChange,
+  withInterrupt,
 } from "../../connect/controller.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
-import { drainHost, previewDrain } from "./host-drain.ts";
-import { formatHosts, type Host, readHostReports, readHosts, requireHost } from "./host-list.ts";
-import { registerHostRemove } from "./host-remove.ts";
-import { whyMonitorsCannotStop } from "./host-safety.ts";
+import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
 
-type HostAction<Flags> = (
-  controller: ControllerSession,
-  target: { readonly map: OsdMap; readonly host: Host },
-  flags: Flags,
-) => Promise<void>;
+const REMOVE_HELP = `
+A running host must be drained first, with kelp host drain. The data of a dead
+host is copied from the other replicas, and this command waits for that. If the
+host runs a monitor, another host with the monitor role takes over.`;
 
 export function registerHost(program: Command): void {
   const host = program
@@ -30,63 +39,100 @@ export function registerHost(program: Command): void {
     .summary("list, drain and remove hosts, or put them into maintenance")
     .description("Manage hosts: the machines that run OSDs and other daemons.");
   addControllerOptions(subcommand(host, "ls", "list the hosts, their daemons and usage")).action(
-    (flags) =>
-      withController(flags, async (controller) =>
-        print(flags, await readHostReports(controller), formatHosts),
-      ),
+    async (flags) => print(flags, await perform(flags, listHosts, {}), formatHosts),
   );
   addChangeOptions(subcommand(host, "drain", "move all data off a host, and wait until it is done"))
     .argument("<host>", "host name")
     .option("--cancel", "mark the host's OSDs in again")
-    .action(withHost(drain));
+    .action(drain);
   registerHostRemove(host);
   const maintenance = subcommand(host, "maintenance", "prepare a host for planned downtime");
   addChangeOptions(subcommand(maintenance, "enter", "keep a host's OSDs in while they are down"))
     .argument("<host>", "host name")
     .option("--force", "proceed even if I/O or the monitors' quorum could stop")
-    .action(withHost(enterMaintenance));
+    .action(changeHost(enterMaintenance));
   addChangeOptions(subcommand(maintenance, "exit", "end the maintenance of a host"))
     .argument("<host>", "host name")
-    .action(withHost(exitMaintenance));
+    .action(changeHost(exitMaintenance));
 }
 
-function withHost<Flags extends ControllerFlags>(action: HostAction<Flags>) {
-  return (name: string, flags: Flags) =>
-    withController(flags, async (controller) => {
-      const map = await controller.map();
-      const host = requireHost(await readHosts(controller.session, map), name);
-      await action(controller, { map, host }, flags);
+function registerHostRemove(host: Command): void {
+  addQueryOptions(subcommand(host, "rm", "permanently remove a drained or dead host"))
+    .argument("<host>", "name of the host")
+    .option("--dry-run", "check that the host can be removed, without changing anything")
+    .option("--timeout <duration>", "how long to wait for recovery (default: 24h)", parseDuration)
+    .addHelpText("after", REMOVE_HELP)
+    .action(async (name, flags) => {
+      const input = { host: name, timeoutMs: flags.timeout };
+      const { keepsKey, ...result } = await withInterrupt(
+        { ...flags, timeout: SETTLE_TIMEOUT_MS },
+        (context) =>
+          flags.dryRun
+            ? previewOperation(context, removeHost, input)
+            : runOperation(context, removeHost, input),
+      );
+      const what = `${name} and ${formatQuantity(result.osds.length, "OSD")}`;
+      const note = keepsKey
+        ? "Its system disk still holds the cluster key; erase it before reuse.\n"
+        : "";
+      await print(flags, result, () => [
+        flags.dryRun
+          ? `would remove ${what}\nDry run: nothing was changed.\n`
+          : `removed ${what}\n${note}`,
+      ]);
     });
 }
 
-const drain: HostAction<ControllerFlags & { readonly cancel?: true }> = async (
-  controller,
-  { host },
-  flags,
-) => {
-  const { name, osds } = host;
-  if (osds.length === 0) throw new OperationError("REJECTED", `host ${name} has no OSDs`);
-  if (flags.cancel === true) await executeOrPreview(controller, flags, { type: "osdIn", osds });
-  else if (flags.dryRun === true) await printDryRun(flags, await previewDrain(controller, host));
-  else {
-    await drainHost(controller, host);
-    const text = `host ${name} is drained; its OSDs are safe to destroy`;
-    await print(flags, { host: name, osds, text }, () => [`${text}\n`]);
-  }
-};
+function changeHost(operation: typeof cancelDrain) {
+  return async (host: string, { force, ...flags }: ControllerFlags) =>
+    flags.dryRun
+      ? printDryRun(flags, await performDryRun(flags, operation, { host, force }))
+      : printMapChange(flags, await perform(flags, operation, { host, force }));
+}
 
-/** The controller checks the OSDs, atomically with the change. */
-const enterMaintenance: HostAction<ControllerFlags> = async (controller, { map, host }, flags) => {
-  if (flags.force !== true && !map.maintenance.has(host.name)) {
-    const risk = await whyMonitorsCannotStop(controller.session, map, host);
-    if (risk !== undefined) {
-      const message = `host ${host.name} is not ok to stop: ${risk}; add --force to override`;
-      throw new OperationError("REJECTED", message);
-    }
-  }
-  await executeOrPreview(controller, flags, { type: "maintenanceEnter", host: host.name });
-};
+async function drain(host: string, flags: ControllerFlags & { readonly cancel?: true }) {
+  if (flags.cancel) return await changeHost(cancelDrain)(host, flags);
+  if (flags.dryRun)
+    return await printDryRun(flags, await performDryRun(flags, drainHost, { host }));
+  const result = await withInterrupt(flags, async (context) => {
+    const { osds } = await runOperation(context, drainHost, { host });
+    process.stderr.write(`draining ${host}; to cancel, run kelp host drain ${host} --cancel\n`);
+    await waitUntilDrained(context, osds, host);
+    return { host, osds, text: `host ${host} is drained; its OSDs are safe to destroy` };
+  });
+  await print(flags, result, ({ text }) => [`${text}\n`]);
+}
 
-const exitMaintenance: HostAction<ControllerFlags> = async (controller, { host }, flags) => {
-  await executeOrPreview(controller, flags, { type: "maintenanceExit", host: host.name });
-};
+const MAX_WIDTH = 80;
+const COLUMNS = [
+  { title: "HOST" },
+  { title: "ADDRESS" },
+  { title: "STATE" },
+  { title: "OSDS UP", ...RIGHT },
+  { title: "DATA", ...RIGHT },
+  { title: "%USED", ...RIGHT },
+  { title: "DAEMONS" },
+];
+
+function formatHosts(hosts: readonly HostReport[], terminal: TableOptions): string[] {
+  const rows = hosts.map((host): Cell[] => {
+    const { state, gateways, utilization } = host;
+    const daemons = [
+      ...host.failedDaemons.map((name) => `${name} down`),
+      ...host.monitors.map(({ name }) => name),
+      ...(gateways.length > 0 ? [formatQuantity(gateways.length, "gateway")] : []),
+      ...(host.hasAgent ? ["agent"] : []),
+    ];
+    return [
+      host.name,
+      host.addresses[0] ?? "-",
+      { text: state, style: state === "up" ? "good" : state === "down" ? "bad" : "warning" },
+      `${host.upOsdCount}/${host.osds.length}`,
+      formatBytes(host.dataBytes),
+      utilization === undefined ? "-" : formatPercent(utilization),
+      daemons.join(", ") || "-",
+    ];
+  });
+  const maxWidth = Math.min(terminal.maxWidth || MAX_WIDTH, MAX_WIDTH);
+  return formatTable(COLUMNS, rows, { ...terminal, maxWidth });
+}

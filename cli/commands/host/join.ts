@@ -4,7 +4,6 @@ import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { Command } from "@commander-js/extra-typings";
 import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
-import { type JoinToken, parseToken } from "../../../agent/host/join-protocol.ts";
 import { requireLocalAddress } from "../../../agent/host/preflight.ts";
 import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
 import {
@@ -22,6 +21,7 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
+import { type JoinToken, parseToken } from "../../../cluster/coordination/join-tokens.ts";
 import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import {

@@ -13,13 +13,12 @@ import { hostname } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { InvalidArgumentError } from "@commander-js/extra-typings";
+import { waitUntil } from "../../../admin/operations/context.ts";
 import {
   type Applicant,
   deriveStores,
   type Grant,
-  isHostAddress,
   isHostName,
-  SECRET_SIZE,
 } from "../../../agent/host/join-protocol.ts";
 import { checkDisk, findOsdPort, requireFreePorts } from "../../../agent/host/preflight.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
@@ -51,6 +50,7 @@ import {
   MAX_DISKS_PER_JOIN,
 } from "../../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
+import { isHostAddress, SECRET_SIZE } from "../../../cluster/coordination/join-tokens.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
@@ -59,8 +59,8 @@ import { writeOutputFile } from "../../args/output-file.ts";
 import { integerParser } from "../../args/parsers.ts";
 import { optionGroup } from "../../args/subcommand.ts";
 import { startService } from "../../connect/detached.ts";
+import { DelayedProgress } from "../../output/delayed-progress.ts";
 import type { OutputFlags } from "../../output/output.ts";
-import { waitUntil } from "./wait.ts";
 
 const START_TIMEOUT_MS = 120_000;
 const KINDS = ["bootstrap", "join"] as const;
@@ -271,7 +271,11 @@ export async function startHost(directory: string, layout: HostLayout, flags: Se
   };
   try {
     const hint = `The daemons keep trying. Their logs are in ${join(directory, "log")}.`;
-    await waitUntil(whyNotStarted, { timeoutMs: START_TIMEOUT_MS, hint });
+    await waitUntil(whyNotStarted, {
+      timeoutMs: START_TIMEOUT_MS,
+      hint,
+      progress: new DelayedProgress(),
+    });
   } finally {
     await Promise.race([client.close(), delay(1_000, undefined, { ref: false })]);
   }

@@ -1,14 +1,11 @@
 /** `kelp balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
 
 import type { Command } from "@commander-js/extra-typings";
+import { setSetting } from "../../../admin/operations/config.ts";
 import { CONFIG_TABLES, resolveSettings } from "../../../admin/view/settings.ts";
 import { addTargets } from "../../../cluster/balancer/targets.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import {
-  listCentralConfig,
-  setCentralConfig,
-} from "../../../cluster/coordination/central-config.ts";
-import { findOverrides } from "../../../cluster/coordination/config-scopes.ts";
+import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PoolMappings } from "../../../cluster/map/placement.ts";
@@ -18,7 +15,7 @@ import {
   type RuleConstraints,
 } from "../../../cluster/map/rule-constraints.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { withCluster } from "../../connect/coordinator.ts";
+import { perform } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import {
@@ -208,13 +205,10 @@ export function registerBalancer(program: Command): void {
 }
 
 async function setBalancer(state: "on" | "off", flags: MapFlags): Promise<void> {
-  await withCluster(flags, async ({ client }) => {
-    const entry = { who: DAEMON_TYPE, name: SETTING, text: state };
-    await setCentralConfig(client, CONFIG_TABLES, entry);
-    const overrides = findOverrides(await listCentralConfig(client), entry);
-    await print(flags, { balancer: state, covered: overrides }, () => [
-      `the balancer is ${state}\n`,
-      ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
-    ]);
-  });
+  const entry = { who: DAEMON_TYPE, name: SETTING, text: state };
+  const { covered: overrides } = await perform(flags, setSetting, entry);
+  await print(flags, { balancer: state, covered: overrides }, () => [
+    `the balancer is ${state}\n`,
+    ...overrides.map((entry) => `note: ${entry.who} overrides it with ${entry.text}\n`),
+  ]);
 }

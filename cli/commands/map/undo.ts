@@ -1,5 +1,7 @@
 /** `kelp undo`: reverts a change to the cluster map (invariant C8). */
 import type { Command } from "@commander-js/extra-typings";
+import { changeMap } from "../../../admin/operations/cluster.ts";
+import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
@@ -43,11 +45,14 @@ async function undo(given: number | undefined, flags: ControllerFlags): Promise<
       parseUndoneEpoch(text) === undefined || changes === "" ? text : `${text} (${changes})`;
     const command = { type: "undo", epoch: target } as const;
     if (flags.dryRun === true) {
-      const impact = await controller.previewCommand(command, flags);
+      const impact = await previewOperation(controller, changeMap, { command, force: flags.force });
       await printDryRun(flags, { ...impact, text: explain(impact.text) });
       return;
     }
-    const { epoch: published, text } = await controller.execute(command, flags);
+    const { epoch: published, text } = await runOperation(controller, changeMap, {
+      command,
+      force: flags.force,
+    });
     await print(flags, { epoch: published, text, target, causes }, () => [
       `${wrapHanging(`epoch ${published}: ${sanitize(explain(text))}`, LINE_WIDTH)}\n`,
     ]);

@@ -3,6 +3,13 @@ import type { Command } from "@commander-js/extra-typings";
 import { truncate } from "../../../cluster/base/format.ts";
 import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
 import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
+import {
+  describeQuorumLoss,
+  isRunning,
+  joinNames,
+  type ProbedMember,
+  probeMember,
+} from "../../../cluster/coordination/monitor-probe.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
@@ -12,13 +19,6 @@ import {
   reconfiguredServers,
 } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { defaultClientAddress, listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
-import {
-  describeQuorumLoss,
-  isRunning,
-  joinNames,
-  type ProbedMember,
-  probeMember,
-} from "../../connect/monitor-probe.ts";
 import { openServerNetwork } from "../../connect/server-tls.ts";
 import { addServerOptions, resolveServer, type ServerFlags } from "../../connect/zookeeper.ts";
 import { writeOut } from "../../output/output.ts";

@@ -13,8 +13,8 @@ import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
 import { type ObjectStep, OPERATION_FAILURES } from "../../../cluster/message/osd-op.ts";
 import { subcommand } from "../../args/subcommand.ts";
+import { addOsdOptions, type ControllerFlags, withOsds } from "../../connect/controller.ts";
 import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
-import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -86,7 +86,7 @@ export class ObjectClient {
 }
 
 async function withObjects<T>(
-  flags: OsdFlags,
+  flags: ControllerFlags,
   poolName: string,
   body: (objects: ObjectClient) => Promise<T>,
 ): Promise<T> {
@@ -139,7 +139,12 @@ function registerTransfers(object: Command): void {
     .action(get);
 }
 
-async function put(pool: string, name: string, path: string, flags: OsdFlags): Promise<void> {
+async function put(
+  pool: string,
+  name: string,
+  path: string,
+  flags: ControllerFlags,
+): Promise<void> {
   await withSource(path, ({ size, chunks }) =>
     withObjects(flags, pool, async (objects) => {
       const at = { pool: objects.pool, object: name };
@@ -172,7 +177,7 @@ async function get(
   pool: string,
   name: string,
   path: string | undefined,
-  flags: OsdFlags,
+  flags: ControllerFlags,
 ): Promise<void> {
   await withObjects(flags, pool, async (objects) => {
     const isRaw = path === undefined || path === "-";

@@ -1,5 +1,6 @@
 /** `kelp osd df`: formats OSD utilization as a table. */
 
+import { storeUsage } from "../../../admin/operations/osds.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { OsdDf, OsdDfRow } from "../../../cluster/message/query.ts";
 import {
@@ -45,11 +46,6 @@ export function formatOsdDf(df: OsdDf, options: TableOptions = {}): string[] {
     ...formatTable(COLUMNS, [...rows.map(formatRow), sum], options),
     `${spread.join("  ")}\n`,
   ];
-}
-
-/** Disk space used by the OSD's store, or the size of its objects for an in-memory OSD. */
-export function storeUsage({ isHeard, storeBytes, dataBytes }: OsdDfRow): number {
-  return isHeard ? (storeBytes ?? dataBytes) : 0;
 }
 
 function formatRow(row: OsdDfRow): Cell[] {

@@ -1,5 +1,7 @@
 /** `kelp osd mkfs`, `fsck` and `extract`: offline operations on an OSD's data directory. */
 import type { Command } from "@commander-js/extra-typings";
+import { changeMap } from "../../../admin/operations/cluster.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import {
@@ -23,8 +25,8 @@ import { writeOutputFile } from "../../args/output-file.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import {
   addControllerOptions,
+  type CommandContext,
   type ControllerFlags,
-  type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
 import { type OutputFlags, print, printJson, writeOut } from "../../output/output.ts";
@@ -126,12 +128,14 @@ function checkOsdId({ osd }: DataIdentity, { dir, osd: requestedId }: MkfsFlags)
 }
 
 async function createOsd(
-  controller: ControllerSession,
+  controller: CommandContext,
   identity: DataIdentity,
   { dir, osd, isEmpty }: MkfsFlags & { readonly isEmpty: boolean },
 ): Promise<OsdId> {
   try {
-    const { json = "{}" } = await controller.execute({ type: "osdNew", uuid: identity.uuid, osd });
+    const { json = "{}" } = await runOperation(controller, changeMap, {
+      command: { type: "osdNew", uuid: identity.uuid, osd },
+    });
     const id = osdId(JSON.parse(json).osd);
     const { blobStore } = identity;
     const { openLevelObjectStore } = await import("../../../osd/store/level-object-store.ts");

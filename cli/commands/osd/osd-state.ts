@@ -1,6 +1,5 @@
 /** OSD status names and the state filters of `kelp osd ls` and `kelp osd tree`. */
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { Style } from "../../output/text.ts";
@@ -41,9 +40,4 @@ export function matchesFilters(map: OsdMap, id: OsdId, filters: readonly OsdFilt
 
 export function osdIds({ osds }: OsdMap): OsdId[] {
   return [...osds.keys()].sort((left, right) => left - right);
-}
-
-export function unknownOsdError(osd: OsdId): OperationError {
-  const hint = `osd.${osd} does not exist; see kelp osd ls`;
-  return new OperationError("REJECTED", hint);
 }

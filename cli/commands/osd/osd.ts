@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { Argument, type Command } from "@commander-js/extra-typings";
+import { unknownOsdError } from "../../../admin/operations/osds.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
@@ -16,12 +17,11 @@ import {
 import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
-import { registerOsdAgent } from "./osd-agent.ts";
+import { registerOsdAgent, registerOsdRemove } from "./osd-agent.ts";
 import { formatOsdDf } from "./osd-df.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
 import { buildOsdReport, formatOsdReport } from "./osd-info.ts";
-import { registerOsdRemove } from "./osd-remove.ts";
-import { matchesFilters, OSD_FILTERS, osdIds, unknownOsdError } from "./osd-state.ts";
+import { matchesFilters, OSD_FILTERS, osdIds } from "./osd-state.ts";
 import { buildOsdTree, formatOsdTree } from "./osd-tree.ts";
 
 const OSD = "OSD ID, e.g. 3 or osd.3";

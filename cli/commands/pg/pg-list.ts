@@ -1,5 +1,7 @@
 /** `kelp pg ls`: builds the PG filter and formats the matching PGs as a table. */
 
+import { unknownOsdError } from "../../../admin/operations/osds.ts";
+import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { formatBytes, formatCount, formatDuration } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -15,7 +17,6 @@ import {
 } from "../../../cluster/map/pg-state.ts";
 import type { PgFilter, PgRow, StuckState } from "../../../cluster/message/query.ts";
 import { NONE } from "../../../crush/map/types.ts";
-import { formatUnknownName } from "../../args/did-you-mean.ts";
 import {
   type Cell,
   type Column,
@@ -23,7 +24,6 @@ import {
   RIGHT,
   type TableOptions,
 } from "../../output/table.ts";
-import { unknownOsdError } from "../osd/osd-state.ts";
 import { requirePool } from "../pool/pool-list.ts";
 import { formatOsdSet } from "./pg-mapping.ts";
 

@@ -2,8 +2,9 @@
  * `kelp pg map`: computes each stage of a PG's mapping (CRUSH, upmap, up, acting) from the cluster
  * map.
  */
+
+import { checkPg, unknownPgError } from "../../../admin/operations/cluster.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
@@ -178,20 +179,4 @@ export function formatOsdSet(osds: readonly (number | null)[]): string {
 
 function formatRawSet(osds: readonly OsdOrNone[]): string {
   return formatOsdSet(osds.map((osd) => (isOsd(osd) ? osdId(osd) : null)));
-}
-
-/** Throws OperationError if the PG does not exist. */
-export function checkPg(map: OsdMap, pg: PgId): void {
-  if (pg.seed >= (map.pools.get(pg.pool)?.pgNum ?? 0)) throw unknownPgError(map, pg);
-}
-
-function unknownPgError({ pools, poolSettings }: OsdMap, { pool, seed }: PgId): OperationError {
-  const pgNum = pools.get(pool)?.pgNum;
-  const name = formatPgId({ pool, seed });
-  const known = [...poolSettings].map(([id, settings]) => `${id} (${settings.name})`);
-  const why =
-    pgNum === undefined
-      ? `pool ${pool} does not exist; pools: ${known.length === 0 ? "none" : known.join(", ")}`
-      : `the pool's last PG is ${formatPgId({ pool, seed: pgNum - 1 })}`;
-  return new OperationError("REJECTED", `no such PG ${name}: ${why}`);
 }

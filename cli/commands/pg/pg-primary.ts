@@ -1,16 +1,20 @@
 /** The `kelp pg` subcommands that are sent to the PG's primary OSD: query, scrub and repair. */
 import type { Command } from "@commander-js/extra-typings";
+import { changeMap, checkPg, commandPg } from "../../../admin/operations/cluster.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { plural } from "../../../cluster/base/plural.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
 import { parsePg } from "../../args/parsers.ts";
 import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
-import { withController } from "../../connect/controller.ts";
-import { addOsdOptions, type OsdFlags, withOsds } from "../../connect/osd-access.ts";
+import {
+  addOsdOptions,
+  type ControllerFlags,
+  perform,
+  withOsds,
+} from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
-import { checkPg } from "./pg-mapping.ts";
 
 export interface InconsistentReplica {
   readonly osd: number;
@@ -173,9 +177,7 @@ export function registerPgPrimaryCommands(pg: Command): void {
           "If the pool has one replica, first stop its OSD and run kelp osd fsck, which may save them",
       );
       if (isLogLost || count > 0) {
-        await withController(flags, (session) =>
-          session.execute({ type: "pgDeclareLost", pg: id }),
-        );
+        await perform(flags, changeMap, { command: { type: "pgDeclareLost", pg: id } });
       }
       await sendToPrimary(id, flags.delete === true ? "delete-unfound" : "revert-unfound", flags);
     });
@@ -189,15 +191,11 @@ function addScrubCommand(pg: Command, name: PgCommand, summary: string): void {
   addPgCommand(pg, name, summary).action((id, flags) => sendToPrimary(id, name, flags));
 }
 
-async function sendToPrimary(id: PgId, command: PgCommand, flags: OsdFlags): Promise<void> {
-  const text = await withOsds(flags, ({ client, map, timeoutMs }) => {
-    checkPg(map, id);
-    return client.commandPg(id, command, timeoutMs);
-  });
-  await print(flags, { text }, () => [`${text}\n`]);
+async function sendToPrimary(pg: PgId, command: PgCommand, flags: ControllerFlags): Promise<void> {
+  await print(flags, await perform(flags, commandPg, { pg, command }), ({ text }) => [`${text}\n`]);
 }
 
-async function queryPg(id: PgId, flags: OsdFlags): Promise<PgDescription> {
+async function queryPg(id: PgId, flags: ControllerFlags): Promise<PgDescription> {
   const json = await withOsds(flags, ({ client, map, timeoutMs }) => {
     checkPg(map, id);
     return client.describePg(id, timeoutMs);

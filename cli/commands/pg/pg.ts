@@ -15,8 +15,8 @@ import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
   addControllerOptions,
+  type CommandContext,
   type ControllerFlags,
-  type ControllerSession,
   runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
@@ -131,7 +131,7 @@ const ALL_PGS: PgFilter = {
 
 /** Streams the listing page by page, so memory use is bounded even for JSON. */
 async function* formatListing(
-  controller: ControllerSession,
+  controller: CommandContext,
   filter: PgFilter,
   { json, stuck }: { readonly json?: true; readonly stuck?: StuckState },
 ): AsyncGenerator<string> {
@@ -147,7 +147,7 @@ async function* formatListing(
   }
 }
 
-async function* dump(controller: ControllerSession): AsyncGenerator<string> {
+async function* dump(controller: CommandContext): AsyncGenerator<string> {
   const { status } = await controller.request({ type: "queryStatus" }, "status");
   const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
   const { rows } = await controller.request({ type: "queryPoolDf" }, "poolDf");
@@ -157,7 +157,7 @@ async function* dump(controller: ControllerSession): AsyncGenerator<string> {
 }
 
 async function* listPages(
-  controller: ControllerSession,
+  controller: CommandContext,
   filter: PgFilter,
 ): AsyncGenerator<readonly PgRow[]> {
   let after: PgId | undefined;

@@ -1,20 +1,17 @@
 /** `kelp df`: stored data, the disk space it uses, and the space that is yet to be reclaimed. */
 import type { Command } from "@commander-js/extra-typings";
-import { isClusterError } from "../../../cluster/base/error.ts";
+import { measureStored } from "../../../admin/operations/gateway.ts";
+import { storeUsage } from "../../../admin/operations/osds.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
-import { measureUsage } from "../../../gateway/store/collector.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type ControllerFlags,
   withController,
 } from "../../connect/controller.ts";
-import { type OsdAccess, withOsds } from "../../connect/osd-access.ts";
 import { print } from "../../output/output.ts";
 import { formatTable, type TableOptions } from "../../output/table.ts";
-import { openCollector } from "../gateway/gc.ts";
-import { storeUsage } from "../osd/osd-df.ts";
 import { formatPoolDf } from "./pool-list.ts";
 
 /** Timeout for reading bucket indexes. Short, because the rest of the report does not need them. */
@@ -49,29 +46,12 @@ async function showSpace(flags: ControllerFlags): Promise<void> {
   const report: SpaceReport = {
     totalBytes: status.totalBytes,
     usedBytes: status.usedBytes,
-    ...(await withOsds(osdFlags, (access) => measureStored(access, pools))),
+    ...(await withController(osdFlags, (context) => measureStored(context, pools))),
     rawUsedBytes: df.rows.reduce((sum, row) => sum + storeUsage(row), 0),
     pendingCompactionBytes: df.rows.reduce((sum, row) => sum + (row.garbageBytes ?? 0), 0),
     pools,
   };
   await print(flags, report, formatSpaceReport);
-}
-
-/** S3 data is summed from the indexes: pool statistics include garbage and metadata. */
-async function measureStored(access: OsdAccess, pools: readonly PoolDfRow[]) {
-  const sum = (rows: typeof pools) => rows.reduce((bytes, row) => bytes + row.storedBytes, 0);
-  const collector = await openCollector(access);
-  if (collector === undefined) return { storedBytes: sum(pools), pendingGcBytes: 0 };
-  try {
-    const { storedBytes, garbageBytes } = await measureUsage(collector);
-    const others = pools.filter(
-      ({ pool }) => pool !== collector.pool && pool !== collector.stripes.pool,
-    );
-    return { storedBytes: storedBytes + sum(others), pendingGcBytes: garbageBytes };
-  } catch (error) {
-    if (!isClusterError(error)) throw error;
-    return { storedBytes: sum(pools), pendingGcBytes: undefined };
-  }
 }
 
 export function formatSpaceReport(report: SpaceReport, options: TableOptions = {}): string[] {

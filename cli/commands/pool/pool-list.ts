@@ -1,5 +1,6 @@
 /** Looks up pools in the cluster map, and formats the tables of `kelp pool ls` and `df`. */
 
+import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import {
   formatBytes,
@@ -11,7 +12,6 @@ import {
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
-import { formatUnknownName } from "../../args/did-you-mean.ts";
 import {
   type Cell,
   type Column,

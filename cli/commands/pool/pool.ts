@@ -1,9 +1,9 @@
 /** `kelp pool`: creates, configures and deletes pools. */
 import type { Command } from "@commander-js/extra-typings";
+import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
-import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { parseBoolean, parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {

@@ -1,23 +1,15 @@
 /** `kelp s3 locate`: shows the PGs and OSDs of an S3 object. It reads the bucket index directly. */
-import { randomUUID } from "node:crypto";
 import type { Command } from "@commander-js/extra-typings";
+import type { OperationContext } from "../../../admin/operations/context.ts";
+import { openIndex } from "../../../admin/operations/gateway.ts";
 import { locateObject, type ObjectLocation } from "../../../admin/view/object-location.ts";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
-import { Buckets } from "../../../gateway/store/buckets.ts";
-import type { OsdClient } from "../../../gateway/store/operation.ts";
-import { createRootMarker, readRecordedPools } from "../../../gateway/store/pools.ts";
 import { parseCount } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import {
-  addOsdOptions,
-  type OsdAccess,
-  type OsdFlags,
-  withOsds,
-} from "../../connect/osd-access.ts";
+import { addOsdOptions, type ControllerFlags, withController } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import { formatTable, RIGHT } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
@@ -35,7 +27,7 @@ const COLUMNS = [
   { title: "OBJECT" },
 ];
 
-interface Flags extends OsdFlags {
+interface Flags extends ControllerFlags {
   readonly versionId?: string;
   readonly limit: number;
 }
@@ -50,8 +42,8 @@ export function registerLocate(s3: Command): void {
       "\nThis command needs the cluster key or an admin credential, not S3 keys.",
     )
     .action((url, flags) =>
-      withOsds(flags, async (access) => {
-        const location = await findLocation(access, url, flags).catch((cause: unknown) => {
+      withController(flags, async (context) => {
+        const location = await findLocation(context, url, flags).catch((cause: unknown) => {
           if (!(cause instanceof ServiceError)) throw cause;
           const message = `${formatS3Url(url)}: ${cause.message}`;
           throw new OperationError("REJECTED", message, { cause });
@@ -62,20 +54,13 @@ export function registerLocate(s3: Command): void {
 }
 
 async function findLocation(
-  { zookeeper, client, map, timeoutMs }: OsdAccess,
+  context: OperationContext,
   url: S3Url,
   { versionId, limit }: Flags,
 ): Promise<ObjectLocation> {
-  const pools = await readRecordedPools(zookeeper);
-  if (pools === undefined || !map.pools.has(pools.index) || !map.pools.has(pools.data)) {
-    const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
-    throw new OperationError("REJECTED", message);
-  }
-  const timed: OsdClient = { operate: (at, steps) => client.operate(at, steps, { timeoutMs }) };
-  const options = { client: timed, pool: pools.index, clock: realClock, newId: randomUUID };
-  const marker = createRootMarker(zookeeper, pools.index);
+  const { client, pools, buckets } = await openIndex(context);
   const colon = url.bucket.indexOf(":");
-  const bucket = await new Buckets({ ...options, marker }).get({
+  const bucket = await buckets.get({
     tenant: url.bucket.slice(0, Math.max(colon, 0)),
     name: url.bucket.slice(colon + 1),
   });

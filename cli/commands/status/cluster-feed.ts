@@ -6,8 +6,8 @@ import {
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
 import {
+  type CommandContext,
   type ControllerFlags,
-  type ControllerSession,
   withController,
 } from "../../connect/controller.ts";
 import type { Snapshot } from "./status-screen.ts";
@@ -47,7 +47,7 @@ export async function followCluster(
 }
 
 async function poll(
-  controller: ControllerSession,
+  controller: CommandContext,
   signal: AbortSignal,
   onSnapshot: (cluster: WatchedCluster) => void,
 ): Promise<void> {

@@ -1,7 +1,9 @@
 /** `kelp status`, `health`, `progress` and `log`. */
 import type { Command } from "@commander-js/extra-typings";
+import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
+import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listNfsServers } from "../../../admin/view/file-systems.ts";
-import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import {
   ClusterLogFollower,
@@ -13,14 +15,14 @@ import { readRegistrations } from "../../../cluster/coordination/registration.ts
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { HealthReport } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES } from "../../../monitor/controller/health/health-codes.ts";
-import { formatUnknownName } from "../../args/did-you-mean.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { parseDuration, parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
+  type CommandContext,
   type ControllerFlags,
-  type ControllerSession,
+  perform,
   withController,
 } from "../../connect/controller.ts";
 import { withCluster } from "../../connect/coordinator.ts";
@@ -104,7 +106,7 @@ export function registerStatus(program: Command): void {
 }
 
 /** If no controller responds, prints what the cluster map shows and then rethrows the timeout. */
-async function status(controller: ControllerSession, flags: ControllerFlags): Promise<void> {
+async function status(controller: CommandContext, flags: ControllerFlags): Promise<void> {
   try {
     const { status: clusterStatus } = await controller.request({ type: "queryStatus" }, "status");
     const servers = await readRegistrations(controller.session.client, "nbd");
@@ -155,27 +157,18 @@ function registerHealth(program: Command): void {
     .argument("<code>", "health code, e.g. OSD_DOWN", parseHealthCode)
     .option("--for <duration>", "how long to mute, e.g. 1h (default: no time limit)", parseDuration)
     .option("--sticky", "stay muted even if the check clears or gets worse")
-    .action((code, flags) =>
-      withController(flags, async (controller) => {
-        const { for: durationMs, sticky: isSticky = false } = flags;
-        const request = { type: "mute", code, durationMs, isSticky } as const;
-        const { health: report } = await controller.request(request, "health");
-        const duration = durationMs === undefined ? "" : ` for ${formatDuration(durationMs)}`;
-        await controller.audit(`muted health check ${code}${duration}`);
-        const isActive = report.checks.some((check) => check.code === code);
-        // An inactive check is absent from the report, so confirm the mute explicitly.
-        const notes = isActive ? [] : [`${code} is not active; it will be muted when raised\n`];
-        await printHealth(flags, report, notes);
-      }),
-    );
+    .action(async (code, flags) => {
+      const mute = { code, durationMs: flags.for, isSticky: flags.sticky };
+      const report = await perform(flags, muteHealthCheck, mute);
+      const isActive = report.checks.some((check) => check.code === code);
+      // An inactive check is absent from the report, so confirm the mute explicitly.
+      const notes = isActive ? [] : [`${code} is not active; it will be muted when raised\n`];
+      await printHealth(flags, report, notes);
+    });
   addControllerOptions(subcommand(health, "unmute", "unmute a health check"))
     .argument("<code>", "health code, e.g. OSD_DOWN", parseHealthCode)
-    .action((code, flags) =>
-      withController(flags, async (controller) => {
-        const { health: report } = await controller.request({ type: "unmute", code }, "health");
-        await controller.audit(`unmuted health check ${code}`);
-        await printHealth(flags, report);
-      }),
+    .action(async (code, flags) =>
+      printHealth(flags, await perform(flags, unmuteHealthCheck, { code })),
     );
 }
 

@@ -1,65 +1,57 @@
-import type { VolumeContext } from "../../../admin/view/volumes.ts";
-import { BlockConnection } from "../../../block/connect/connect.ts";
-import type { VolumeRef } from "../../../block/volume/record.ts";
-import type { Volumes } from "../../../block/volume/volumes.ts";
-import type { PoolId } from "../../../cluster/base/ids.ts";
+/** Connects a command to the volumes. */
+
+import { openVolumes } from "../../../admin/operations/volumes.ts";
+import { summarizeVolume } from "../../../admin/view/volumes.ts";
+import { hasPendingWork, type VolumeRecord } from "../../../block/volume/record.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
-import { author } from "../../connect/controller.ts";
-import type { ClusterSession } from "../../connect/coordinator.ts";
+import {
+  type CommandContext,
+  type ControllerFlags,
+  withController,
+  withInterrupt,
+} from "../../connect/controller.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
-import { withInterrupt, withService } from "../../connect/service.ts";
-import type { DelayedProgress } from "../../output/delayed-progress.ts";
 
 const TASK_TITLES = { flatten: "Flattening", collect: "Freeing space" };
 
-export interface VolumeSession {
-  readonly volumes: Volumes;
-  readonly cluster: ClusterSession;
-  readonly progress: DelayedProgress;
-  /** Returns what the functions in admin/view/volumes.ts need. */
-  viewContext(): Promise<VolumeContext>;
-  /** Prepares the pools for a new volume. See `ensurePools`. */
-  preparePool(name: string | undefined): Promise<PoolId>;
+export type VolumeSession = Awaited<ReturnType<typeof openVolumeSession>>;
+
+export async function openVolumeSession(context: CommandContext) {
+  const { client, volumes } = await openVolumes(context);
+  const viewContext = async () => ({ map: await client.ready() });
+  return { volumes, viewContext, cluster: context.session, progress: context.caller.progress };
 }
 
 export function withVolumes<T>(
   flags: MapFlags,
   body: (session: VolumeSession) => Promise<T>,
 ): Promise<T> {
-  return withService(flags, "kelp volume", BlockConnection, ({ connection, cluster, progress }) =>
-    body({
-      volumes: connection.volumes,
-      cluster,
-      progress,
-      viewContext: async () => ({ map: await connection.client.ready() }),
-      preparePool: (name) => connection.ensurePools(author(), name),
-    }),
-  );
+  return withController(flags, async (context) => await body(await openVolumeSession(context)));
 }
 
-/** Like `withVolumes`, for a command that must release a lock or an attachment after Ctrl-C. */
-export function withInterruptibleVolumes<T>(
-  flags: MapFlags,
-  body: (session: VolumeSession, signal: AbortSignal) => Promise<T>,
-): Promise<T> {
-  return withVolumes(flags, (session) =>
-    withInterrupt(session.progress, (signal) => body(session, signal)),
-  );
-}
-
-/** Flattens or frees space until the volume has no pending work. `hint` follows an interruption. */
-export async function finishWork(
-  { volumes, progress }: VolumeSession,
-  volume: VolumeRef,
-  signal: AbortSignal,
-  hint: string,
-): Promise<void> {
-  try {
-    await volumes.finishPendingWork(volume, {
-      signal,
-      onProgress: ({ task, fraction }) => progress.showFraction(TASK_TITLES[task], fraction),
-    });
-  } catch (error) {
-    throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
-  }
+/**
+ * Makes a change, waits for the work that it leaves, and summarizes the volume. Ctrl-C releases the
+ * volume's lock, and `hint` then tells the user how to go on.
+ */
+export function changeVolume(
+  flags: ControllerFlags,
+  change: (context: CommandContext, signal: AbortSignal) => Promise<VolumeRecord>,
+  hint = "To continue, run the same command again.",
+) {
+  return withInterrupt(flags, async (context, signal) => {
+    let volume = await change(context, signal);
+    const { volumes, progress, viewContext } = await openVolumeSession(context);
+    if (hasPendingWork(volume)) {
+      await volumes
+        .finishPendingWork(volume, {
+          signal,
+          onProgress: ({ task, fraction }) => progress.showFraction(TASK_TITLES[task], fraction),
+        })
+        .catch((error: unknown) => {
+          throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
+        });
+      if (!volume.isRemoving) volume = await volumes.catalog.require(volume);
+    }
+    return summarizeVolume(volume, await viewContext());
+  });
 }

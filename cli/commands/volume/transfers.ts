@@ -1,9 +1,8 @@
 /** `kelp volume import`, `export`, `import-diff` and `export-diff`. */
 import type { Command } from "@commander-js/extra-typings";
-import { summarizeVolume } from "../../../admin/view/volumes.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
+import { importVolume, importVolumeDiff } from "../../../admin/operations/volumes.ts";
 import { type ExportSource, withExport } from "../../../block/transfer/export.ts";
-import { importDiff } from "../../../block/transfer/import-diff.ts";
-import { importImage } from "../../../block/transfer/import-image.ts";
 import type { Input, TransferOptions } from "../../../block/transfer/transfer.ts";
 import {
   checkName,
@@ -21,6 +20,7 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
+import { type CommandContext, withInterrupt } from "../../connect/controller.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { addLayoutOptions, type LayoutFlags, parseVolumeName, volumeCommand } from "./arguments.ts";
@@ -32,7 +32,7 @@ import {
   writeImageFile,
   writeStandardOutput,
 } from "./files.ts";
-import { finishWork, type VolumeSession, withInterruptibleVolumes } from "./session.ts";
+import { changeVolume, openVolumeSession, type VolumeSession } from "./session.ts";
 
 interface ExportFlags extends MapFlags {
   readonly force?: true;
@@ -67,21 +67,17 @@ function exportCommand(volume: Command, name: string, summary: string) {
 }
 
 async function runImport(path: string, name: string, flags: LayoutFlags & { readonly raw?: true }) {
-  const summary = await importFrom(path, name, flags, (session, input, options) =>
-    importImage(session.volumes, name, input, {
-      ...options,
-      objectSize: flags.objectSize,
-      isRaw: flags.raw,
-      preparePool: () => session.preparePool(flags.pool),
-    }),
+  const { objectSize, pool, raw: isRaw } = flags;
+  const summary = await importFrom(path, name, flags, (context, ...io) =>
+    runOperation(context, importVolume, { name, objectSize, pool, isRaw }, ...io),
   );
   await print(flags, summary, () => [`Imported volume ${name} (${formatBytes(summary.size)}).\n`]);
 }
 
 async function runImportDiff(path: string, name: string, flags: MapFlags): Promise<void> {
   let snapshot: string | undefined;
-  const summary = await importFrom(path, name, flags, async ({ volumes }, input, options) => {
-    const { volume, header } = await importDiff(volumes, name, input, options);
+  const summary = await importFrom(path, name, flags, async (context, ...io) => {
+    const { volume, header } = await runOperation(context, importVolumeDiff, { name }, ...io);
     snapshot = header.to;
     return volume;
   });
@@ -96,20 +92,20 @@ function importFrom(
   path: string,
   name: string,
   flags: MapFlags,
-  run: (session: VolumeSession, input: Input, options: TransferOptions) => Promise<VolumeRecord>,
+  run: (context: CommandContext, input: Input, options: TransferOptions) => Promise<VolumeRecord>,
 ) {
-  return withInterruptibleVolumes(flags, async (session, signal) => {
-    const show = session.progress.trackBytes("Importing");
+  const change = (context: CommandContext, signal: AbortSignal) => {
+    const show = context.caller.progress.trackBytes("Importing");
     let hasStarted = false;
     let canResume = false;
     const onProgress: typeof show = (done, total) => {
       hasStarted = true;
       show(done, total);
     };
-    const volume = await withInput(path, signal, async (input) => {
+    return withInput(path, signal, async (input) => {
       const fingerprint = await input.fingerprint();
       try {
-        return await run(session, input, { clock: realClock, signal, onProgress });
+        return await run(context, input, { clock: realClock, signal, onProgress });
       } finally {
         canResume = fingerprint !== undefined && fingerprint === (await input.fingerprint());
       }
@@ -121,11 +117,9 @@ function importFrom(
         : "Remove it or roll it back, then start again.";
       throw withHint(error, `Volume ${name} is incomplete. ${advice}`);
     });
-    const hint = "The import is complete. Space is freed when the volume is next used.";
-    if (volume.collectFrom !== undefined) await finishWork(session, volume, signal, hint);
-    const current = await session.volumes.catalog.require(volume);
-    return summarizeVolume(current, await session.viewContext());
-  });
+  };
+  const hint = "The import is complete. Space is freed when the volume is next used.";
+  return changeVolume(flags, change, hint);
 }
 
 function runExport(spec: VolumeSpec, path: string, flags: ExportFlags): Promise<void> {
@@ -163,7 +157,8 @@ async function exportTo(
   if (path !== STANDARD_STREAM) await checkOutputPath(path, flags.force);
   else if (flags.json) throw usageError("--json cannot be used when writing to standard output");
   else if (process.stdout.isTTY) throw usageError("standard output is a terminal; redirect it");
-  const size = await withInterruptibleVolumes(flags, (session, signal) => {
+  const size = await withInterrupt(flags, async (context, signal) => {
+    const session = await openVolumeSession(context);
     const onProgress = session.progress.trackBytes("Exporting");
     const options = { clock: realClock, signal, onProgress };
     return withExport(session.volumes, spec, options, async (source) => {

@@ -146,7 +146,12 @@ export function QuotaDialog(props: UserDialogProps) {
       title={`Quota of ${user.name}`}
       submitLabel="Save"
       canSubmit={quota !== undefined}
-      onSubmit={() => changeUser(props, { quota, bucketsMax: Number(buckets.value) })}
+      onSubmit={() =>
+        changeUser(props, {
+          quota: { bytesMax: quota?.bytesMax ?? 0, objectsMax: quota?.objectsMax ?? 0 },
+          bucketsMax: Number(buckets.value),
+        })
+      }
       onClose={onClose}
     >
       <p>The limits apply to the total of all the user's buckets. Uploads that exceed one fail.</p>

@@ -5,16 +5,10 @@ import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
-import { admitHost, createToken, handleJoin } from "../../../agent/host/admission.ts";
+import { createToken } from "../../../admin/operations/credentials.ts";
+import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
 import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
-import {
-  type Applicant,
-  formatToken,
-  type Grant,
-  type JoinResult,
-  type JoinToken,
-  parseToken,
-} from "../../../agent/host/join-protocol.ts";
+import type { Applicant, Grant, JoinResult } from "../../../agent/host/join-protocol.ts";
 import { JoinServer, MAX_CONNECTIONS_PER_WINDOW } from "../../../agent/host/join-server.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -27,7 +21,12 @@ import {
   type HostRole,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
-import { storeToken } from "../../../cluster/coordination/join-tokens.ts";
+import {
+  formatToken,
+  type JoinToken,
+  parseToken,
+  storeToken,
+} from "../../../cluster/coordination/join-tokens.ts";
 import { HOSTS_PATH, TOKENS_PATH } from "../../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";

@@ -2,8 +2,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { InvalidArgumentError } from "@commander-js/extra-typings";
 import { beforeAll, describe, expect, test } from "vitest";
+import { formatUnknownName, suggestNames } from "../../../admin/view/did-you-mean.ts";
 import { buildMap } from "../../../bench/placement/topology.ts";
-import { formatUnknownName, suggestNames } from "../../../cli/args/did-you-mean.ts";
 import { describeFailure } from "../../../cli/args/errors.ts";
 import { readMapFile, toFileError } from "../../../cli/args/map-file.ts";
 import {

@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
-import { withOsds } from "../../../cli/connect/osd-access.ts";
+import { withOsds } from "../../../cli/connect/controller.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
 
 const cluster = KelpCluster.use(beforeAll);

@@ -1,12 +1,11 @@
+import { randomBytes } from "node:crypto";
 import { beforeEach, describe, expect, test } from "vitest";
-import {
-  formatKey,
-  formatUser,
-  formatUsers,
-  toUserReport,
-} from "../../../../cli/commands/gateway/user.ts";
+import { toUserView } from "../../../../admin/operations/users.ts";
+import { formatUser, formatUsers } from "../../../../cli/commands/gateway/user.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { newUser } from "../../../../gateway/users/user.ts";
+import { UserSeal } from "../../../../gateway/users/user-seal.ts";
+import { UserStore } from "../../../../gateway/users/user-store.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const cluster = KelpCluster.use(beforeEach, { withController: false });
@@ -133,7 +132,7 @@ const alice = newUser({
 });
 
 test("omits secret keys unless they are requested", () => {
-  expect(formatUser(alice).join("")).toBe(
+  expect(formatUser(toUserView(alice)).join("")).toBe(
     `user          alice
 id            corp$0123
 display name  alice
@@ -146,10 +145,9 @@ created       1970-01-01 00:00:00
 access key    AK, created 1970-01-01 00:00:00
 `,
   );
-  expect(formatUser(alice, { withSecrets: true }).at(-1)).toBe("secret key    secretsecret\n");
-  expect(JSON.stringify(toUserReport(alice))).not.toContain("secret");
-  expect(toUserReport(alice, { withSecrets: true }).keys[0]?.secretKey).toBe("secretsecret");
-  expect(formatKey(key)).toEqual(["access key  AK\n", "secret key  secretsecret\n"]);
+  expect(JSON.stringify(toUserView(alice))).not.toContain("secret");
+  const revealed = { ...alice, keys: [{ ...key, secretKey: key.secretKey.reveal() }] };
+  expect(formatUser(revealed).at(-1)).toBe("secret key    secretsecret\n");
 });
 
 test("lists users as a table", () => {
@@ -160,4 +158,17 @@ alice     1  suspended  1.0 GiB  -       alice
 bob       0  admin      none     bob@x   bob
 `,
   );
+});
+
+test("shows a stored quota of 0 as a limit, and keeps it until it is changed", async () => {
+  const store = new UserStore({
+    client: cluster.client,
+    seal: new UserSeal(cluster.keyring),
+    randomBytes,
+  });
+  await store.create(newUser({ name: "old", createdMs: 0, quota: { bytesMax: 0 } }));
+  expect(await cluster.out("user", "quota", "old", "--objects", "5")).toMatch(/^quota +0 B/m);
+  expect((await cluster.json("user", "quota", "old", "--bytes", "0")).quota).toEqual({
+    objectsMax: 5,
+  });
 });

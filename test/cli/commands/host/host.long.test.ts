@@ -1,6 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { readHosts } from "../../../../cli/commands/host/host-list.ts";
-import { whyMonitorsCannotStop } from "../../../../cli/commands/host/host-safety.ts";
+import { readHosts, whyMonitorsCannotStop } from "../../../../admin/operations/hosts.ts";
 import { withController } from "../../../../cli/connect/controller.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";

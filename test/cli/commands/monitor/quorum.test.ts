@@ -8,7 +8,7 @@ import {
   formatMembers,
   membersFromConfig,
 } from "../../../../cli/commands/monitor/quorum.ts";
-import type { ProbedMember } from "../../../../cli/connect/monitor-probe.ts";
+import type { ProbedMember } from "../../../../cluster/coordination/monitor-probe.ts";
 import { parseZooCfg } from "../../../../monitor/config/zoo-cfg.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";

@@ -1,5 +1,6 @@
 /** "Did you mean" suggestions for misspelled names. */
 
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { closestName } from "../../cluster/config/config-reader.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Command } from "../../cluster/message/command.ts";
@@ -68,4 +69,8 @@ function poolNames({ poolSettings }: OsdMap): string[] {
 function itemNames(crush: CrushMap): string[] {
   const shadows = shadowIdsOf(crush);
   return [...crush.itemNames].flatMap(([id, name]) => (shadows.has(id) ? [] : [name]));
+}
+
+export function unknownNameError(kind: string, name: string, known: readonly string[]) {
+  return new OperationError("NOT_FOUND", formatUnknownName({ kind }, name, known));
 }

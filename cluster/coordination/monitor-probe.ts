@@ -1,8 +1,8 @@
 /** Probes monitors or ZooKeeper servers with the `srvr` command and diagnoses quorum loss. */
-import { plural } from "../../cluster/base/plural.ts";
-import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
-import type { StreamNetwork } from "../../cluster/net/stream.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { plural } from "../base/plural.ts";
+import type { StreamNetwork } from "../net/stream.ts";
+import { DEFAULT_MACHINE } from "../runtime/machine.ts";
+import { sendFourLetterWord } from "./four-letter-word.ts";
 
 const NOT_SERVING = "running, but not serving requests";
 const NOT_ZOOKEEPER = "not a ZooKeeper server";

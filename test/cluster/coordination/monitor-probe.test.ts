@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseSrvr } from "../../../cli/connect/monitor-probe.ts";
+import { parseSrvr } from "../../../cluster/coordination/monitor-probe.ts";
 
 /** A response as sent by Apache ZooKeeper 3.8 and by Kelp. */
 const SRVR = [

@@ -1,0 +1,190 @@
+/** The routes that run operations. Those for map commands and OSDs are in cluster-routes.ts. */
+
+import type { VolumeRecord } from "../../block/volume/record.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import type { FileSystemRecord } from "../../fs/catalog/record.ts";
+import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
+import { removeSetting, setSetting } from "../operations/config.ts";
+import {
+  createFileSystem,
+  describeResult,
+  getFileSystem,
+  listFileSystems,
+  removeFileSystem,
+  updateFileSystem,
+} from "../operations/file-systems.ts";
+import {
+  createMasterKey,
+  listMasterKeys,
+  listWebhooks,
+  removeWebhook,
+  rotateMasterKey,
+  updateMasterKey,
+} from "../operations/gateway.ts";
+import {
+  cancelDrain,
+  drainHost,
+  enterMaintenance,
+  exitMaintenance,
+  listHosts,
+} from "../operations/hosts.ts";
+import type { Operation } from "../operations/operation.ts";
+import {
+  createAccessKey,
+  createUser,
+  getUser,
+  listUsers,
+  removeAccessKey,
+  removePolicy,
+  removeUser,
+  setPolicy,
+  updateUser,
+} from "../operations/users.ts";
+import {
+  cloneVolume,
+  createSnapshot,
+  createVolume,
+  flattenVolume,
+  removeSnapshot,
+  removeVolume,
+  resizeVolume,
+  rollBackVolume,
+} from "../operations/volumes.ts";
+import { fileSystemEntry } from "../view/file-system-schemas.ts";
+import { type Fields, json } from "../view/json-schema.ts";
+import { volumeDetail, volumeEntry, volumePage, volumeUsage } from "../view/volume-schemas.ts";
+import { addRoute, type Route, type RouteContext } from "./routing.ts";
+import { listUrls } from "./session-routes.ts";
+
+/** Operations outlive their HTTP requests while OSDs are unavailable, so they need a bound. */
+const MAX_FILE_SYSTEM_OPERATIONS = 16;
+
+const volumeParams = json.object(removeVolume.input);
+const listQuery = json.object({
+  prefix: json.optional(json.string({ maxLength: 128 })),
+  after: json.optional(json.string({ maxLength: 128 })),
+});
+
+export function addOperationRoutes(routes: RouteContext): void {
+  const add = <F extends Fields, T>(route: Route, operation: Operation<F, T>, status = 200) =>
+    addRoute(routes, route, operation, { status });
+  add("GET /v1/users", listUsers);
+  add("POST /v1/users", createUser, 201);
+  add("GET /v1/users/:user", getUser);
+  add("PATCH /v1/users/:user", updateUser);
+  add("DELETE /v1/users/:user", removeUser, 204);
+  add("POST /v1/users/:user/keys", createAccessKey, 201);
+  add("DELETE /v1/users/:user/keys/:accessKey", removeAccessKey, 204);
+  add("PUT /v1/users/:user/policy", setPolicy);
+  add("DELETE /v1/users/:user/policy", removePolicy);
+  add("PUT /v1/users/:user/keys/:accessKey/policy", setPolicy);
+  add("DELETE /v1/users/:user/keys/:accessKey/policy", removePolicy);
+  add("GET /v1/kms/keys", listMasterKeys);
+  add("POST /v1/kms/keys", createMasterKey, 201);
+  add("PATCH /v1/kms/keys/:name", updateMasterKey);
+  add("POST /v1/kms/keys/:name/versions", rotateMasterKey);
+  add("GET /v1/webhooks", listWebhooks);
+  add("DELETE /v1/webhooks/:name", removeWebhook, 204);
+  add("PUT /v1/config/:who/:name", setSetting, 204);
+  add("DELETE /v1/config/:who/:name", removeSetting, 204);
+  add("PUT /v1/health/mutes/:code", muteHealthCheck);
+  add("DELETE /v1/health/mutes/:code", unmuteHealthCheck);
+  add("GET /v1/hosts", listHosts);
+  add("PUT /v1/hosts/:host/drain", drainHost, 202);
+  add("DELETE /v1/hosts/:host/drain", cancelDrain);
+  add("PUT /v1/hosts/:host/maintenance", enterMaintenance);
+  add("DELETE /v1/hosts/:host/maintenance", exitMaintenance);
+  addVolumeQueries(routes);
+  addVolumeChanges(routes);
+  addFileSystemRoutes(routes);
+}
+
+function addVolumeQueries({ app, context }: RouteContext): void {
+  app.get(
+    "/v1/volumes",
+    { schema: { summary: "List volumes", querystring: listQuery, response: { 200: volumePage } } },
+    async ({ query }) => await context.volumes.list(query),
+  );
+  app.get(
+    "/v1/volumes/:volume",
+    { schema: { summary: "Get a volume", params: volumeParams, response: { 200: volumeDetail } } },
+    async ({ params: { volume }, headers }) => {
+      const detail = await context.volumes.describe(volume);
+      const daemons = await readRegistrations(context.zookeeper, "nbd");
+      const servers = listUrls({ daemons }, headers.host);
+      return { ...detail, urls: [...new Set(servers.map(({ url }) => `${url}/${volume}`))] };
+    },
+  );
+  const summary = "Measure the space that a volume and its snapshots use";
+  app.get(
+    "/v1/volumes/:volume/usage",
+    { schema: { summary, params: volumeParams, response: { 200: volumeUsage } } },
+    async (request) => await context.volumes.measure(request.params.volume),
+  );
+}
+
+function addVolumeChanges(routes: RouteContext): void {
+  const { volumes } = routes.context;
+  const add = <F extends Fields>(
+    route: Route,
+    operation: Operation<F, VolumeRecord>,
+    status = 200,
+  ) =>
+    addRoute(routes, route, operation, {
+      status,
+      output: volumeEntry,
+      respond: (run) => volumes.change(run),
+    });
+  add("POST /v1/volumes", createVolume, 201);
+  add("PATCH /v1/volumes/:volume", resizeVolume);
+  add("DELETE /v1/volumes/:volume", removeVolume, 202);
+  add("POST /v1/volumes/:volume/flatten", flattenVolume, 202);
+  add("POST /v1/volumes/:volume/snapshots", createSnapshot, 201);
+  add("DELETE /v1/volumes/:volume/snapshots/:snapshot", removeSnapshot);
+  add("POST /v1/volumes/:volume/snapshots/:snapshot/rollback", rollBackVolume);
+  add("POST /v1/volumes/:volume/snapshots/:snapshot/clones", cloneVolume, 201);
+  // This is not an operation: it only queues the work that an earlier one left.
+  const summary = "Continue a volume's pending work";
+  routes.app.post(
+    "/v1/volumes/:volume/resume",
+    { schema: { summary, params: volumeParams, response: { 202: volumeEntry } } },
+    async ({ params }, reply) => reply.status(202).send(await volumes.resume(params.volume)),
+  );
+}
+
+function addFileSystemRoutes(routes: RouteContext): void {
+  const { context } = routes;
+  let runningCount = 0;
+  const respond = (run: () => Promise<unknown>) => {
+    if (runningCount >= MAX_FILE_SYSTEM_OPERATIONS) {
+      const message = `${runningCount} file system requests are in progress. Try again later.`;
+      throw new OperationError("OVERLOADED", message);
+    }
+    runningCount += 1;
+    return run().finally(() => runningCount--);
+  };
+  /** The IDs of the file systems whose objects this process is deleting. */
+  const removals = new Set<string>();
+  const remove = (run: () => Promise<FileSystemRecord>) =>
+    describeResult(context, async (fileSystems) => {
+      const record = await run();
+      const { id, name } = record;
+      if (removals.has(id)) return record;
+      removals.add(id);
+      void fileSystems
+        .finishRemoval(record)
+        .catch((error) => context.session.log.warn(`cannot remove file system ${name}`, { error }))
+        .finally(() => removals.delete(id));
+      return record;
+    });
+  addRoute(routes, "GET /v1/file-systems", listFileSystems, { respond });
+  addRoute(routes, "POST /v1/file-systems", createFileSystem, { respond, status: 201 });
+  addRoute(routes, "GET /v1/file-systems/:name", getFileSystem, { respond });
+  addRoute(routes, "PATCH /v1/file-systems/:name", updateFileSystem, { respond });
+  addRoute(routes, "DELETE /v1/file-systems/:name", removeFileSystem, {
+    status: 202,
+    output: fileSystemEntry,
+    respond: (run) => respond(() => remove(run)),
+  });
+}

@@ -1,0 +1,77 @@
+/** Checks and repairs buckets, volumes and file systems. */
+import { hostname } from "node:os";
+import type { Checker } from "../../client/damage.ts";
+import { sanitize } from "../../cluster/base/format.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { plural } from "../../cluster/base/plural.ts";
+import type { ServiceRole } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
+import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
+import { pgIdCodec } from "../../cluster/message/osd-report.ts";
+import { checkNotRemoving } from "../../fs/catalog/record.ts";
+import { createFileSystemChecker } from "../../fs/check/checker.ts";
+import { openS3Checker } from "../../gateway/check/checker.ts";
+import { type CheckAccess, type CheckOptions, checkCluster } from "../check/check.ts";
+import { type RepairOptions, repairCluster } from "../check/repair.ts";
+import { json, optionalText } from "../view/json-schema.ts";
+import { checkPg } from "./cluster.ts";
+import type { OperationContext } from "./context.ts";
+import { openFileSystems } from "./file-systems.ts";
+import { defineOperation } from "./operation.ts";
+import { openVolumes } from "./volumes.ts";
+
+type Reporter = Pick<CheckOptions, "report" | "onProgress" | "signal">;
+
+/** A check changes no data. It only updates the damage reports and the list of lost PGs. */
+export const checkData = defineOperation({
+  name: "data.check",
+  summary: "List damaged keys, volumes and files",
+  allow: ["gateway", "nbd", "nfs"],
+  input: { pg: json.optional(json.fromCodec(pgIdCodec)), fileSystem: optionalText },
+  async run(context, { pg, fileSystem: name }, reporter: Reporter) {
+    if (pg !== undefined) requireServicePg(await context.map(), pg);
+    const subject = name === undefined ? undefined : ({ kind: "file-system", name } as const);
+    return await checkCluster(await openCheckers(context, name), { ...reporter, pg, subject });
+  },
+  audit: "read-only",
+});
+
+/** Also records the start and the end of each repair. */
+export const repairData = defineOperation({
+  name: "data.repair",
+  summary: "Salvage what survived of damaged data",
+  allow: [],
+  input: {},
+  async run(context, _, reporter: Reporter & Pick<RepairOptions, "onPlanned">) {
+    const result = await repairCluster(await openCheckers(context), {
+      ...reporter,
+      label: `${hostname()} (pid ${process.pid})`,
+    });
+    if (result.type !== "busy") return result.summary;
+    throw new OperationError("BUSY", `another repair is running on ${sanitize(result.holder)}`);
+  },
+  audit: (_, { repaired }) => `finished a repair of ${plural(repaired.length, "item")}`,
+});
+
+/** Connects the checkers of all services, or only what is needed to check one file system. */
+async function openCheckers(context: OperationContext, fileSystem?: string): Promise<CheckAccess> {
+  const { client: zookeeper, keyring } = context.session;
+  const { client, environment, fileSystems } = await openFileSystems(context);
+  const checkers = new Map<ServiceRole, Checker>();
+  if (fileSystem === undefined) {
+    const s3 = await openS3Checker({ zookeeper, client, clock: zookeeper.clock, keyring });
+    if (s3 !== undefined) checkers.set("gateway", s3);
+    checkers.set("nbd", (await openVolumes(context)).createChecker());
+  } else checkNotRemoving(await fileSystems.require(fileSystem));
+  checkers.set("nfs", createFileSystemChecker(environment));
+  return { zookeeper, client, controller: context, checkers };
+}
+
+function requireServicePg(map: OsdMap, pg: PgId): void {
+  checkPg(map, pg);
+  const { name, application = "" } = map.poolSettings.get(pg.pool) ?? {};
+  if (Object.values(APPLICATION_BY_ROLE).includes(application)) return;
+  const problem = `PG ${formatPgId(pg)} is in pool ${name}, which holds no buckets, volumes or file systems`;
+  throw errorWithHint("REJECTED", problem, `Run kelp object ls ${name} to list its objects.`);
+}

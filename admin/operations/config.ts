@@ -1,0 +1,153 @@
+/** Operations on the central configuration, including the storage classes that it defines. */
+
+import {
+  errorWithHint,
+  OperationError,
+  toUsageError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import type { ConfigTable } from "../../cluster/config/config-value.ts";
+import {
+  hasSetting,
+  listCentralConfig,
+  removeCentral,
+  setCentralConfig,
+} from "../../cluster/coordination/central-config.ts";
+import { daemonTypeOf, findOverrides, GLOBAL } from "../../cluster/coordination/config-scopes.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
+import { readRecordedPools } from "../../gateway/store/pools.ts";
+import { formatUnknownName } from "../view/did-you-mean.ts";
+import { json, text } from "../view/json-schema.ts";
+import {
+  CONFIG_TABLES,
+  describeSettings,
+  resolveSettings,
+  type SettingHelp,
+} from "../view/settings.ts";
+import { defineOperation } from "./operation.ts";
+
+const ENTRY = { who: "gateway", name: "storage-classes" } as const;
+const SETTING = gatewayConfig.storageClasses;
+
+const who = json.string({
+  description: "global, a daemon type (controller, osd, gateway) or a daemon (osd.3).",
+});
+
+export const setSetting = defineOperation({
+  name: "config.set",
+  summary: "Set a setting",
+  allow: ["apiAdmin"],
+  input: { who, name: text, text: json.string({ maxLength: 1_024 }) },
+  async run({ session: { client } }, { who, name, text }) {
+    if (!hasSetting(requireTable(who), name)) throw unknownSettingError(name);
+    await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch((error: unknown) => {
+      throw toUsageError(error);
+    });
+    const covered = findOverrides(await listCentralConfig(client), { who, name });
+    return { who, name, value: text, covered };
+  },
+  audit: ({ who, name, text }) => `set ${name} to ${text} for ${who}`,
+});
+
+export const removeSetting = defineOperation({
+  name: "config.remove",
+  summary: "Remove a setting",
+  allow: ["apiAdmin"],
+  input: { who, name: text },
+  async run({ session: { client } }, { who, name }) {
+    const isRemoved = await removeCentral(client, { who, name });
+    const settings = resolveSettings(findTable(who) ?? {}, await listCentralConfig(client), who);
+    const { value, source } = settings.find((each) => each.name === name) ?? {};
+    return { who, name, isRemoved, value, source };
+  },
+  audit: ({ who, name }, { isRemoved }) =>
+    isRemoved ? `removed the setting ${name} for ${who}` : undefined,
+});
+
+export const setStorageClass = defineOperation({
+  name: "storage-class.set",
+  summary: "Store new objects of a class in a pool",
+  allow: [],
+  input: { name: text, pool: text },
+  async run(context, { name, pool }) {
+    const { client } = context.session;
+    const map = await readLatestMap(client);
+    const [id, settings] = [...map.poolSettings].find(([, each]) => each.name === pool) ?? [];
+    if (settings === undefined) {
+      const hint = "Create it first with kelp pool create.";
+      throw errorWithHint("REJECTED", `pool "${pool}" does not exist`, hint);
+    }
+    const isFree = settings.application === "" || settings.application === GATEWAY_APPLICATION;
+    if (!isFree || id === (await readRecordedPools(client))?.index) {
+      const problem = `pool "${pool}" holds ${isFree ? "the bucket index" : `${settings.application} data`}`;
+      throw errorWithHint("REJECTED", problem, "Use another pool.");
+    }
+    const classes = (await readClasses(client)).set(name, pool);
+    if (SETTING.parse(SETTING.format(classes))?.get(name) !== pool) {
+      const message = `cannot define storage class "${name}": expected ${SETTING.expects}`;
+      throw new OperationError("INVALID", message);
+    }
+    // The application tag lets gateways use the pool. Renaming or deleting it then needs --force.
+    await context.execute({
+      type: "poolSet",
+      name: pool,
+      application: GATEWAY_APPLICATION,
+      confirm: false,
+    });
+    await writeClasses(client, classes);
+    return { name, pool };
+  },
+  audit: ({ name, pool }) => `set storage class ${name} to pool ${pool}`,
+});
+
+export const removeStorageClass = defineOperation({
+  name: "storage-class.remove",
+  summary: "Remove a storage class",
+  allow: [],
+  input: { name: text },
+  async run({ session: { client } }, { name }) {
+    const classes = await readClasses(client);
+    const noun = { kind: "class", plural: "classes" };
+    if (!classes.delete(name)) throw usageError(formatUnknownName(noun, name, [...classes.keys()]));
+    await writeClasses(client, classes);
+    return { name };
+  },
+  audit: ({ name }) => `removed storage class ${name}`,
+});
+
+export async function readClasses(client: ZooKeeperClient): Promise<Map<string, string>> {
+  const entries = await listCentralConfig(client);
+  const entry = entries.find(({ who, name }) => who === ENTRY.who && name === ENTRY.name);
+  return new Map(entry && SETTING.parse(entry.text));
+}
+
+async function writeClasses(client: ZooKeeperClient, classes: ReadonlyMap<string, string>) {
+  if (classes.size === 0) await removeCentral(client, ENTRY);
+  else await setCentralConfig(client, CONFIG_TABLES, { ...ENTRY, text: SETTING.format(classes) });
+}
+
+function findTable(who: string): ConfigTable | undefined {
+  const tables: Readonly<Record<string, ConfigTable>> = CONFIG_TABLES;
+  const kind = daemonTypeOf(who);
+  return Object.hasOwn(tables, kind) ? tables[kind] : undefined;
+}
+
+export function requireTable(who: string): ConfigTable {
+  // A global setting applies to every daemon type that defines it.
+  if (who === GLOBAL) return Object.assign({}, ...Object.values(CONFIG_TABLES));
+  const table = findTable(who);
+  if (table !== undefined) return table;
+  const known = [GLOBAL, ...Object.keys(CONFIG_TABLES)];
+  throw new OperationError(
+    "INVALID",
+    formatUnknownName({ kind: "daemon type", plural: "types" }, who, known),
+  );
+}
+
+export function unknownSettingError(name: string): OperationError {
+  const known = describeSettings(CONFIG_TABLES).map((help: SettingHelp) => help.name);
+  return new OperationError("INVALID", formatUnknownName({ kind: "setting" }, name, known));
+}

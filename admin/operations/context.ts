@@ -1,0 +1,259 @@
+/** What an operation runs with: the connections of its process, and its caller. */
+
+import { randomBytes } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
+import type { ConnectionOptions, ServiceConnection } from "../../client/service-connection.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { toHex } from "../../cluster/base/bytes.ts";
+import { isClusterError, messageOf } from "../../cluster/base/error.ts";
+import { formatDuration } from "../../cluster/base/format.ts";
+import { type Log, SILENT_LOG } from "../../cluster/base/log.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  isSystemError,
+  OperationError,
+} from "../../cluster/base/operation-error.ts";
+import type { Role } from "../../cluster/base/principal.ts";
+import {
+  createClientMessenger,
+  openControllerClient,
+} from "../../cluster/coordination/client-messenger.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { Command, Impact } from "../../cluster/message/command.ts";
+import type { ControllerMessage, ControllerMessageOf } from "../../cluster/message/controller.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
+import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { suggestNames } from "../view/did-you-mean.ts";
+
+/** Long enough for a controller failover, which takes one session timeout plus about a second. */
+const CONTROLLER_TIMEOUT_MS = 15_000;
+/** How long a command is retried while the controller defers it, for example until PGs have peered. */
+const MAX_DEFERRAL_MS = 30_000;
+const RETRY_INTERVAL_MS = 250;
+const PROGRESS_INTERVAL_MS = 10_000;
+
+const TIMEOUT_ADVICE = "Check that a controller is running and reachable from this machine.";
+const UNKNOWN_OUTCOME_ADVICE =
+  "The command may have been applied; check kelp epochs before you repeat it.";
+
+/** The coordinator session of one command, or of the admin API's process. */
+export interface Session {
+  readonly coordinator: string;
+  readonly client: ZooKeeperClient;
+  readonly keyring: Keyring;
+  /** Describes this process to operators, for example as the holder of a lock. */
+  readonly label: string;
+  readonly log: Log;
+  /** Overrides the timeout of each request to the controller or an OSD. */
+  readonly timeoutMs?: number | undefined;
+  /** Called if a connection fails permanently. */
+  readonly fail: (error: unknown) => void;
+  readonly onClose: (close: () => Promise<void>) => void;
+}
+
+/** The role of a credential, or an S3 user of the admin API with or without the admin flag. */
+export type CallerRole = Role | "apiAdmin" | "apiUser";
+
+export interface OperationCaller {
+  readonly role: CallerRole;
+  /** How the caller appears in the cluster log and the map history. */
+  readonly author: string;
+  /** Stops a long operation at the next point from which it can be repeated. */
+  readonly signal?: AbortSignal | undefined;
+  readonly progress?: {
+    printLine(text: string): void;
+    showFraction(title: string, fraction: number, label?: string): void;
+  };
+  /** Called before data is destroyed. Throws unless the caller accepts the consequence. */
+  readonly confirm?: (consequence: string) => void;
+  /** Receives each audit record, before the cluster log does. */
+  readonly onAudit?: (text: string) => void;
+}
+
+/** Returns a function that opens a connection on first use in each session, and again if that failed. */
+export function perSession<T>(open: (session: Session) => Promise<T>) {
+  const opened = new WeakMap<Session, Promise<T>>();
+  return ({ session }: { readonly session: Session }): Promise<T> => {
+    const connection =
+      opened.get(session) ??
+      open(session).catch((error: unknown) => {
+        opened.delete(session);
+        throw error;
+      });
+    opened.set(session, connection);
+    return connection;
+  };
+}
+
+const openController = perSession(async (session) => {
+  const { controller, close } = openControllerClient(session);
+  session.onClose(close);
+  return controller;
+});
+
+/** Opens a connection to the volumes or the file systems. */
+export async function openService<C extends Pick<ServiceConnection, "client" | "close">>(
+  { client: zookeeper, keyring, label, log, fail, onClose }: Session,
+  Connection: new (options: ConnectionOptions) => C,
+): Promise<C> {
+  const { processIo } = await import("../../client/service-connection.ts");
+  // Fails if the cluster has no map yet. The cluster client would wait forever.
+  const { epoch } = await readLatestMap(zookeeper);
+  const io = processIo({ keyring, log: SILENT_LOG, fail });
+  const connection = new Connection({ zookeeper, io, log, label, fail });
+  onClose(() => connection.close());
+  await connection.client.waitForEpoch(epoch);
+  return connection;
+}
+
+export const openOsds = perSession(async ({ client, keyring, fail, onClose }) => {
+  const { ClusterClient } = await import("../../client/cluster-client.ts");
+  const { clientRegistry: registry } = await import("../../cluster/message/osd-op.ts");
+  const osds = new ClusterClient({
+    client,
+    clock: client.clock,
+    log: SILENT_LOG,
+    attach: (handler) => createClientMessenger(keyring, { registry, handler }),
+    onFailure: fail,
+  });
+  onClose(() => osds.close());
+  return osds;
+});
+
+export class OperationContext<
+  S extends Session = Session,
+  C extends OperationCaller = OperationCaller,
+> {
+  readonly session: S;
+  readonly caller: C;
+
+  constructor(session: S, caller: C) {
+    this.session = session;
+    this.caller = caller;
+  }
+
+  map(): Promise<OsdMap> {
+    return readLatestMap(this.session.client);
+  }
+
+  /** Sends a request to the controller. Throws unless the response has the given type. */
+  async request<Type extends ControllerMessage["type"]>(
+    request: ControllerMessage,
+    type: Type,
+    timeoutMs = this.session.timeoutMs ?? CONTROLLER_TIMEOUT_MS,
+  ): Promise<ControllerMessageOf<Type>> {
+    const controller = await openController(this);
+    const response = await controller.request(request, { timeoutMs }).catch((error: unknown) => {
+      if (!isClusterError(error, "TIMEOUT")) throw error;
+      const more = request.type === "command" ? `\n  ${UNKNOWN_OUTCOME_ADVICE}` : "";
+      throw errorWithHint("TIMEOUT", error.message, TIMEOUT_ADVICE + more, error);
+    });
+    if (response.type === type) return response as ControllerMessageOf<Type>;
+    if (response.type === "rejected") throw await this.#explainRejection(request, response);
+    const problem = `unexpected response ${response.type} to ${request.type}`;
+    throw new OperationError(
+      "FAILED",
+      `${problem}; the controller may run a different Kelp version`,
+    );
+  }
+
+  /** A command keeps its request ID across retries, so it is applied at most once (invariant C2). */
+  async execute(command: Command, { force }: { readonly force?: boolean | undefined } = {}) {
+    const { role, author } = this.caller;
+    const requestId = `${role === "apiAdmin" ? "api" : "cli"}-${toHex(randomBytes(12))}`;
+    const message = { type: "command", requestId, author, command, force } as const;
+    const deadlineMs = performance.now() + MAX_DEFERRAL_MS;
+    for (;;) {
+      try {
+        return { ...(await this.request(message, "commandDone")), requestId };
+      } catch (error) {
+        const isDeferred = isOperationError(error) && error.reason === "LATER";
+        if (!isDeferred || performance.now() >= deadlineMs) throw error;
+      }
+      await delay(RETRY_INTERVAL_MS);
+    }
+  }
+
+  async preview(change: Omit<ControllerMessageOf<"preview">, "type">): Promise<Impact> {
+    return (await this.request({ type: "preview", ...change }, "impact")).impact;
+  }
+
+  /**
+   * Records a change in the cluster log. A failure is only a warning: the change is already made,
+   * and a cluster without a controller must remain repairable.
+   */
+  async audit(text: string): Promise<void> {
+    const { client, log } = this.session;
+    const { author, onAudit } = this.caller;
+    onAudit?.(text);
+    try {
+      // During a failover, the old controller stays registered until its successor is elected.
+      if ((await withRetries(client, () => currentLeader(client, PATHS.controller))) === undefined)
+        throw new Error("no controller is running");
+      await this.request({ type: "audit", author, text }, "ack");
+    } catch (error) {
+      const [reason] = messageOf(error).split("\n");
+      log.warn(`${text}, but cannot record that in the cluster log: ${reason}`);
+    }
+  }
+
+  async #explainRejection(
+    request: ControllerMessage,
+    { code: reason, message }: ControllerMessageOf<"rejected">,
+  ): Promise<OperationError> {
+    const [command] =
+      request.type === "command"
+        ? [request.command]
+        : request.type === "preview"
+          ? request.commands
+          : [];
+    const suggestion = reason === "NOT_FOUND" && command && suggestNames(await this.map(), command);
+    const hint = suggestion ? `\n  Did you mean ${suggestion}?` : "";
+    return new OperationError(reason === "UNCONFIRMED" ? reason : "REJECTED", message + hint, {
+      reason,
+    });
+  }
+}
+
+export interface WaitOptions extends Pick<OperationCaller, "progress" | "signal"> {
+  readonly timeoutMs: number;
+  /** Advice for the timeout error. */
+  readonly hint: string;
+}
+
+/** Polls until `whyNot` returns undefined. An operational error counts as a reason to wait. */
+export async function waitUntil(
+  whyNot: () => Promise<string | undefined>,
+  { timeoutMs, hint, progress, signal }: WaitOptions,
+): Promise<void> {
+  const startMs = performance.now();
+  let progressDueMs = PROGRESS_INTERVAL_MS;
+  for (;;) {
+    signal?.throwIfAborted();
+    const reason = await whyNot().catch((error: unknown) => {
+      if (!isExpected(error)) throw error;
+      return error.message.split("\n")[0];
+    });
+    if (reason === undefined) return;
+    const elapsedMs = performance.now() - startMs;
+    if (elapsedMs >= timeoutMs) {
+      const problem = `timed out after ${formatDuration(timeoutMs)}: ${reason}`;
+      throw errorWithHint("TIMEOUT", problem, hint);
+    }
+    if (elapsedMs >= progressDueMs) {
+      progressDueMs = elapsedMs + PROGRESS_INTERVAL_MS;
+      progress?.printLine(`  waiting (${formatDuration(elapsedMs)}): ${reason}`);
+    }
+    await delay(RETRY_INTERVAL_MS);
+  }
+}
+
+export function isExpected(error: unknown): error is Error {
+  if (error instanceof OperationError || isSystemError(error)) return true;
+  return isClusterError(error) || isZooKeeperError(error);
+}

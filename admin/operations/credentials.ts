@@ -1,0 +1,284 @@
+/**
+ * Operations on credentials and join tokens. None is open to API admins, because a credential or a
+ * token can yield the cluster key.
+ */
+
+import { randomBytes } from "node:crypto";
+import { keyIdOf } from "../../cluster/auth/certificate.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { describePrincipal, ROLES } from "../../cluster/base/principal.ts";
+import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
+import {
+  type CredentialRecord,
+  CredentialStore,
+  DEFAULT_LIFETIME_MS,
+  MAX_ADMINS,
+  MAX_HOSTS,
+  MAX_LIFETIME_MS,
+  MAX_POOLS,
+  type PreparedCredential,
+  readCredential,
+  SHARED_ROLES,
+} from "../../cluster/coordination/credential-store.ts";
+import {
+  HOST_ROLES,
+  type HostRole,
+  readJoinedHosts,
+} from "../../cluster/coordination/host-store.ts";
+import {
+  formatToken,
+  listTokens,
+  MAX_TOKEN_SERVERS,
+  parseToken,
+  revokeToken,
+  SECRET_SIZE,
+  storeToken,
+  tokenIdOf,
+} from "../../cluster/coordination/join-tokens.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { json, optionalFlag, text } from "../view/json-schema.ts";
+import type { Session } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+
+/** Daemons check for renewal every two seconds, so a shorter certificate could expire first. */
+export const MIN_LIFETIME_MS = 10_000;
+export const MAX_TOKEN_LIFETIME_MS = 365 * 86_400_000;
+export const CREDENTIAL_NAME = /^[a-z0-9][a-z0-9._-]{0,47}$/;
+
+const name = json.matching(CREDENTIAL_NAME);
+const hosts = json.optional(json.array(text, { maxItems: MAX_HOSTS }));
+const lifetimeMs = json.integer({ minimum: MIN_LIFETIME_MS, maximum: MAX_LIFETIME_MS });
+const graceMs = json.integer({ minimum: 0, maximum: MAX_LIFETIME_MS });
+
+/** Saves a new key durably before the cluster records it, so that a crash cannot lose the key. */
+export type SaveKey = (
+  text: string,
+  keyId: string,
+) => Promise<{
+  /** What to do with the saved key if it is unknown whether the cluster recorded it. */
+  readonly hint: string;
+  commit?(): Promise<void>;
+  discard(): Promise<unknown>;
+}>;
+
+export type CredentialEntry = ReturnType<typeof toEntry>;
+
+export const listCredentials = defineOperation({
+  name: "credential.list",
+  summary: "List credentials",
+  allow: ROLES,
+  input: {},
+  async run(context) {
+    const map = await context.map();
+    const records = await new CredentialStore(context.session).list();
+    return [...records].map(([name, record]) => toEntry(name, record, map));
+  },
+  audit: "read-only",
+});
+
+export const createCredential = defineOperation({
+  name: "credential.create",
+  summary: "Issue a credential",
+  allow: [],
+  input: {
+    name,
+    role: json.enum(ROLES),
+    pools: json.array(text, { maxItems: MAX_POOLS }),
+    hosts,
+    lifetimeMs: json.optional(lifetimeMs),
+  },
+  async run(context, input, save: SaveKey) {
+    const { name, role, hosts = [], lifetimeMs = DEFAULT_LIFETIME_MS } = input;
+    if ((role === "client") !== input.pools.length > 0)
+      throw usageError(
+        role === "client" ? "--role client needs --pool" : "--pool needs --role client",
+      );
+    const store = new CredentialStore(context.session);
+    const map = await context.map();
+    const pools = [...new Set(input.pools)].map((pool) => findPool(map, pool));
+    if ((await readCredential(context.session.client, name)) !== undefined)
+      throw rejection(`credential "${name}" already exists`, "Replace it with kelp auth rotate.");
+    if (role === "admin") await requireRoomForAdmin(store);
+    const prepared = await store.prepare(name, { role, pools, hosts, lifetimeMs });
+    return toEntry(name, await commit(store, prepared, save), map);
+  },
+  audit: (input) => `created ${describePrincipal(input)}`,
+});
+
+export const shareCredential = defineOperation({
+  name: "credential.share",
+  summary: "Fetch a credential that replicas share, and issue it if it does not exist",
+  allow: [],
+  input: { name, role: json.enum(SHARED_ROLES), hosts },
+  async run(context, { name, role, hosts }) {
+    const map = await context.map();
+    const shared = await new CredentialStore(context.session).getOrCreate(name, role, hosts);
+    if (shared !== undefined) return { ...shared, entry: toEntry(name, shared.record, map) };
+    const problem = `credential "${name}" exists and is not a shared ${role} credential`;
+    throw rejection(problem, "Choose another name, or revoke it.");
+  },
+  audit: (input, { isNew }) => (isNew ? `created ${describePrincipal(input)}` : undefined),
+});
+
+export const rotateCredential = defineOperation({
+  name: "credential.rotate",
+  summary: "Replace the key of a credential",
+  allow: [],
+  input: { name, graceMs },
+  async run(context, { name, graceMs }, save: SaveKey) {
+    const store = new CredentialStore(context.session);
+    const previous = await readCredential(context.session.client, name);
+    if (previous === undefined) throw notFound(name, "List credentials with kelp auth ls.");
+    const map = await context.map();
+    const prepared = await store.prepare(name, previous.record, previous);
+    const entry = toEntry(name, await commit(store, prepared, save, graceMs), map);
+    return { entry, hasEscrow: previous.record.escrow !== undefined };
+  },
+  audit: (_, { entry }) => `rotated ${describePrincipal(entry)}`,
+});
+
+export const issueNbdCredential = defineOperation({
+  name: "credential.issue-nbd",
+  summary: "Issue or replace the TLS certificate of an NBD client",
+  allow: [],
+  input: { name, lifetimeMs: json.optional(lifetimeMs), rotate: optionalFlag, graceMs },
+  // QEMU cannot renew its certificate, so the default lifetime is the longest one.
+  async run({ session }, { name, lifetimeMs = MAX_LIFETIME_MS, rotate, graceMs }, save: SaveKey) {
+    const spec = { role: "client", pools: [], hosts: [], lifetimeMs } as const;
+    const store = new CredentialStore(session);
+    const prepared = await store.prepare(
+      name,
+      spec,
+      await readNbdCredential(session, name, rotate),
+    );
+    const { keyId, expiresAtMs } = await commit(store, prepared, save, graceMs);
+    return { name, keyId, expiresAtMs };
+  },
+  audit: ({ name, rotate }) =>
+    `${rotate ? "rotated" : "created"} ${describePrincipal({ role: "client", name })}`,
+});
+
+export const revokeCredential = defineOperation({
+  name: "credential.revoke",
+  summary: "Revoke a credential and close its connections",
+  allow: [],
+  input: { name, force: optionalFlag },
+  async run({ session }, { name, force }) {
+    if (!force && (await readCredential(session.client, name)) === undefined)
+      throw notFound(name, "If disaster recovery lost its record, use --force.");
+    if (session.keyring.credential?.principal.name === name) {
+      const hint = "Use another admin credential or the cluster key.";
+      throw rejection(`credential "${name}" cannot revoke itself`, hint);
+    }
+    await new CredentialStore(session).revoke(name);
+    return { name };
+  },
+  audit: ({ name }) => `revoked credential "${name}"`,
+});
+
+export const createJoinToken = defineOperation({
+  name: "token.create",
+  summary: "Create a token with which hosts can join",
+  allow: [],
+  input: {
+    roles: json.array(json.enum(HOST_ROLES)),
+    lifetimeMs: json.integer({ minimum: 1, maximum: MAX_TOKEN_LIFETIME_MS }),
+  },
+  run: ({ session }, { roles, lifetimeMs }) => createToken(session, roles, lifetimeMs),
+  audit: ({ roles }, { id }) => `created join token ${id} for the roles ${roles.join(", ")}`,
+});
+
+export const removeJoinToken = defineOperation({
+  name: "token.remove",
+  summary: "Revoke a join token",
+  allow: [],
+  input: { idOrToken: text },
+  async run({ session: { client } }, { idOrToken }) {
+    const secret = parseToken(idOrToken)?.secret;
+    const id = secret === undefined ? idOrToken : tokenIdOf(secret);
+    if (!(await listTokens(client)).has(id))
+      throw errorWithHint("NOT_FOUND", `token ${id} does not exist`, "See kelp token ls.");
+    await revokeToken(client, id);
+    return { id };
+  },
+  audit: (_, { id }) => `revoked join token ${id}`,
+});
+
+/** The token lists hosts that hold the cluster key, those with a running agent first. */
+export async function createToken(
+  { client, keyring }: ControllerAccess,
+  roles: readonly HostRole[],
+  lifetimeMs: number,
+) {
+  const running = await readRegistrations(client, "agent");
+  const servers = [...(await readJoinedHosts(client))]
+    .filter(([, host]) => host.roles.includes("monitor") && !host.isLeaving)
+    .toSorted(([left], [right]) => Number(running.has(right)) - Number(running.has(left)))
+    .slice(0, MAX_TOKEN_SERVERS)
+    .map(([, { address }]) => address);
+  if (servers.length === 0) {
+    const hint = "Hosts can only join a cluster that kelp bootstrap created.";
+    throw errorWithHint("REJECTED", "this cluster has no host that accepts joins", hint);
+  }
+  const secret = randomBytes(SECRET_SIZE);
+  const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
+  await storeToken(client, secret, { roles, expiresAtMs });
+  const authority = Buffer.from(keyIdOf((await keyring.authority()).certificate.publicKey), "hex");
+  const token = formatToken({ authority, secret, roles, servers });
+  return { id: tokenIdOf(secret), token, roles, expiresAtMs };
+}
+
+async function commit(
+  store: CredentialStore,
+  prepared: PreparedCredential,
+  save: SaveKey,
+  graceMs?: number,
+): Promise<CredentialRecord> {
+  const saved = await save(prepared.text, prepared.record.keyId);
+  // A commit that fails or is interrupted may still take effect, so the key must then remain.
+  const isCommitted = await store.commit(prepared, graceMs).catch((error: Error) => {
+    throw errorWithHint("FAILED", error.message, saved.hint, error);
+  });
+  await (isCommitted ? saved.commit?.() : saved.discard());
+  if (isCommitted) return prepared.record;
+  throw rejection(`another command changed credential "${prepared.name}"`, "Try again.");
+}
+
+async function readNbdCredential({ client }: Session, name: string, rotate = false) {
+  const previous = await readCredential(client, name);
+  if (previous === undefined) {
+    if (rotate) throw rejection(`credential "${name}" does not exist`, "Omit --rotate.");
+  } else if (previous.record.role !== "client" || previous.record.pools.length > 0) {
+    throw rejection(`credential "${name}" exists and is not for NBD`, "Choose another name.");
+  } else if (!rotate) {
+    throw rejection(`credential "${name}" already exists`, "Replace its key with --rotate.");
+  }
+  return previous;
+}
+
+async function requireRoomForAdmin(store: CredentialStore): Promise<void> {
+  const admins = [...(await store.list()).values()].filter(({ role }) => role === "admin");
+  if (admins.length < MAX_ADMINS) return;
+  throw rejection(`the limit of ${MAX_ADMINS} admin credentials is reached`, "Revoke one first.");
+}
+
+function toEntry(name: string, record: CredentialRecord, map: OsdMap) {
+  const { role, hosts, keyId, createdMs, expiresAtMs } = record;
+  const names = new Map([...map.poolSettings].map(([id, pool]) => [id as number, pool.name]));
+  const pools = record.pools.map((id) => names.get(id) ?? `${id} (deleted)`);
+  return { name, role, pools, hosts, keyId, createdMs, expiresAtMs };
+}
+
+function findPool(map: OsdMap, name: string): number {
+  for (const [id, pool] of map.poolSettings) if (pool.name === name) return id;
+  throw rejection(`pool "${name}" does not exist`, "List pools with kelp pool ls.");
+}
+
+function notFound(name: string, hint: string): Error {
+  return rejection(`credential "${name}" does not exist`, hint);
+}
+
+function rejection(problem: string, hint: string): Error {
+  return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);
+}

@@ -1,0 +1,94 @@
+/** Operations on file systems. */
+
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import type { FileSystems } from "../../fs/catalog/file-systems.ts";
+import type { FileSystemRecord } from "../../fs/catalog/record.ts";
+import { FileSystemConnection } from "../../fs/connect/connect.ts";
+import { fileSystemChanges, fileSystemEntry, fileSystemList } from "../view/file-system-schemas.ts";
+import { describeFileSystem } from "../view/file-systems.ts";
+import { count, json, noExtraProperties, optionalText } from "../view/json-schema.ts";
+import { type OperationContext, openService, perSession } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+
+const allow = ["apiAdmin", "nfs"] as const;
+const name = json.string({ minLength: 1, maxLength: 128 });
+const root = json.object(json.partial({ uid: count, gid: count, mode: count }), {
+  ...noExtraProperties,
+  description: "The owner and mode of the root directory.",
+});
+
+export const openFileSystems = perSession((session) => openService(session, FileSystemConnection));
+
+export const listFileSystems = defineOperation({
+  name: "fs.list",
+  summary: "List file systems",
+  allow,
+  input: {},
+  output: fileSystemList,
+  async run(context) {
+    const connection = await openFileSystems(context);
+    const servers = await readRegistrations(context.session.client, "nfs");
+    const records = await connection.fileSystems.list();
+    const entries = records.map((record) => describeFileSystem(connection, servers, record));
+    return { fileSystems: await Promise.all(entries) };
+  },
+  audit: "read-only",
+});
+
+export const getFileSystem = defineOperation({
+  name: "fs.get",
+  summary: "Get a file system",
+  allow,
+  input: { name },
+  output: fileSystemEntry,
+  run: (context, { name }) => describeResult(context, (fileSystems) => fileSystems.require(name)),
+  audit: "read-only",
+});
+
+export const createFileSystem = defineOperation({
+  name: "fs.create",
+  summary: "Create a file system",
+  allow,
+  input: { name, ...fileSystemChanges, pool: optionalText, root: json.optional(root) },
+  output: fileSystemEntry,
+  run(context, { name, pool: dataPool, root = {}, ...settings }) {
+    const options = { settings, root, dataPool, author: context.caller.author };
+    return describeResult(context, (fileSystems) => fileSystems.create(name, options));
+  },
+  audit: ({ name }) => `created file system ${name}`,
+});
+
+export const updateFileSystem = defineOperation({
+  name: "fs.update",
+  summary: "Change a file system",
+  allow,
+  input: { name, ...fileSystemChanges },
+  output: fileSystemEntry,
+  run: (context, { name, ...changes }) =>
+    describeResult(context, (fileSystems) => fileSystems.set(name, changes)),
+  audit: ({ name, clients, ...changes }) =>
+    `changed file system ${name}: ${JSON.stringify({ ...changes, clients })}`,
+});
+
+/** The caller passes the result to `finishRemoval`. Repeating it resumes an interrupted removal. */
+export const removeFileSystem = defineOperation({
+  name: "fs.remove",
+  summary: "Start removing a file system with all its files",
+  allow,
+  input: { name },
+  async run(context, { name }) {
+    const { fileSystems } = await openFileSystems(context);
+    const loss = `removing file system ${name} deletes all its files, even if it is mounted`;
+    return await fileSystems.startRemoval(name, () => context.caller.confirm?.(loss));
+  },
+  audit: ({ name }) => `removed file system ${name}`,
+});
+
+export async function describeResult(
+  context: Pick<OperationContext, "session">,
+  produce: (fileSystems: FileSystems) => Promise<FileSystemRecord>,
+) {
+  const connection = await openFileSystems(context);
+  const servers = await readRegistrations(context.session.client, "nfs");
+  return await describeFileSystem(connection, servers, await produce(connection.fileSystems));
+}

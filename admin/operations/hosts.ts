@@ -1,0 +1,354 @@
+/**
+ * Operations on hosts. A host is known by the name that its OSDs and its agent report. Monitors
+ * report no host name, so they are matched by address.
+ */
+import { lookup } from "node:dns/promises";
+import { networkInterfaces } from "node:os";
+import { formatPercent, formatQuantity, sanitize } from "../../cluster/base/format.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { plural } from "../../cluster/base/plural.ts";
+import {
+  type AgentEndpoint,
+  readAgents,
+  requestAgent,
+} from "../../cluster/coordination/agent-requests.ts";
+import { type HostRole, readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
+import { type MonitorAddress, readMonitors } from "../../cluster/coordination/monitor-list.ts";
+import { joinNames, probeMember } from "../../cluster/coordination/monitor-probe.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { isOsd } from "../../cluster/map/placement.ts";
+import type { Command, Impact } from "../../cluster/message/command.ts";
+import type { OsdDfRow } from "../../cluster/message/query.ts";
+import { isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { formatList } from "../../monitor/controller/commands/format.ts";
+import { count, json, optionalFlag, text } from "../view/json-schema.ts";
+import type { OperationContext, Session } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+import { storeUsage } from "./osds.ts";
+
+const AGENT_PROBE_TIMEOUT_MS = 3_000;
+const PROBE_TIMEOUT_MS = 2_000;
+const VOTING_MODES = ["leader", "follower", "standalone"];
+
+export interface Host {
+  readonly name: string;
+  /** The IP addresses or DNS names of its OSDs and its agent. */
+  readonly addresses: readonly string[];
+  /** Excludes destroyed OSDs. */
+  readonly osds: readonly OsdId[];
+  readonly monitors: readonly MonitorAddress[];
+  /** The running gateways. */
+  readonly gateways: readonly string[];
+  readonly hasAgent: boolean;
+}
+
+const hostView = json.object(
+  { name: text, state: text, addresses: json.array(text), osds: json.array(count) },
+  { description: "A host, with all the fields of kelp host ls --json." },
+);
+
+export const listHosts = defineOperation({
+  name: "host.list",
+  summary: "List the hosts, their daemons and usage",
+  allow: ["apiAdmin"],
+  input: {},
+  output: json.array(hostView),
+  run: readHostReports,
+  audit: "read-only",
+});
+
+/** The host may be down. `waitUntilDrained` waits until its OSDs are safe to destroy. */
+export const drainHost = defineOperation({
+  name: "host.drain",
+  summary: "Start moving all data off a host",
+  allow: ["apiAdmin"],
+  input: { host: text },
+  output: json.object({ host: text, osds: json.array(count) }),
+  async run(context, { host }) {
+    const osds = await requireOsds(context, host);
+    await previewDrain(context, { name: host, osds });
+    await context.execute({ type: "osdOut", osds });
+    return { host, osds };
+  },
+  dryRun: async (context, { host }) =>
+    await previewDrain(context, { name: host, osds: await requireOsds(context, host) }),
+  audit: ({ host }) => `started draining host ${host}`,
+});
+
+export const cancelDrain = defineMapChange(
+  "host.drain.cancel",
+  "Mark a host's OSDs in again",
+  async (context, { host }) => ({ type: "osdIn", osds: await requireOsds(context, host) }),
+);
+
+/** The controller checks the OSDs, atomically with the change. Hosts in maintenance count as stopped. */
+export const enterMaintenance = defineMapChange(
+  "host.maintenance.enter",
+  "Keep a host's OSDs in while they are down",
+  async (context, { host, force }) => {
+    const [found, map] = [await readHost(context, host), await context.map()];
+    const isExempt = force || map.maintenance.has(host);
+    const risk = isExempt ? undefined : await whyMonitorsCannotStop(context.session, map, found);
+    if (risk === undefined) return { type: "maintenanceEnter", host };
+    const message = `host ${host} is not ok to stop: ${risk}; add --force to override`;
+    throw new OperationError("REJECTED", message);
+  },
+);
+
+export const exitMaintenance = defineMapChange(
+  "host.maintenance.exit",
+  "End the maintenance of a host",
+  async (context, { host }) => ({
+    type: "maintenanceExit",
+    host: (await readHost(context, host)).name,
+  }),
+);
+
+/** Defines an operation on a host that amounts to one map command. */
+function defineMapChange(
+  name: string,
+  summary: string,
+  toCommand: (
+    context: OperationContext,
+    input: { host: string; force?: boolean | undefined },
+  ) => Promise<Command>,
+) {
+  return defineOperation({
+    name,
+    summary,
+    allow: ["apiAdmin"],
+    input: { host: text, force: optionalFlag },
+    output: json.object({ epoch: count, text }),
+    async run(context, input) {
+      const { epoch, text } = await context.execute(await toCommand(context, input), input);
+      return { epoch, text };
+    },
+    dryRun: async (context, input) =>
+      await context.preview({ commands: [await toCommand(context, input)], force: input.force }),
+    audit: "controller",
+  });
+}
+
+async function readHost(context: OperationContext, name: string): Promise<Host> {
+  return requireHost(await readHosts(context.session, await context.map()), name);
+}
+
+async function requireOsds(context: OperationContext, name: string): Promise<readonly OsdId[]> {
+  const { osds } = await readHost(context, name);
+  if (osds.length > 0) return osds;
+  throw new OperationError("REJECTED", `host ${name} has no OSDs`);
+}
+
+/** Returns the hosts in the order of their names. */
+export async function readHosts(session: Session, map: OsdMap): Promise<Host[]> {
+  const { client } = session;
+  const agents = await readAgents(client);
+  const gateways = await readRegistrations(client, "gateway");
+  const { monitors } = await withRetries(client, () => readMonitors(session));
+  const drafts = new Map<string, { addresses: Set<string>; osds: OsdId[] }>();
+  const add = (name: string, address = "") => {
+    const draft = drafts.get(name) ?? { addresses: new Set(), osds: [] };
+    if (address !== "") draft.addresses.add(hostPartOf(address));
+    drafts.set(name, draft);
+    return draft;
+  };
+  for (const [name, { address }] of agents) add(name, address);
+  for (const [osd, { host, address, destroyed }] of map.osds) {
+    if (host !== "" && !destroyed) add(host, address).osds.push(osd);
+  }
+  for (const name of map.maintenance) add(name);
+  const findOwner = await createOwnerLookup(drafts);
+  const monitorHosts = await Promise.all(monitors.map(({ address }) => findOwner(address)));
+  const gatewayHosts = await Promise.all(
+    [...gateways.values()].map(({ host, address }) =>
+      drafts.has(host) ? host : findOwner(address),
+    ),
+  );
+  return [...drafts]
+    .map(([name, { addresses, osds }]) => ({
+      name,
+      addresses: [...addresses],
+      osds: osds.toSorted((left, right) => left - right),
+      monitors: monitors.filter((_, index) => monitorHosts[index] === name),
+      gateways: [...gateways.keys()].filter((_, index) => gatewayHosts[index] === name),
+      hasAgent: agents.has(name),
+    }))
+    .sort((left, right) => left.name.localeCompare(right.name, "en", { numeric: true }));
+}
+
+/** Throws an OperationError if there is no such host. */
+export function requireHost(hosts: readonly Host[], name: string): Host {
+  const host = hosts.find((candidate) => candidate.name === name);
+  if (host !== undefined) return host;
+  const names = formatList(hosts.map((known) => sanitize(known.name)));
+  const hint = hosts.length === 0 ? "The cluster has no hosts." : `Hosts: ${names}`;
+  throw errorWithHint("NOT_FOUND", `host ${sanitize(name)} does not exist`, hint);
+}
+
+/**
+ * Returns a function that finds the host of a `host:port` address. An address that several hosts
+ * share, as the simulated hosts of `kelp up` do, belongs to none of them.
+ */
+async function createOwnerLookup(
+  hosts: ReadonlyMap<string, { readonly addresses: ReadonlySet<string> }>,
+): Promise<(address: string) => Promise<string | undefined>> {
+  const resolved = await Promise.all(
+    [...hosts].map(async ([name, { addresses }]) => {
+      const aliases = await Promise.all([...addresses].map(listAliases));
+      return { name, aliases: [name, ...aliases.flat()] };
+    }),
+  );
+  return async (address) => {
+    const host = hostPartOf(address);
+    const wanted = [...(await listAliases(host)), ...(isLoopbackHost(host) ? listLocalIps() : [])];
+    const owners = resolved.filter(({ aliases }) => aliases.some((each) => wanted.includes(each)));
+    return owners.length === 1 ? owners[0]?.name : undefined;
+  };
+}
+
+/** Returns the host and its IP addresses. A name that does not resolve has no addresses. */
+async function listAliases(host: string): Promise<string[]> {
+  const found = await lookup(host, { all: true }).catch(() => []);
+  return [host, ...found.map(({ address }) => address)];
+}
+
+function listLocalIps(): string[] {
+  const entries = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
+  return entries.filter(({ internal }) => !internal).map(({ address }) => address);
+}
+
+/** Unlike `parseAddress`, accepts any text that a daemon may have reported. */
+function hostPartOf(address: string): string {
+  const [first = ""] = address.split(",");
+  return first.slice(0, first.lastIndexOf(":")).replace(/^\[(.*)\]$/, "$1") || "unknown";
+}
+
+export interface HostReport extends Host {
+  readonly state: "maintenance" | "down" | "degraded" | "draining" | "drained" | "up";
+  readonly upOsdCount: number;
+  readonly dataBytes: number;
+  /** The utilization of the host's fullest disk. Undefined if no OSD has reported one. */
+  readonly utilization: number | undefined;
+  /** The roles that the host has joined with. Undefined if it was set up in another way. */
+  readonly roles: readonly HostRole[] | undefined;
+  /** The daemons that the agent of a joined host is failing to run; "agent" if the agent is down. */
+  readonly failedDaemons: readonly string[];
+}
+
+async function listFailedDaemons(agent: AgentEndpoint): Promise<string[]> {
+  const response = await requestAgent(agent, { type: "queryDaemons" }, AGENT_PROBE_TIMEOUT_MS);
+  if (response?.type !== "daemons") return ["agent"];
+  return response.daemons.flatMap(({ name, isRunning }) => (isRunning ? [] : [sanitize(name)]));
+}
+
+async function readHostReports(context: OperationContext): Promise<HostReport[]> {
+  const map = await context.map();
+  const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
+  const rowsByOsd = new Map(df.rows.map((row) => [row.osd, row]));
+  const { client, keyring } = context.session;
+  const [joined, agents] = [await readJoinedHosts(client), await readAgents(client)];
+  const reports = (await readHosts(context.session, map)).map(async (host) => {
+    const roles = joined.get(host.name)?.roles;
+    const agent = roles && agents.get(host.name);
+    const failedDaemons = agent ? await listFailedDaemons({ ...agent, keyring }) : [];
+    const isAgentDown = failedDaemons.includes("agent");
+    const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
+    const reported = rows.filter(({ isHeard }) => isHeard).map(({ utilization }) => utilization);
+    return {
+      ...host,
+      roles,
+      failedDaemons,
+      hasAgent: host.hasAgent && !isAgentDown,
+      state: map.maintenance.has(host.name)
+        ? ("maintenance" as const)
+        : deriveState(rows, isAgentDown),
+      upOsdCount: rows.filter(({ isUp }) => isUp).length,
+      dataBytes: rows.reduce((bytes, row) => bytes + storeUsage(row), 0),
+      utilization: reported.length === 0 ? undefined : Math.max(...reported),
+    };
+  });
+  return await Promise.all(reports);
+}
+
+function deriveState(osds: readonly OsdDfRow[], isAgentDown: boolean): HostReport["state"] {
+  if (osds.length === 0) return isAgentDown ? "down" : "up";
+  if (osds.every(({ isUp }) => !isUp)) return "down";
+  if (osds.some(({ isUp }) => !isUp)) return "degraded";
+  if (osds.some(({ reweight }) => reweight > 0)) return "up";
+  return osds.some(({ pgCount }) => pgCount > 0) ? "draining" : "drained";
+}
+
+/** Returns the effect of a drain. Throws if the other hosts cannot hold the replicas or the data. */
+export async function previewDrain(
+  context: OperationContext,
+  host: Pick<Host, "name" | "osds">,
+): Promise<Impact> {
+  const { name, osds } = host;
+  const refuse = (problem: string, hint: string) =>
+    errorWithHint("REJECTED", `cannot drain host ${name}: ${problem}`, hint);
+  const map = await context.map();
+  const undersizedCount = countUndersizedPgs(map, osds);
+  if (undersizedCount > 0) {
+    const problem = `${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas`;
+    throw refuse(problem, "Add a host first, or lower the size of the pools.");
+  }
+  const impact = await context.preview({ commands: [{ type: "osdOut", osds }] });
+  const { fullest, bytes } = impact;
+  if (bytes > 0 && fullest !== undefined && fullest.utilization >= map.ratios.backfillfull) {
+    const problem = `osd.${fullest.osd} would be ${formatPercent(fullest.utilization)} full`;
+    throw refuse(problem, "Add OSDs or delete data first.");
+  }
+  return impact;
+}
+
+/** Counts the PGs that CRUSH could not fill without `drained`, even with all other OSDs up. */
+function countUndersizedPgs(map: OsdMap, drained: readonly OsdId[]): number {
+  const osds = new Map([...map.osds].map(([osd, info]) => [osd, { ...info, up: !info.destroyed }]));
+  const reweights = new Map(map.reweights);
+  for (const osd of drained) reweights.set(osd, { weight: 0, primaryAffinity: 0 });
+  const placement = placementOf({ ...map, osds, reweights });
+  let count = 0;
+  for (const [pool, { pgNum }] of map.pools) {
+    const size = map.poolSettings.get(pool)?.size ?? 0;
+    for (let seed = 0; seed < pgNum; seed++) {
+      if (placement.pgToUp({ pool, seed }).osds.filter(isOsd).length < size) count += 1;
+    }
+  }
+  return count;
+}
+
+/** Returns the reason that stopping the host's monitors would end the quorum, or undefined. */
+export async function whyMonitorsCannotStop(
+  session: Session,
+  map: OsdMap,
+  host: Host,
+): Promise<string | undefined> {
+  const own = host.monitors.filter(({ isObserver }) => !isObserver);
+  if (own.length === 0) return undefined;
+  const stopped = (await readHosts(session, map))
+    .filter(({ name }) => name === host.name || map.maintenance.has(name))
+    .flatMap(({ monitors }) => monitors.map(({ address }) => address));
+  const { monitors, unlistedCount } = await withRetries(session.client, () =>
+    readMonitors(session),
+  );
+  const voters = monitors.filter(({ isObserver }) => !isObserver);
+  const network = coordinatorNetwork(DEFAULT_MACHINE.network, session.keyring);
+  const others = await Promise.all(
+    voters
+      .filter(({ address }) => !stopped.includes(address))
+      .map((monitor) => probeMember(monitor, PROBE_TIMEOUT_MS, network)),
+  );
+  const remainingCount = others.filter(({ report }) =>
+    VOTING_MODES.includes(report?.mode ?? ""),
+  ).length;
+  const voterCount = voters.length + unlistedCount;
+  if (2 * remainingCount > voterCount) return undefined;
+  const remaining = `${remainingCount} of ${plural(voterCount, "monitor")}`;
+  return `without ${joinNames(own)}, ${remaining} would remain, which is not a quorum`;
+}

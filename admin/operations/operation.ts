@@ -1,0 +1,86 @@
+/**
+ * Management operations. Each is declared once, and both the CLI and the admin API call it through
+ * `runOperation` (invariant A2). CONTRIBUTING.md shows how to add one.
+ */
+
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import {
+  type Fields,
+  findProblem,
+  json,
+  noExtraProperties,
+  type Schema,
+  type Shape,
+} from "../view/json-schema.ts";
+import type { CallerRole, OperationContext } from "./context.ts";
+
+/** `Io` holds the arguments that are not data, such as a stream or a callback. */
+export interface Operation<F extends Fields, Output, Preview = unknown, Io extends unknown[] = []> {
+  readonly name: string;
+  readonly summary: string;
+  /** The roles that may run it, in addition to the cluster key and admin credentials. */
+  readonly allow: readonly CallerRole[];
+  readonly input: F;
+  /** Needed if the admin API returns the result as it is. */
+  readonly output?: Schema;
+  run(context: OperationContext, input: Shape<F>, ...io: Io): Promise<Output>;
+  /** Makes the checks of `run` and predicts its effect, without changing anything. */
+  dryRun?(context: OperationContext, input: Shape<F>): Promise<Preview>;
+  /**
+   * Describes the change for the cluster log, without secrets, or returns undefined if there was
+   * none. "controller" is for map changes, which the controller records as it applies them.
+   */
+  readonly audit:
+    | "read-only"
+    | "controller"
+    | ((input: Shape<F>, output: Output) => string | undefined);
+}
+
+/** Infers the types of an operation, and checks its result against its output schema. */
+export function defineOperation<
+  F extends Fields,
+  Shown,
+  Output extends Shown,
+  Preview,
+  Io extends unknown[] = [],
+>(
+  operation: Operation<F, Output, Preview, Io> & { readonly output?: Schema<Shown> },
+): Operation<F, Output, Preview, Io> {
+  return operation;
+}
+
+export async function runOperation<F extends Fields, Output, Io extends unknown[]>(
+  context: OperationContext,
+  operation: Operation<F, Output, unknown, Io>,
+  input: NoInfer<Shape<F>>,
+  ...io: NoInfer<Io>
+): Promise<Output> {
+  admit(context, operation, input);
+  const output = await operation.run(context, input, ...io);
+  const change = typeof operation.audit === "string" ? undefined : operation.audit(input, output);
+  if (change !== undefined) await context.audit(change);
+  return output;
+}
+
+export async function previewOperation<F extends Fields, Output, Preview>(
+  context: OperationContext,
+  operation: Operation<F, Output, Preview>,
+  input: NoInfer<Shape<F>>,
+): Promise<Preview> {
+  admit(context, operation, input);
+  if (operation.dryRun === undefined) throw usageError(`${operation.name} has no dry run`);
+  return await operation.dryRun(context, input);
+}
+
+function admit(
+  { caller: { role, author } }: OperationContext,
+  { name, allow, input: fields }: Pick<Operation<Fields, unknown>, "name" | "allow" | "input">,
+  input: unknown,
+): void {
+  if (role !== "admin" && role !== "monitor" && !allow.includes(role)) {
+    const problem = `cannot run ${name}: ${author} does not have administrator access`;
+    throw errorWithHint("DENIED", problem, "Use the cluster key or an admin credential.");
+  }
+  const problem = findProblem(json.object(fields, noExtraProperties), input, "input");
+  if (problem !== undefined) throw usageError(problem);
+}

@@ -1,0 +1,325 @@
+/** Operations on OSD processes and their data, which the agent of each host carries out. */
+
+import { setTimeout as delay } from "node:timers/promises";
+import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import {
+  AGENT_TIMEOUT_MS,
+  type AgentEndpoint,
+  type AgentLocation,
+  listAgentOsds,
+  readAgents,
+  requestAgent,
+  requireDone,
+  runAgentCommand,
+  selectAgent,
+} from "../../cluster/coordination/agent-requests.ts";
+import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { addDisk } from "../../cluster/coordination/host-osds.ts";
+import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import type { OsdInfo } from "../../cluster/map/osd-info.ts";
+import { osdIdCodec } from "../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { countPgKinds } from "../../cluster/map/pg-state.ts";
+import { isOsd } from "../../cluster/map/placement.ts";
+import type {
+  CommandOf,
+  Command as ControllerCommand,
+  Impact,
+} from "../../cluster/message/command.ts";
+import type { OsdDfRow } from "../../cluster/message/query.ts";
+import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
+import { OSD_ACTIONS, osdResultView } from "../view/schemas.ts";
+import type { OperationContext } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+
+const POLL_INTERVAL_MS = 1_000;
+const AGENT_MESSAGES = {
+  start: "startOsd",
+  stop: "stopOsd",
+  kill: "killOsd",
+  corrupt: "corruptReplica",
+} as const;
+
+const newOsd = json.partial({
+  host: json.string({ description: "By default, the one with the fewest OSDs." }),
+  disk: json.string({
+    maxLength: 1024,
+    description: "An empty directory on the host. Not for kelp up.",
+  }),
+});
+
+export const addOsd = defineOperation({
+  name: "osd.add",
+  summary: "Add an OSD through an agent",
+  allow: ["apiAdmin"],
+  input: newOsd,
+  output: osdResultView,
+  async run(context, { host, disk }) {
+    const agent = await findAgentForNewOsd(context, { host, disk });
+    const { osd, text } =
+      disk === undefined || host === undefined
+        ? await runAgentCommand(agent, { type: "addOsd", host }, AGENT_TIMEOUT_MS)
+        : requireDone(await addDisk(context.session, agent, { host, disk }), agent);
+    return { osd, text };
+  },
+  async dryRun(context, input) {
+    await findAgentForNewOsd(context, input);
+    return await context.preview({ commands: [], addOsd: { host: input.host } });
+  },
+  audit: (_, { text }) => text,
+});
+
+export const controlOsd = defineOperation({
+  name: "osd.control",
+  summary: "Start, stop or kill an OSD, or under kelp up corrupt one of its replicas",
+  allow: ["apiAdmin"],
+  input: { osd: count, action: json.enum(OSD_ACTIONS) },
+  output: osdResultView,
+  async run(context, input) {
+    const { osd, agent } = await locateOsd(context, input.osd);
+    const type = AGENT_MESSAGES[input.action];
+    const done = await runAgentCommand(agent, { type, osd }, AGENT_TIMEOUT_MS);
+    return { osd: done.osd, text: done.text };
+  },
+  audit: (_, { text }) => text,
+});
+
+/** Can be repeated after an interruption. Nothing is deleted until the OSD is safe to destroy. */
+export const removeOsd = defineOperation({
+  name: "osd.remove",
+  summary: "Permanently remove an OSD",
+  allow: [],
+  input: { osd: json.fromCodec(osdIdCodec), drain: optionalFlag },
+  run: async (context, { osd, drain }) => ({ osd, text: await remove(context, osd, drain) }),
+  dryRun: (context, { osd, drain }) => previewRemoval(context, osd, drain),
+  audit: ({ osd }) => `removed osd.${osd}`,
+});
+
+export function requireOsd(map: OsdMap, id: number) {
+  for (const [osd, { host }] of map.osds) if (osd === id) return { osd, host };
+  throw unknownOsdError(id);
+}
+
+/** Throws unless the OSD exists and its host has an agent. */
+export async function locateOsd(context: OperationContext, id: number) {
+  const { client, keyring } = context.session;
+  const { osd, host } = requireOsd(await context.map(), id);
+  return { osd, agent: { ...findAgent(host, await readAgents(client)), keyring } };
+}
+
+async function findAgentForNewOsd(
+  { session: { client, keyring } }: OperationContext,
+  { host, disk }: Shape<typeof newOsd>,
+) {
+  if (disk !== undefined && host === undefined) throw usageError("a disk needs a host");
+  if (disk !== undefined && !(await readJoinedHosts(client)).has(host ?? ""))
+    throw new OperationError("NOT_FOUND", `host ${host} has not joined the cluster`);
+  return { ...findAgent(host, await readAgents(client)), keyring };
+}
+
+/** Purging lowers the CRUSH weight of the OSD's host, which moves data again after the drain. */
+async function previewRemoval(
+  context: OperationContext,
+  osd: OsdId,
+  drain: boolean | undefined,
+): Promise<Impact> {
+  const map = await context.map();
+  if (!map.osds.has(osd)) throw unknownOsdError(osd);
+  if (drain === true) requireDrainable(map, osd);
+  else await requireSafeToDestroy(context, osd);
+  const commands: ControllerCommand[] = [
+    ...(drain === true ? [{ type: "osdOut", osds: [osd] } as const] : []),
+    { type: "osdDown", osds: [osd] },
+    { type: "osdPurge", osd, confirm: true },
+  ];
+  return await context.preview({ commands, isStaged: true });
+}
+
+function requireDrainable(map: OsdMap, osd: OsdId): void {
+  const undersizedCount = countUndersizedWithout(map, osd);
+  if (undersizedCount === 0) return;
+  const problem = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
+  const hint = "Add an OSD first, on a new host if necessary: kelp osd add --host NAME";
+  throw errorWithHint("REJECTED", problem, hint);
+}
+
+async function requireSafeToDestroy(context: OperationContext, osd: OsdId): Promise<void> {
+  const reason = await whyRejected(context, { type: "osdSafeToDestroy", osds: [osd] });
+  if (reason === undefined) return;
+  const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
+  throw errorWithHint("REJECTED", reason, hint);
+}
+
+async function remove(
+  context: OperationContext,
+  osd: OsdId,
+  drain: boolean | undefined,
+): Promise<string> {
+  const { client, keyring } = context.session;
+  const map = await context.map();
+  const info = map.osds.get(osd);
+  const agents = await readAgents(client);
+  const endpoints = new Map(
+    [...agents.values()].map((agent) => [agent.uuid, { ...agent, keyring }]),
+  );
+  const removal = { type: "removeOsd", osd } as const;
+  if (info === undefined) {
+    // An earlier run may have purged the OSD, and left its data on a host that is now unknown.
+    const responses = await Promise.all(
+      [...endpoints.values()].map((agent) => requestAgent(agent, removal, AGENT_TIMEOUT_MS)),
+    );
+    for (const response of responses) if (response?.type === "agentDone") return response.text;
+    throw unknownOsdError(osd);
+  }
+  if (drain === true) {
+    requireDrainable(map, osd);
+    await context.execute({ type: "osdOut", osds: [osd] });
+    context.caller.progress?.printLine(
+      `marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}`,
+    );
+    await waitUntilDrained(context, [osd], `osd.${osd}`);
+  }
+  // An OSD that has never booted has no host in the map.
+  const agent =
+    info.host === "" ? await findAgentOf(osd, [...endpoints.values()]) : agents.get(info.host);
+  await requireSafeToDestroy(context, osd);
+  return await destroyOsd(context, osd, info, agent && { ...agent, keyring });
+}
+
+async function findAgentOf(osd: OsdId, agents: readonly AgentEndpoint[]) {
+  const lists = await Promise.all(agents.map(listAgentOsds));
+  return agents.find((_, index) => lists[index]?.includes(osd));
+}
+
+/** Purges an OSD that is safe to destroy, and has its agent, if it has one, delete the data. */
+export async function destroyOsd(
+  context: OperationContext,
+  osd: OsdId,
+  info: OsdInfo,
+  agent: AgentEndpoint | undefined,
+): Promise<string> {
+  await killAndPurge(context, osd, info, agent);
+  if (agent === undefined) {
+    return `purged osd.${osd}; delete its data directory on ${info.host || "its host"} manually`;
+  }
+  return (await runAgentCommand(agent, { type: "removeOsd", osd }, AGENT_TIMEOUT_MS)).text;
+}
+
+async function killAndPurge(
+  context: OperationContext,
+  osd: OsdId,
+  { up, host }: OsdInfo,
+  agent: AgentEndpoint | undefined,
+): Promise<void> {
+  if (agent !== undefined) await runAgentCommand(agent, { type: "killOsd", osd }, AGENT_TIMEOUT_MS);
+  else if (up) {
+    const hint = "stop its process and run this command again";
+    throw new OperationError(
+      "REJECTED",
+      `osd.${osd} is running on ${host}, which has no agent; ${hint}`,
+    );
+  }
+  await context.execute({ type: "osdDown", osds: [osd] });
+  // Revoke the credential first: after the purge, a joining host may get the same ID and name.
+  const { session } = context;
+  const hasJoinedHosts = (await readJoinedHosts(session.client)).size > 0;
+  if (hasJoinedHosts && (await readCredential(session.client, `osd.${osd}`)) !== undefined) {
+    await new CredentialStore(session).revoke(`osd.${osd}`);
+  }
+  await context.execute({ type: "osdPurge", osd, confirm: true });
+}
+
+/** Runs a safety check. Returns the reason that it failed, or undefined if it passed. */
+export async function whyRejected(
+  context: OperationContext,
+  check: CommandOf<"osdSafeToDestroy" | "osdOkToStop">,
+): Promise<string | undefined> {
+  try {
+    await context.execute(check);
+    return undefined;
+  } catch (error) {
+    if (isOperationError(error, "REJECTED")) return error.message;
+    throw error;
+  }
+}
+
+/** Shows progress until the OSDs, which must be out, are safe to destroy. */
+export async function waitUntilDrained(
+  context: OperationContext,
+  osds: readonly OsdId[],
+  title: string,
+): Promise<void> {
+  const { progress, signal } = context.caller;
+  let total = 0;
+  while ((await whyRejected(context, { type: "osdSafeToDestroy", osds })) !== undefined) {
+    signal?.throwIfAborted();
+    const { reweights } = await context.map();
+    const osd = osds.find((id) => reweights.get(id)?.weight !== 0);
+    if (osd !== undefined) {
+      throw new OperationError(
+        "REJECTED",
+        `osd.${osd} was marked in or removed by another command; drain cancelled`,
+      );
+    }
+    const { status } = await context.request({ type: "queryStatus" }, "status");
+    const uncleanCount = status.pgCount - countPgKinds(status.pgStates).clean;
+    total = Math.max(total, uncleanCount);
+    const etasMs = status.progress.flatMap(({ unit, etaMs }) => (unit === "copies" ? [etaMs] : []));
+    const eta = etasMs[0] === undefined ? "" : `, ${formatDuration(etasMs[0])} left`;
+    const label = `${formatQuantity(uncleanCount, "PG")} to go${eta}`;
+    if (total > 0) progress?.showFraction(title, 1 - uncleanCount / total, label);
+    await delay(POLL_INTERVAL_MS);
+  }
+}
+
+export function unknownOsdError(osd: number): OperationError {
+  const hint = `osd.${osd} does not exist; see kelp osd ls`;
+  return new OperationError("NOT_FOUND", hint);
+}
+
+/** Disk space used by the OSD's store, or the size of its objects for an in-memory OSD. */
+export function storeUsage({ isHeard, storeBytes, dataBytes }: OsdDfRow): number {
+  return isHeard ? (storeBytes ?? dataBytes) : 0;
+}
+
+function findAgent(
+  host: string | undefined,
+  agents: ReadonlyMap<string, AgentLocation>,
+): AgentLocation {
+  const found = selectAgent(host, agents);
+  if (found !== undefined) return found;
+  const problem =
+    host === undefined ? "cannot choose a host; specify --host" : `no agent is running on ${host}`;
+  const hint =
+    "This command needs kelp up or kelp join. Otherwise, start and stop kelp osd run yourself.";
+  throw errorWithHint("REJECTED", problem, hint);
+}
+
+/**
+ * Counts the PGs that would lose a replica if the OSD were marked out, because CRUSH finds no
+ * replacement. This happens, for example, when there are only as many hosts as replicas.
+ */
+export function countUndersizedWithout(map: OsdMap, osd: OsdId): number {
+  const weights = map.reweights.get(osd);
+  if (weights === undefined) return 0;
+  const reweights = new Map(map.reweights).set(osd, { ...weights, weight: 0 });
+  const [withOsd, withoutOsd] = [placementOf(map), placementOf({ ...map, reweights })];
+  let count = 0;
+  for (const [pool, { pgNum }] of map.pools) {
+    for (let seed = 0; seed < pgNum; seed++) {
+      const [before, after] = [withOsd, withoutOsd].map(
+        (placement) => placement.pgToUp({ pool, seed }).osds.filter(isOsd).length,
+      );
+      if ((after ?? 0) < (before ?? 0)) count += 1;
+    }
+  }
+  return count;
+}

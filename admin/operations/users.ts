@@ -1,0 +1,278 @@
+/** Operations on S3 users, their access keys, their policies and their quotas. */
+
+import { randomBytes } from "node:crypto";
+import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+} from "../../cluster/base/operation-error.ts";
+import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
+import {
+  createKeyPair,
+  findUnscopedKey,
+  MAX_KEY_POLICY_BYTES,
+  MAX_USER_POLICY_BYTES,
+  newUser,
+  type User,
+  withoutKey,
+  withPolicy,
+} from "../../gateway/users/user.ts";
+import { readUserNames } from "../../gateway/users/user-journal.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
+import { UserStore } from "../../gateway/users/user-store.ts";
+import { unknownNameError } from "../view/did-you-mean.ts";
+import { json, optionalText, text, type View } from "../view/json-schema.ts";
+import {
+  createdUserView,
+  keyView,
+  newKey,
+  newUserBody,
+  policyText,
+  type UserView,
+  userChange,
+  userView,
+} from "../view/schemas.ts";
+import type { OperationContext } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+import { formatSignInLink, SignIns } from "./sign-ins.ts";
+
+const user = json.string({ description: "User name or ID." });
+
+export const listUsers = defineOperation({
+  name: "user.list",
+  summary: "List users",
+  allow: ["apiAdmin", "gateway"],
+  input: {},
+  output: json.array(userView),
+  async run(context) {
+    const users = await openUsers(context).list(({ message }) =>
+      context.session.log.error(message),
+    );
+    return users.map(toUserView);
+  },
+  audit: "read-only",
+});
+
+export const getUser = defineOperation({
+  name: "user.get",
+  summary: "Get a user",
+  allow: ["apiAdmin", "gateway"],
+  input: { user },
+  output: userView,
+  run: async (context, { user }) => toUserView(await readUser(context, user)),
+  audit: "read-only",
+});
+
+export const revealUser = defineOperation({
+  name: "user.reveal",
+  summary: "Get a user with its secret keys",
+  allow: ["gateway"],
+  input: { user },
+  async run(context, input) {
+    const { keys, ...found } = await readUser(context, input.user);
+    return { ...found, keys: keys.map((key) => ({ ...key, secretKey: key.secretKey.reveal() })) };
+  },
+  audit: "read-only",
+});
+
+export const createUser = defineOperation({
+  name: "user.create",
+  summary: "Create a user with one key pair",
+  allow: ["apiAdmin"],
+  input: newUserBody.properties,
+  output: createdUserView,
+  async run(context, input) {
+    const key = createKey(input);
+    const policy = checkPolicy(input.policy, MAX_USER_POLICY_BYTES);
+    const quota = mergeQuota({}, input.quota);
+    const draft = newUser({ ...input, policy, quota, createdMs: key.createdMs, keys: [key] });
+    const created = await openUsers(context).create(draft, { reuseId: input.reuseId === true });
+    return { ...toUserView(created), accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
+  },
+  audit: ({ name, isAdmin }) => `created ${isAdmin ? "admin " : ""}user ${name}`,
+});
+
+export const updateUser = defineOperation({
+  name: "user.update",
+  summary: "Update a user",
+  allow: ["apiAdmin"],
+  input: { user, ...userChange.properties },
+  output: userView,
+  run: (context, { user, quota, ...changes }) =>
+    editUser(context, user, (current) => ({
+      ...current,
+      ...Object.fromEntries(Object.entries(changes).filter(([, value]) => value !== undefined)),
+      quota: mergeQuota(current.quota, quota),
+    })),
+  audit: ({ user: _, displayName, email, ...access }, { name }) =>
+    // Free text comes last, so that it cannot push a change of access out of a truncated record.
+    `changed user ${name}: ${JSON.stringify({ ...access, email, displayName })}`,
+});
+
+export const removeUser = defineOperation({
+  name: "user.remove",
+  summary: "Delete a user and its keys, but not its buckets",
+  allow: ["apiAdmin"],
+  input: { user },
+  async run(context, { user }) {
+    const { name } = await readUser(context, user);
+    context.caller.confirm?.(
+      `removing ${name} deletes its keys and orphans its buckets, unlike kelp user suspend`,
+    );
+    await openUsers(context).remove(user);
+    return { name, removed: true };
+  },
+  audit: (_, { name }) => `removed user ${name}`,
+});
+
+export const createAccessKey = defineOperation({
+  name: "user.key.create",
+  summary: "Add a key pair to a user",
+  allow: ["apiAdmin"],
+  input: { user, ...newKey.properties },
+  output: keyView,
+  async run(context, input) {
+    const key = { ...createKey(input), policy: checkPolicy(input.policy, MAX_KEY_POLICY_BYTES) };
+    const add = (current: User) => ({ ...current, keys: [...current.keys, key] });
+    const updated = await editUser(context, input.user, add);
+    return { ...updated, accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
+  },
+  audit: (_, { name, accessKey }) => `added access key ${accessKey} to user ${name}`,
+});
+
+export const removeAccessKey = defineOperation({
+  name: "user.key.remove",
+  summary: "Revoke an access key",
+  allow: ["apiAdmin"],
+  input: { user, accessKey: text },
+  run: (context, { user, accessKey }) =>
+    editUser(context, user, (old) => withoutKey(old, accessKey) ?? throwNoSuchKey(old, accessKey)),
+  audit: ({ accessKey }, { name }) => `revoked access key ${accessKey} of user ${name}`,
+});
+
+export const setPolicy = defineOperation({
+  name: "user.policy.set",
+  summary: "Set the policy of a user or an access key",
+  allow: ["apiAdmin"],
+  input: { user, accessKey: optionalText, policy: policyText },
+  output: userView,
+  run: (context, input) => replacePolicy(context, input, input.policy),
+  audit: ({ accessKey }, { name }) => `set the policy of ${describeHolder(name, accessKey)}`,
+});
+
+export const removePolicy = defineOperation({
+  name: "user.policy.remove",
+  summary: "Remove the policy of a user or an access key",
+  allow: ["apiAdmin"],
+  input: { user, accessKey: optionalText },
+  output: userView,
+  run: (context, input) => replacePolicy(context, input, undefined),
+  audit: ({ accessKey }, { name }) => `removed the policy of ${describeHolder(name, accessKey)}`,
+});
+
+function openUsers({ session: { client, keyring } }: OperationContext): UserStore {
+  return new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
+}
+
+async function readUser(context: OperationContext, name: string): Promise<User> {
+  try {
+    return await openUsers(context).get(name);
+  } catch (error) {
+    throw isOperationError(error, "NOT_FOUND")
+      ? unknownNameError("user", name, await readUserNames(context.session))
+      : error;
+  }
+}
+
+async function editUser(context: OperationContext, name: string, edit: (user: User) => User) {
+  await readUser(context, name); // Its error suggests similar names.
+  return toUserView(await openUsers(context).update(name, edit));
+}
+
+function replacePolicy(
+  context: OperationContext,
+  { user, accessKey }: { user: string; accessKey?: string | undefined },
+  document: string | undefined,
+) {
+  const maxBytes = accessKey === undefined ? MAX_USER_POLICY_BYTES : MAX_KEY_POLICY_BYTES;
+  const policy = checkPolicy(document, maxBytes);
+  const edit = (old: User) => withPolicy(old, accessKey, policy) ?? throwNoSuchKey(old, accessKey);
+  return editUser(context, user, edit);
+}
+
+/** Returns the text to store. */
+function checkPolicy(document: string | undefined, maxBytes: number): string | undefined {
+  try {
+    return document === undefined ? undefined : compactIdentityPolicy(document, maxBytes);
+  } catch (cause) {
+    throw cause instanceof S3Error ? policyError(cause) : cause;
+  }
+}
+
+/** In `change`, 0 removes a limit, as it does for pools and file systems. A stored 0 allows nothing. */
+function mergeQuota(current: User["quota"], change: User["quota"] = {}): User["quota"] {
+  const merge = (limit: keyof User["quota"]) =>
+    change[limit] === 0 ? undefined : (change[limit] ?? current[limit]);
+  return { bytesMax: merge("bytesMax"), objectsMax: merge("objectsMax") };
+}
+
+export function throwNoSuchKey({ name, keys }: UserView, accessKey: string | undefined): never {
+  const known = keys.map((key) => key.accessKey).join(", ") || "none";
+  throw new OperationError("NOT_FOUND", `${name} has no access key ${accessKey}; keys: ${known}`);
+}
+
+function describeHolder(name: string, accessKey: string | undefined): string {
+  return `${accessKey === undefined ? "" : `access key ${accessKey} of `}user ${name}`;
+}
+
+function createKey({ accessKey, secretKey }: View<typeof newKey>) {
+  return createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
+}
+
+/** Omits the secret keys. */
+export function toUserView({ keys, ...user }: User): UserView {
+  return { ...user, keys: keys.map(({ secretKey: _, ...key }) => key) };
+}
+
+export const createSignInLink = defineOperation({
+  name: "user.sign-in-link",
+  summary: "Create a one-time link that signs in to the dashboard",
+  allow: [],
+  input: { user: optionalText },
+  async run(context, input) {
+    const { client, keyring } = context.session;
+    const dashboards = [...(await readRegistrations(client, "dashboard")).values()];
+    const [url] = dashboards.map((daemon) => httpUrlOf(daemon)).toSorted();
+    if (url === undefined) {
+      const hint = "Set kelp.dashboardPort on a monitor, or pass --dashboard to kelp controller.";
+      throw errorWithHint("REJECTED", "no dashboard is running", hint);
+    }
+    const { user, credentials } = selectUser(await openUsers(context).list(() => {}), input.user);
+    const token = await new SignIns(client, keyring).create("link", credentials);
+    return { dashboard: formatSignInLink(url, token), user: user.name };
+  },
+  audit: (_, { user }) => `created a sign-in link for user ${user}`,
+});
+
+function selectUser(users: readonly User[], name: string | undefined) {
+  for (const user of users.toSorted((left, right) => left.createdMs - right.createdMs)) {
+    const credentials = user.policy === undefined ? findUnscopedKey(user) : undefined;
+    const isMatch = name === undefined ? user.isAdmin : user.name === name;
+    if (isMatch && credentials !== undefined && !user.isSuspended) return { user, credentials };
+  }
+  const [problem, hint] =
+    name === undefined
+      ? ["no admin user can sign in", "Create one with kelp user create NAME --admin."]
+      : [
+          `user ${name} does not exist, is suspended or has no key that can sign in`,
+          "A key or user with a policy cannot sign in. See kelp user info.",
+        ];
+  throw errorWithHint("REJECTED", problem, hint);
+}
+
+function policyError(cause: S3Error): OperationError {
+  const message = `invalid policy: ${cause.message}`;
+  return new OperationError("INVALID", message, { cause, reason: cause.code });
+}

@@ -1,0 +1,196 @@
+/**
+ * Operations on volumes. Each returns the catalog record once the change is committed. The caller
+ * then finishes the record's pending work: the CLI waits for it, and the admin API queues it.
+ */
+
+import { BlockConnection } from "../../block/connect/connect.ts";
+import { importDiff } from "../../block/transfer/import-diff.ts";
+import { importImage } from "../../block/transfer/import-image.ts";
+import type { Input, TransferOptions } from "../../block/transfer/transfer.ts";
+import {
+  checkComplete,
+  checkName,
+  checkSize,
+  DEFAULT_OBJECT_SIZE,
+  requireSnapshot,
+  type VolumeRecord,
+} from "../../block/volume/record.ts";
+import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { count, json, optionalFlag, text } from "../view/json-schema.ts";
+import { type OperationContext, openService, perSession } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+
+/** The OSDs check that a client credential may use the volume's pools. */
+const DATA_ROLES = ["nbd", "client"] as const;
+const allow = ["apiAdmin", ...DATA_ROLES] as const;
+
+const name = json.string({ minLength: 1, maxLength: 128 });
+const size = json.integer({ minimum: 0, description: "In bytes, a multiple of 512." });
+const pool = json.optional(json.string({ description: "An existing pool for the data." }));
+const layout = { pool, objectSize: json.optional(count) };
+
+export const openVolumes = perSession((session) => openService(session, BlockConnection));
+
+export const createVolume = defineOperation({
+  name: "volume.create",
+  summary: "Create a volume",
+  allow,
+  input: { name, size, ...layout },
+  async run(context, { name, size, objectSize = DEFAULT_OBJECT_SIZE, ...input }) {
+    // An invalid request must not create the pool.
+    checkName("volume", name);
+    checkSize(size, objectSize);
+    const pool = await preparePool(context, input.pool);
+    return await (await openVolumes(context)).volumes.create(name, { size, objectSize, pool });
+  },
+  audit: ({ name, size }) => `created volume ${name} of ${size} bytes`,
+});
+
+export const resizeVolume = defineOperation({
+  name: "volume.resize",
+  summary: "Resize a volume",
+  allow,
+  input: {
+    volume: name,
+    size,
+    allowShrink: json.optional(
+      json.boolean({ description: "Allow a smaller size, which discards the data beyond it." }),
+    ),
+  },
+  async run(context, { volume, size, allowShrink }) {
+    const { volumes } = await openVolumes(context);
+    const check = (current: VolumeRecord): void => {
+      checkComplete(current);
+      if (allowShrink || size >= current.size) return;
+      const loss = `shrinking volume ${volume} discards its last ${formatBytes(current.size - size)}`;
+      if (context.caller.confirm === undefined) throw usageError(`${loss}; set allowShrink`);
+      context.caller.confirm(loss);
+    };
+    return await volumes.resize(volume, size, check, context.caller.signal);
+  },
+  audit: ({ volume, size }) => `resized volume ${volume} to ${size} bytes`,
+});
+
+export const removeVolume = defineOperation({
+  name: "volume.remove",
+  summary: "Start removing a volume with its snapshots",
+  allow,
+  input: { volume: name },
+  async run(context, { volume }) {
+    const { confirm, signal } = context.caller;
+    const check = ({ snapshots: { length } }: VolumeRecord) => {
+      const also = length > 0 ? ` and ${formatQuantity(length, "snapshot")}` : "";
+      confirm?.(`removing volume ${volume} deletes its data${also}`);
+    };
+    return await (await openVolumes(context)).volumes.remove(volume, check, signal);
+  },
+  audit: ({ volume }) => `removed volume ${volume}`,
+});
+
+export const createSnapshot = defineOperation({
+  name: "volume.snapshot.create",
+  summary: "Take a snapshot",
+  allow,
+  input: { volume: name, name },
+  run: async (context, { volume, name }) =>
+    await (await openVolumes(context)).volumes.snapshot(volume, name, context.caller.signal),
+  audit: ({ volume, name }) => `created snapshot ${volume}@${name}`,
+});
+
+export const removeSnapshot = defineOperation({
+  name: "volume.snapshot.remove",
+  summary: "Remove a snapshot",
+  allow,
+  input: { volume: name, snapshot: name },
+  async run(context, { volume, snapshot }) {
+    const { volumes } = await openVolumes(context);
+    const { confirm, signal } = context.caller;
+    const check = () => confirm?.(`removing snapshot ${volume}@${snapshot} cannot be undone`);
+    return await volumes.removeSnapshot(volume, snapshot, check, signal);
+  },
+  audit: ({ volume, snapshot }) => `removed snapshot ${volume}@${snapshot}`,
+});
+
+export const rollBackVolume = defineOperation({
+  name: "volume.rollback",
+  summary: "Return a volume to a snapshot's data and size",
+  allow,
+  input: { volume: name, snapshot: name },
+  async run(context, { volume, snapshot }) {
+    const { confirm, signal } = context.caller;
+    const check = () => confirm?.(`rolling back volume ${volume} discards its current data`);
+    return await (await openVolumes(context)).volumes.rollback(volume, snapshot, check, signal);
+  },
+  audit: ({ volume, snapshot }) => `rolled volume ${volume} back to ${snapshot}`,
+});
+
+export const cloneVolume = defineOperation({
+  name: "volume.clone",
+  summary: "Clone a snapshot",
+  allow,
+  input: { volume: name, snapshot: name, name, pool },
+  async run(context, { volume, snapshot, name, pool }) {
+    const { volumes } = await openVolumes(context);
+    if (pool === undefined) return await volumes.clone(volume, snapshot, name);
+    // An invalid request must not tag the pool.
+    checkName("volume", name);
+    requireSnapshot(await volumes.catalog.require({ name: volume }), snapshot);
+    return await volumes.clone(volume, snapshot, name, await preparePool(context, pool));
+  },
+  audit: ({ volume, snapshot, name }) => `cloned ${volume}@${snapshot} to volume ${name}`,
+});
+
+export const flattenVolume = defineOperation({
+  name: "volume.flatten",
+  summary: "Start copying the data that a clone shares with its parent",
+  allow,
+  input: { volume: name },
+  run: async (context, { volume }) =>
+    await (await openVolumes(context)).volumes.flatten(volume, context.caller.signal),
+  audit: ({ volume }) => `started flattening volume ${volume}`,
+});
+
+/** Not for API admins, who have no access to the data of volumes. */
+export const setVolumeGrant = defineOperation({
+  name: "volume.grant",
+  summary: "Set an NBD client's access to a volume",
+  allow: DATA_ROLES,
+  input: { name, client: text, access: json.enum(["read", "write", "none"]) },
+  async run(context, { name, client, access }) {
+    const { volumes } = await openVolumes(context);
+    // A misspelled name must not look like a successful revocation.
+    if (access === "none" && !(await volumes.catalog.require({ name })).grants.has(client)) {
+      const problem = `client ${client} has no grant for volume ${name}`;
+      throw errorWithHint("NOT_FOUND", problem, `Run kelp volume info ${name} to list its grants.`);
+    }
+    return await volumes.setGrant(name, client, access === "none" ? undefined : access);
+  },
+  audit: ({ name, client, access }) => `set the access of ${client} to volume ${name} to ${access}`,
+});
+
+export const importVolume = defineOperation({
+  name: "volume.import",
+  summary: "Create a volume from a raw disk image",
+  allow: DATA_ROLES,
+  input: { name, isRaw: optionalFlag, ...layout },
+  async run(context, { name, pool, ...format }, image: Input, transfer: TransferOptions) {
+    const options = { ...transfer, ...format, preparePool: () => preparePool(context, pool) };
+    return await importImage((await openVolumes(context)).volumes, name, image, options);
+  },
+  audit: ({ name }) => `imported volume ${name}`,
+});
+
+export const importVolumeDiff = defineOperation({
+  name: "volume.import-diff",
+  summary: "Apply a diff to a volume",
+  allow: DATA_ROLES,
+  input: { name },
+  run: async (context, { name }, diff: Input, transfer: TransferOptions) =>
+    await importDiff((await openVolumes(context)).volumes, name, diff, transfer),
+  audit: ({ name }) => `applied a diff to volume ${name}`,
+});
+
+async function preparePool(context: OperationContext, pool: string | undefined) {
+  return await (await openVolumes(context)).ensurePools(context.caller.author, pool);
+}
