@@ -48,7 +48,7 @@ export type Problem = Omit<Finding, "subject" | "location">;
 
 /** The contents of a catalog or of the key store. */
 export interface ObjectBackup {
-  readonly rows: readonly OmapEntry[];
+  readonly entries: readonly OmapEntry[];
 }
 
 export interface CheckContext {

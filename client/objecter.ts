@@ -46,7 +46,12 @@ const TRANSIENT_CODES: ReadonlySet<ClusterErrorCode> = new Set([
 ]);
 
 /** Read-only steps, which can fail fast even if an earlier attempt may have executed. */
-const READ_STEPS: ReadonlySet<string> = new Set(["read", "getRange", "getRows", "getAttributes"]);
+const READ_STEPS: ReadonlySet<string> = new Set([
+  "read",
+  "getRange",
+  "getOmapValues",
+  "getAttributes",
+]);
 
 export function isTransient(error: unknown): error is ClusterError {
   return isClusterError(error) && TRANSIENT_CODES.has(error.code);

@@ -13,7 +13,7 @@ import { MESSAGE_LIMITS, MESSAGE_OVERHEAD } from "../cluster/net/transport.ts";
 
 /** Upper bounds on the encoding overhead of a step and of each item in it. */
 const STEP_OVERHEAD = 64;
-const ROW_OVERHEAD = 8;
+const ENTRY_OVERHEAD = 8;
 /** Maximum encoded size of the steps. Leaves room for the object name and the other fields. */
 const MAX_STEPS_SIZE = MESSAGE_LIMITS.maxControlSize - MAX_OBJECT_NAME_SIZE - MESSAGE_OVERHEAD;
 
@@ -57,11 +57,11 @@ export function validateOperation(
 /** Checks a step's limits. The codec treats an out-of-range value as a bug and would crash. */
 function validateStep(step: ObjectStep): string | undefined {
   switch (step.type) {
-    case "getRows":
-    case "removeRows":
+    case "getOmapValues":
+    case "removeOmapKeys":
       return checkLimit("step too large", step.keys.length, MAX_OMAP_ENTRIES, "omap entries");
-    case "setRows":
-      return checkLimit("step too large", step.rows.length, MAX_OMAP_ENTRIES, "omap entries");
+    case "setOmapValues":
+      return checkLimit("step too large", step.entries.length, MAX_OMAP_ENTRIES, "omap entries");
     case "setAttributes":
       return (
         checkLimit("step too large", step.attributes.size, MAX_ATTRIBUTES, "xattrs") ??
@@ -100,10 +100,10 @@ function stepSize(step: ObjectStep): number {
   switch (step.type) {
     case "compareAttribute":
       return textSize(step.name) + (step.value?.byteLength ?? 0);
-    case "compareRow":
+    case "compareOmapValue":
       return step.key.byteLength + (step.value?.byteLength ?? 0);
-    case "getRows":
-    case "removeRows":
+    case "getOmapValues":
+    case "removeOmapKeys":
       return keysSize(step.keys);
     case "getRange":
     case "removeRange":
@@ -111,15 +111,15 @@ function stepSize(step: ObjectStep): number {
     case "setAttributes": {
       let size = 0;
       for (const [name, value] of step.attributes)
-        size += ROW_OVERHEAD + textSize(name) + value.byteLength;
+        size += ENTRY_OVERHEAD + textSize(name) + value.byteLength;
       return size;
     }
     case "removeAttributes":
-      return step.names.reduce((size, name) => size + ROW_OVERHEAD + textSize(name), 0);
-    case "setRows": {
+      return step.names.reduce((size, name) => size + ENTRY_OVERHEAD + textSize(name), 0);
+    case "setOmapValues": {
       let size = 0;
-      for (const { key, value } of step.rows)
-        size += ROW_OVERHEAD + key.byteLength + value.byteLength;
+      for (const { key, value } of step.entries)
+        size += ENTRY_OVERHEAD + key.byteLength + value.byteLength;
       return size;
     }
     case "call":
@@ -130,7 +130,7 @@ function stepSize(step: ObjectStep): number {
 }
 
 function keysSize(keys: readonly Uint8Array[]): number {
-  return keys.reduce((size, key) => size + ROW_OVERHEAD + key.byteLength, 0);
+  return keys.reduce((size, key) => size + ENTRY_OVERHEAD + key.byteLength, 0);
 }
 
 /** An upper bound on the size in UTF-8. */

@@ -17,7 +17,7 @@ import type { CheckContext, Subject } from "./damage.ts";
 import type { FencingEnvironment, ObjectClient } from "./fencing.ts";
 import type { OperationResult } from "./pg-queue.ts";
 import { isMissing, REQUIRE_OBJECT, RESTORING, restoreObject } from "./required-object.ts";
-import { createChecks, type Rows, type Service } from "./service.ts";
+import { createChecks, type Entries, type Service } from "./service.ts";
 
 export const CATALOG_OBJECT = "catalog";
 const LIST_PAGE_SIZE = 500;
@@ -74,7 +74,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   /** Omits corrupt records of the backup, which a restore then rebuilds from the surviving objects. */
   async readBackup({ readBackup }: CheckContext): Promise<Entry[]> {
     const backup = await readBackup(this.address);
-    return backup?.rows.flatMap(({ value }) => tryDecode(this.#codec, value) ?? []) ?? [];
+    return backup?.entries.flatMap(({ value }) => tryDecode(this.#codec, value) ?? []) ?? [];
   }
 
   async read(name: string): Promise<Entry | undefined> {
@@ -91,11 +91,14 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     return this.#list(after, (step) => this.#query(step));
   }
 
-  async *#list(after: string, query: (step: ObjectStep) => Promise<Rows>): AsyncGenerator<Entry> {
+  async *#list(
+    after: string,
+    query: (step: ObjectStep) => Promise<Entries>,
+  ): AsyncGenerator<Entry> {
     for (let last = utf8(after); ; ) {
       const range = { from: successorOf(last), until: undefined, limit: LIST_PAGE_SIZE };
-      const { rows, isComplete } = await query({ type: "getRange", ...range });
-      for (const { key, value } of rows) {
+      const { entries, isComplete } = await query({ type: "getRange", ...range });
+      for (const { key, value } of entries) {
         yield decode(this.#codec, value);
         last = key;
       }
@@ -121,7 +124,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       let isCreating = false;
       const read = async (name: string) => {
         const value = await this.#readBytes(name);
-        guards.push({ type: "compareRow", key: utf8(name), value });
+        guards.push({ type: "compareOmapValue", key: utf8(name), value });
         isCreating ||= value === undefined;
         return value && decode(this.#codec, value);
       };
@@ -138,10 +141,10 @@ export class RecordCatalog<Entry extends CatalogRecord> {
         put: (record) => {
           const next = { ...record, revision: record.revision + 1 };
           const value = encode(this.#codec, next);
-          changes.push({ type: "setRows", rows: [{ key: utf8(record.name), value }] });
+          changes.push({ type: "setOmapValues", entries: [{ key: utf8(record.name), value }] });
           return next;
         },
-        delete: (name) => changes.push({ type: "removeRows", keys: [utf8(name)] }),
+        delete: (name) => changes.push({ type: "removeOmapKeys", keys: [utf8(name)] }),
       });
       if (changes.length === 0) return result;
       const steps = [...guards, ...changes, ...(isCreating ? [] : [ALLOW_WHEN_FULL])];
@@ -170,7 +173,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       ALLOW_WHEN_FULL,
     ]);
     if (!this.#checks.checkResult(result, "NOT_FOUND")) return [];
-    const query = async (step: ObjectStep) => this.#checks.rowsOf(await this.#send([step]));
+    const query = async (step: ObjectStep) => this.#checks.omapEntriesOf(await this.#send([step]));
     const records: Entry[] = [];
     for await (const record of this.#list("", query)) records.push(record);
     return records;
@@ -183,16 +186,16 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   async restore(records: readonly Entry[], suspended: readonly Entry[] = []): Promise<void> {
     const names = new Set(records.map(({ name }) => name));
     for (const { name } of suspended.filter((each) => !names.has(each.name))) {
-      const remove: ObjectStep = { type: "removeRows", keys: [utf8(name)] };
+      const remove: ObjectStep = { type: "removeOmapKeys", keys: [utf8(name)] };
       this.#checks.checkResult(
         await this.#send([{ type: "compareAttribute", ...RESTORING }, remove, ALLOW_WHEN_FULL]),
       );
     }
-    const rows = records.map((record) => ({
+    const entries = records.map((record) => ({
       key: utf8(record.name),
       value: encode(this.#codec, { ...record, revision: record.revision + RESTORED_REVISION_GAP }),
     }));
-    const result = await restoreObject((steps) => this.#send(steps), rows);
+    const result = await restoreObject((steps) => this.#send(steps), entries);
     if (this.#checks.checkResult(result, "MISMATCH")) return;
     throw new OperationError("EXISTS", `the ${this.#service.noun} catalog already exists`);
   }
@@ -217,12 +220,12 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   }
 
   async #readBytes(name: string): Promise<Uint8Array | undefined> {
-    return (await this.#query({ type: "getRows", keys: [utf8(name)] })).rows[0]?.value;
+    return (await this.#query({ type: "getOmapValues", keys: [utf8(name)] })).entries[0]?.value;
   }
 
-  async #query(step: ObjectStep): Promise<Rows> {
-    if (this.#access.findPool() === undefined) return { rows: [], isComplete: true };
-    return this.#checks.rowsOf(await this.#operate([step]));
+  async #query(step: ObjectStep): Promise<Entries> {
+    if (this.#access.findPool() === undefined) return { entries: [], isComplete: true };
+    return this.#checks.omapEntriesOf(await this.#operate([step]));
   }
 
   #checkTarget(record: Entry | undefined, { name, id }: Target): Entry {

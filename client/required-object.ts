@@ -23,12 +23,12 @@ export function isMissing(result: OperationResult): boolean {
 }
 
 /**
- * Recreates a missing object. It counts as missing until it has all its rows, so an interrupted
+ * Recreates a missing object. It counts as missing until it has all its entries, so an interrupted
  * restore can be repeated. Returns the last result, which is a failure if the object is intact.
  */
 export async function restoreObject(
   operate: (steps: readonly ObjectStep[]) => Promise<OperationResult>,
-  rows: readonly OmapEntry[],
+  entries: readonly OmapEntry[],
 ): Promise<OperationResult> {
   const attributes = new Map([[RESTORING.name, RESTORING.value]]);
   let result = await operate([
@@ -38,22 +38,22 @@ export async function restoreObject(
   ]);
   if (result.type === "failed" && result.failure.code !== "EXISTS") return result;
   const finish: ObjectStep = { type: "removeAttributes", names: [RESTORING.name] };
-  for (const step of [...batchRows(rows), finish]) {
+  for (const step of [...batchEntries(entries), finish]) {
     result = await operate([{ type: "compareAttribute", ...RESTORING }, step, ALLOW_WHEN_FULL]);
     if (result.type === "failed") break;
   }
   return result;
 }
 
-function* batchRows(all: readonly OmapEntry[]): Generator<ObjectStep> {
-  let rows: OmapEntry[] = [];
+function* batchEntries(all: readonly OmapEntry[]): Generator<ObjectStep> {
+  let entries: OmapEntry[] = [];
   let size = 0;
-  for (const row of all) {
-    rows.push(row);
-    size += row.key.byteLength + row.value.byteLength;
-    if (size < RESTORE_BATCH_BYTES && rows.length < MAX_OMAP_ENTRIES) continue;
-    yield { type: "setRows", rows };
-    [rows, size] = [[], 0];
+  for (const entry of all) {
+    entries.push(entry);
+    size += entry.key.byteLength + entry.value.byteLength;
+    if (size < RESTORE_BATCH_BYTES && entries.length < MAX_OMAP_ENTRIES) continue;
+    yield { type: "setOmapValues", entries };
+    [entries, size] = [[], 0];
   }
-  yield { type: "setRows", rows };
+  yield { type: "setOmapValues", entries };
 }

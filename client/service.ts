@@ -18,8 +18,8 @@ export interface Service {
 
 export type Done = Extract<OperationResult, { readonly type: "done" }>;
 
-export interface Rows {
-  readonly rows: readonly OmapEntry[];
+export interface Entries {
+  readonly entries: readonly OmapEntry[];
   readonly isComplete: boolean;
 }
 
@@ -40,9 +40,9 @@ export function createChecks(
   }
 
   /** Returns the omap entries that an operation's last step read. Throws if the object is missing. */
-  function rowsOf(result: OperationResult): Rows {
+  function omapEntriesOf(result: OperationResult): Entries {
     const last = checkResult(result).results.at(-1);
-    assert(last?.type === "rows", "the last step must read omap entries");
+    assert(last?.type === "entries", "the last step must read omap entries");
     return last;
   }
 
@@ -56,5 +56,5 @@ export function createChecks(
     );
   }
 
-  return { checkResult, rowsOf, checkName };
+  return { checkResult, omapEntriesOf, checkName };
 }

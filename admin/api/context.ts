@@ -6,7 +6,7 @@ import type { CertificateSource } from "../../cluster/auth/https-certificate.ts"
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
+import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { type DaemonKind, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
@@ -66,7 +66,7 @@ export class AdminContext extends OperationContext {
     super(session, { role: "apiUser", author: label });
     this.volumes = new VolumeService(this);
     client.followEnsemble();
-    startKeyringUpkeep(client, { keyring, log, fail, shutdown: new Shutdown(log) }).catch(fail);
+    startCredentialRenewal(client, { keyring, log, fail, shutdown: new Shutdown(log) }).catch(fail);
     const seal = new UserSeal(keyring);
     this.options = options;
     this.zookeeper = client;

@@ -103,21 +103,21 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
           `epoch ${params.epoch} does not exist or was trimmed`,
         );
       }
-      const shown = { ...record, rows: record.rows.slice(0, MAX_EPOCH_ENTRIES) };
+      const shown = { ...record, entries: record.entries.slice(0, MAX_EPOCH_ENTRIES) };
       const undo = await readUndo(zookeeper, record.epoch);
       const report = buildEpochReport(shown, undo);
-      return { ...report, ...summarizeEpoch(record, undo), rowCount: record.rows.length };
+      return { ...report, ...summarizeEpoch(record, undo), rowCount: record.entries.length };
     },
   );
 }
 
-function isConfiguration({ rows }: EpochRecord): boolean {
-  return rows.some(({ section }) => sectionOf(section).isUndoable);
+function isConfiguration({ entries }: EpochRecord): boolean {
+  return entries.some(({ section }) => sectionOf(section).isUndoable);
 }
 
 function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
   const { epoch, wallMs, controller, causes } = record;
-  const isUndoable = isReversible(undo?.undoRows ?? []);
+  const isUndoable = isReversible(undo?.undoEntries ?? []);
   return {
     epoch,
     wallMs,

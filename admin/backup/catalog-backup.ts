@@ -30,7 +30,7 @@ const MAX_TRANSACTION_BYTES = 768 << 10;
 const header = versioned(1, record({ createdMs: u53 }));
 const partition = versioned(
   1,
-  record({ rows: list(record({ key: bytes, value: bytes }), { max: MAX_OMAP_ENTRIES }) }),
+  record({ entries: list(record({ key: bytes, value: bytes }), { max: MAX_OMAP_ENTRIES }) }),
 );
 
 /** The znodes of one backup, as they were last read or written. */
@@ -61,20 +61,20 @@ export function isComplete(stored: StoredBackup): boolean {
 
 export function decodeBackup(stored: StoredBackup): ObjectBackup | undefined {
   if (!isComplete(stored)) return undefined;
-  const rows = [...stored.partitions.values()]
-    .flatMap((data) => decode(partition, data).rows)
+  const entries = [...stored.partitions.values()]
+    .flatMap((data) => decode(partition, data).entries)
     .sort((left, right) => compareBytes(left.key, right.key));
-  return { rows };
+  return { entries };
 }
 
 /** Throws BADVERSION if `old` is outdated. */
 export async function storeBackup(
   client: ZooKeeperClient,
   old: StoredBackup,
-  rows: readonly OmapEntry[],
+  entries: readonly OmapEntry[],
 ): Promise<StoredBackup> {
   const { path } = old;
-  const partitions = encodePartitions(rows);
+  const partitions = encodePartitions(entries);
   await ensurePath(client, path);
   let { version } = old;
   let [transaction, size] = [client.transaction(), 0];
@@ -99,15 +99,15 @@ export async function storeBackup(
 
 export function encodePartitions(all: readonly OmapEntry[]): Map<string, Uint8Array> {
   const groups = new Map<string, OmapEntry[]>();
-  for (const row of all) {
-    const name = String(xxh64(row.key) % PARTITION_COUNT);
-    const rows = groups.get(name) ?? [];
-    groups.set(name, rows);
-    rows.push(row);
+  for (const entry of all) {
+    const name = String(xxh64(entry.key) % PARTITION_COUNT);
+    const entries = groups.get(name) ?? [];
+    groups.set(name, entries);
+    entries.push(entry);
   }
   return new Map(
-    [...groups].map(([name, rows]) => {
-      const data = encode(partition, { rows });
+    [...groups].map(([name, entries]) => {
+      const data = encode(partition, { entries });
       if (data.byteLength <= MAX_TRANSACTION_BYTES) return [name, data];
       throw new ClusterError("OVERLOADED", `partition ${name} is too large for a znode`);
     }),

@@ -33,7 +33,7 @@ import {
 
 /** Limits of one backup. Monitors hold all backups in memory. */
 const MAX_BACKUP_BYTES = 32 << 20;
-const MAX_BACKUP_ROWS = 200_000;
+const MAX_BACKUP_ENTRIES = 200_000;
 const PAGE_SIZE = 1_000;
 const TIMEOUT_MS = 10_000;
 
@@ -104,37 +104,37 @@ export class CatalogCopier {
     }
     const version = formatVersion(stat.version);
     if (version === this.#known.version) return;
-    const rows = await this.#readRows(address);
+    const entries = await this.#readEntries(address);
     if (isComplete(stored) && isInLostPg(this.#context.map() ?? map, pool, object)) {
       throw new ClusterError("UNAVAILABLE", "its PG was declared lost; run kelp check");
     }
     if (subject.kind === "key-store") {
-      if (lacksKeys(rows, decodeBackup(stored)?.rows ?? []))
+      if (lacksKeys(entries, decodeBackup(stored)?.entries ?? []))
         return this.#reportDamage(subject, "master keys are missing");
       // A corrupt key in the backup would fail every later comparison.
-      for (const { value } of rows) decode(masterKeyRecord, value);
+      for (const { value } of entries) decode(masterKeyRecord, value);
     }
     // After a failure, the state of the znodes is unknown.
     this.#known = undefined;
-    this.#known = { pool, version, stored: await storeBackup(client, stored, rows) };
+    this.#known = { pool, version, stored: await storeBackup(client, stored, entries) };
   }
 
   /** Pages can be of different versions. The next update then sees a change, and reads them again. */
-  async #readRows(address: ObjectAddress): Promise<OmapEntry[]> {
-    const rows: OmapEntry[] = [];
+  async #readEntries(address: ObjectAddress): Promise<OmapEntry[]> {
+    const entries: OmapEntry[] = [];
     for (let size = 0, from = EMPTY_BYTES; ; ) {
       const page = await this.#read(address, { type: "getRange", from, limit: PAGE_SIZE });
-      if (page?.type !== "rows") throw new ClusterError("UNAVAILABLE", "the object is missing");
-      for (const row of page.rows) {
-        rows.push(row);
-        size += row.key.byteLength + row.value.byteLength;
-        from = successorOf(row.key);
+      if (page?.type !== "entries") throw new ClusterError("UNAVAILABLE", "the object is missing");
+      for (const entry of page.entries) {
+        entries.push(entry);
+        size += entry.key.byteLength + entry.value.byteLength;
+        from = successorOf(entry.key);
       }
-      if (size > MAX_BACKUP_BYTES || rows.length > MAX_BACKUP_ROWS) {
-        const limit = `${formatBytes(MAX_BACKUP_BYTES)} or ${MAX_BACKUP_ROWS} entries`;
+      if (size > MAX_BACKUP_BYTES || entries.length > MAX_BACKUP_ENTRIES) {
+        const limit = `${formatBytes(MAX_BACKUP_BYTES)} or ${MAX_BACKUP_ENTRIES} entries`;
         throw new ClusterError("OVERLOADED", `the object exceeds ${limit}`);
       }
-      if (page.isComplete) return rows;
+      if (page.isComplete) return entries;
     }
   }
 

@@ -15,7 +15,7 @@ import {
 } from "../../cluster/coordination/map-reader.ts";
 import { chunkPath, incPath, PATHS } from "../../cluster/coordination/paths.ts";
 import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
-import { EMPTY_MAP, sectionOf, withRows } from "../../cluster/map/incremental.ts";
+import { EMPTY_MAP, sectionOf, withEntries } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
@@ -117,11 +117,11 @@ export async function repairIncrementals(
 
 /** An incremental holds whole OSD entries, so the latest addresses are known despite a gap. */
 function latestOsds(base: OsdMap, stored: Incrementals): OsdMap["osds"] {
-  const rows = [...stored.values()].flatMap((record) =>
-    record.epoch > base.epoch ? record.rows : [],
+  const entries = [...stored.values()].flatMap((record) =>
+    record.epoch > base.epoch ? record.entries : [],
   );
-  const osdRows = rows.filter(({ section }) => sectionOf(section).name === "osd");
-  return osdRows.reduce((map, row) => withRows(map, [row]), base).osds;
+  const osdEntries = entries.filter(({ section }) => sectionOf(section).name === "osd");
+  return osdEntries.reduce((map, entry) => withEntries(map, [entry]), base).osds;
 }
 
 /** Asks OSDs for the incremental that follows `map`, as a lagging peer's heartbeat does. */

@@ -115,10 +115,10 @@ export async function continueMap({ client, acl }: TreeAccess): Promise<Epoch> {
       controller: RECOVERY_AUTHOR,
       causes: [{ author: RECOVERY_AUTHOR, what }],
       requests: [],
-      rows: toIncremental(diff?.changes ?? []),
+      entries: toIncremental(diff?.changes ?? []),
       digest: map.digest,
     };
-    const undo = { epoch: map.epoch, undoRows: [] };
+    const undo = { epoch: map.epoch, undoEntries: [] };
     const outcome = await publisher.publish({ map, record, undo });
     assert(outcome === "published", "the recovery must be the map's only writer");
   };

@@ -31,7 +31,7 @@ import {
 } from "../../gateway/users/user-journal.ts";
 import { CheckpointReader } from "../../monitor/backup/checkpoint-reader.ts";
 import { restoreTree, writeRestoredTree } from "../../monitor/backup/restore.ts";
-import { encodeSnapshot, type Snapshot } from "../../monitor/backup/snapshot-file.ts";
+import { encodeSnapshot, type TreeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { parseZooCfg } from "../../monitor/config/zoo-cfg.ts";
 import { runMonitor } from "../../monitor/daemon/monitor-process.ts";
 import { lastZxid } from "../../monitor/tree/state.ts";
@@ -48,7 +48,7 @@ export interface RecoveryInput {
   readonly keyring: Keyring;
   readonly extracts: readonly OsdExtract[];
   /** Without a snapshot, only the map is recovered. */
-  readonly snapshot: Snapshot | undefined;
+  readonly snapshot: TreeSnapshot | undefined;
   /** The path in the daemons' connect string, or empty. */
   readonly chroot: string;
 }

@@ -1,7 +1,7 @@
 /** Finds the newest usable snapshot among the replicas on stopped OSDs. */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { decodeSnapshot, type Snapshot } from "../../monitor/backup/snapshot-file.ts";
+import { decodeSnapshot, type TreeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { lastZxid } from "../../monitor/tree/state.ts";
 import type { PartReplica } from "./osd-extract.ts";
 
@@ -11,7 +11,7 @@ export interface SkippedSnapshot {
 }
 
 export interface SnapshotSelection {
-  readonly snapshot: Snapshot | undefined;
+  readonly snapshot: TreeSnapshot | undefined;
   /** Snapshots that are newer than `snapshot` but unusable. */
   readonly skipped: readonly SkippedSnapshot[];
 }
@@ -31,7 +31,7 @@ export async function selectSnapshot(
     .flatMap(({ manifest, ...label }) => (manifest ? [{ ...label, ...manifest }] : []))
     .sort((left, right) => right.zxid - left.zxid);
   const skipped: SkippedSnapshot[] = [];
-  let snapshot: Snapshot | undefined;
+  let snapshot: TreeSnapshot | undefined;
   for (const { id, createdMs, zxid, partCount } of candidates) {
     try {
       const replicas = parts.filter(({ label }) => label.id === id);

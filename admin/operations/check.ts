@@ -1,9 +1,8 @@
 /** Checks and repairs buckets, volumes and file systems. */
 import { hostname } from "node:os";
 import type { Checker } from "../../client/damage.ts";
-import { sanitize } from "../../cluster/base/format.ts";
+import { formatQuantity, sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
-import { plural } from "../../cluster/base/plural.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
@@ -51,7 +50,7 @@ export const repairData = defineOperation({
     if (result.type !== "busy") return result.summary;
     throw new OperationError("BUSY", `another repair is running on ${sanitize(result.holder)}`);
   },
-  audit: (_, { repaired }) => `finished a repair of ${plural(repaired.length, "item")}`,
+  audit: (_, { repaired }) => `finished a repair of ${formatQuantity(repaired.length, "item")}`,
 });
 
 /** Connects the checkers of all services, or only what is needed to check one file system. */

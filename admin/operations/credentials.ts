@@ -133,7 +133,7 @@ export const rotateCredential = defineOperation({
     const map = await context.map();
     const prepared = await store.prepare(name, previous.record, previous);
     const entry = toEntry(name, await commit(store, prepared, save, graceMs), map);
-    return { entry, hasEscrow: previous.record.escrow !== undefined };
+    return { entry, hasWrappedKey: previous.record.wrappedKey !== undefined };
   },
   audit: (_, { entry }) => `rotated ${describePrincipal(entry)}`,
 });

@@ -7,7 +7,6 @@ import { networkInterfaces } from "node:os";
 import { formatPercent, formatQuantity, sanitize } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
-import { plural } from "../../cluster/base/plural.ts";
 import {
   type AgentEndpoint,
   readAgents,
@@ -349,6 +348,6 @@ export async function whyMonitorsCannotStop(
   ).length;
   const voterCount = voters.length + unlistedCount;
   if (2 * remainingCount > voterCount) return undefined;
-  const remaining = `${remainingCount} of ${plural(voterCount, "monitor")}`;
+  const remaining = `${remainingCount} of ${formatQuantity(voterCount, "monitor")}`;
   return `without ${joinNames(own)}, ${remaining} would remain, which is not a quorum`;
 }

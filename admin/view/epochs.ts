@@ -5,7 +5,7 @@
 
 import { toHex } from "../../cluster/base/bytes.ts";
 import type { EpochRecord, UndoRecord } from "../../cluster/map/epoch-record.ts";
-import { EMPTY_MAP, sectionOf, withRows } from "../../cluster/map/incremental.ts";
+import { EMPTY_MAP, sectionOf, withEntries } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type PgTable, pgEntries } from "../../cluster/map/pg-table.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
@@ -14,8 +14,8 @@ import type { CrushBucket } from "../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 
 export function toEpochJson(record: EpochRecord) {
-  const { epoch, wallMs, controller, causes, rows, digest } = record;
-  return { epoch, wallMs, controller, causes, rowCount: rows.length, digest };
+  const { epoch, wallMs, controller, causes, entries, digest } = record;
+  return { epoch, wallMs, controller, causes, rowCount: entries.length, digest };
 }
 
 export interface EntryKey {
@@ -39,7 +39,7 @@ export function decodeEntry(
   if (bytes === undefined) return undefined;
   try {
     // To decode the entry, apply it to an empty map and read back that map's only entry.
-    const map = withRows(EMPTY_MAP, [{ ...entry, value: bytes }]);
+    const map = withEntries(EMPTY_MAP, [{ ...entry, value: bytes }]);
     return DECODERS[sectionOf(entry.section).name]?.(map) ?? { bytes: bytes.byteLength };
   } catch (error) {
     if (error instanceof CodecError) return undefined;
@@ -130,16 +130,16 @@ export interface EpochReport {
 
 export function buildEpochReport(record: EpochRecord, undo: UndoRecord | undefined): EpochReport {
   const { epoch, wallMs, controller, causes, requests } = record;
-  const undoRows = new Map(undo?.undoRows.map((row) => [entryId(row), row]));
-  const rows = record.rows.map((row): EntryReport => {
-    const undoEntry = undoRows.get(entryId(row));
-    const { name: kind, isUndoable: isIntent } = sectionOf(row.section);
+  const undoEntries = new Map(undo?.undoEntries.map((entry) => [entryId(entry), entry]));
+  const rows = record.entries.map((entry): EntryReport => {
+    const undoEntry = undoEntries.get(entryId(entry));
+    const { name: kind, isUndoable: isIntent } = sectionOf(entry.section);
     return {
       kind,
-      what: formatEntryName(row),
+      what: formatEntryName(entry),
       isIntent,
-      ...(undoEntry !== undefined && { before: decodeEntry(row, undoEntry.before) ?? null }),
-      after: decodeEntry(row, row.value) ?? null,
+      ...(undoEntry !== undefined && { before: decodeEntry(entry, undoEntry.before) ?? null }),
+      after: decodeEntry(entry, entry.value) ?? null,
     };
   });
   const isInverseKept = undo !== undefined;

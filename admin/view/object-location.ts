@@ -1,7 +1,7 @@
 /** Where an S3 object is stored, as `kelp s3 locate` and the admin API show it. */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { stripeCount } from "../../client/class/bucket-index/index-rows.ts";
+import { stripeCount } from "../../client/class/bucket-index/index-values.ts";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { locate } from "../../client/routing.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";

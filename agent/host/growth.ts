@@ -1,7 +1,7 @@
 /** How the monitors and the S3 pools follow the number of hosts. */
 
+import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { plural } from "../../cluster/base/plural.ts";
 import { removeCentral, setCentralConfig } from "../../cluster/coordination/central-config.ts";
 import {
   type ControllerAccess,
@@ -109,15 +109,15 @@ export function describeShortfall(hosts: Hosts, replicas: number, monitors?: num
     const eligible = [...hosts.values()].filter((host) => host.roles.includes(role));
     const missing = REDUNDANCY - eligible.length;
     if (missing <= 0) return "more are added once the other hosts are ready";
-    return `join ${plural(missing, "more host")} with ${requirement}`;
+    return `join ${formatQuantity(missing, "more host")} with ${requirement}`;
   };
   const details: string[] = [];
   if (replicas < REDUNDANCY) {
-    details.push(`S3 data has ${plural(replicas, "replica")}; ${advise("osd", "disks")}`);
+    details.push(`S3 data has ${formatQuantity(replicas, "replica")}; ${advise("osd", "disks")}`);
   }
   if (monitors !== undefined && monitors < REDUNDANCY) {
     const advice = advise("monitor", "the monitor role");
-    details.push(`the cluster has ${plural(monitors, "monitor")}; ${advice}`);
+    details.push(`the cluster has ${formatQuantity(monitors, "monitor")}; ${advice}`);
   }
   return details;
 }

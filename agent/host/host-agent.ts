@@ -12,7 +12,7 @@ import { isExpected } from "../../admin/operations/context.ts";
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
+import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { decodeHosts, type Hosts, hostCredentials } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
@@ -92,7 +92,9 @@ export class HostAgent extends DaemonAgent<HostLayout> {
     };
     for (const daemon of this.listDaemons()) supervisor.run(daemon);
     this.#client.followEnsemble();
-    startKeyringUpkeep(this.#client, { keyring, log, fail, shutdown: this.#upkeep }).catch(fail);
+    startCredentialRenewal(this.#client, { keyring, log, fail, shutdown: this.#upkeep }).catch(
+      fail,
+    );
     if (keyring.hasClusterKey) await this.#startCoordinating(fail);
     await this.listen();
     this.#reconcileForever().catch(fail);

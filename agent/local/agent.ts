@@ -10,7 +10,7 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
+import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { emptiestHost, isUsableAsHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
@@ -59,7 +59,7 @@ export class Agent extends DaemonAgent<Layout> {
     this.#zookeeper = zookeeper;
     // Without the revocation list, the agent would refuse every admin credential.
     const upkeep = { keyring, fail, log: SILENT_LOG, shutdown: this.#upkeep };
-    if (!this.#closing.signal.aborted) startKeyringUpkeep(zookeeper, upkeep).catch(fail);
+    if (!this.#closing.signal.aborted) startCredentialRenewal(zookeeper, upkeep).catch(fail);
     for (const { host } of this.layout.osds) this.#registerHost(host);
     this.#startRepair(zookeeper);
   }

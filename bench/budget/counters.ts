@@ -32,8 +32,8 @@ export const COUNTERS = [
   "write syscalls",
   "context switches",
   "KV batches",
-  "KV rows read",
-  "KV rows written",
+  "KV records read",
+  "KV records written",
   "KV bytes written",
   "disk bytes written",
 ] as const;
@@ -156,7 +156,7 @@ function wrapBuffers(): void {
 function wrapLevelDb(): void {
   const binding = createRequire(import.meta.url)("classic-level/binding.js");
   const onWrite = (key: { length: number }, value?: { length: number }): void => {
-    add("KV rows written");
+    add("KV records written");
     add("KV bytes written", key.length + (value?.length ?? 0));
   };
   wrap(binding, ["batch_do", "batch_write", "db_put", "db_del"], () => add("KV batches"));
@@ -165,11 +165,11 @@ function wrapLevelDb(): void {
   });
   wrap(binding, ["batch_put", "db_put"], ([, key, value]) => onWrite(key, value));
   wrap(binding, ["batch_del", "db_del"], ([, key]) => onWrite(key));
-  wrap(binding, ["db_get", "db_get_sync", "db_has"], () => add("KV rows read"));
-  wrap(binding, ["db_get_many"], ([, keys]) => add("KV rows read", keys.length));
+  wrap(binding, ["db_get", "db_get_sync", "db_has"], () => add("KV records read"));
+  wrap(binding, ["db_get_many"], ([, keys]) => add("KV records read", keys.length));
   wrap(binding, ["iterator_nextv"], (_, pending: Promise<unknown[]>) => {
     pending.then(
-      (rows) => add("KV rows read", rows.length),
+      (rows) => add("KV records read", rows.length),
       () => {},
     );
   });

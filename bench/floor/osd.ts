@@ -1,6 +1,6 @@
 /**
  * An OSD of the floor. A write is verified, replicated and made durable in a group commit. Its
- * object row and log row reach LevelDB later, in batches.
+ * object record and log record reach LevelDB later, in batches.
  */
 import { once } from "node:events";
 import { constants, readSync } from "node:fs";
@@ -21,12 +21,12 @@ import {
 export type FloorStore = "leveldb" | "files";
 
 const EXTENT_BYTES = 256 << 10;
-/** The size of a typical object row. Only the position, size and checksum are filled in. */
-const ROW_BYTES = 200;
-const ROW_OFFSETS = { position: 0, size: 8, checksum: 12 } as const;
-const ROWS_PER_BATCH = 256;
+/** The size of a typical object record. Only the position, size and checksum are filled in. */
+const RECORD_BYTES = 200;
+const RECORD_OFFSETS = { position: 0, size: 8, checksum: 12 } as const;
+const RECORDS_PER_BATCH = 256;
 
-interface Row {
+interface StoredRecord {
   readonly type: "put";
   readonly key: string;
   readonly value: Buffer;
@@ -35,7 +35,7 @@ interface Row {
 interface Write {
   readonly position: number;
   readonly parts: readonly Buffer[];
-  readonly row: Buffer;
+  readonly record: Buffer;
 }
 
 interface DataStore {
@@ -52,7 +52,7 @@ export async function runOsd(
   peerPorts: readonly number[],
 ): Promise<void> {
   const data = await (store === "files" ? openFileStore : openLevelStore)(`${path}.data`);
-  const objects = new ObjectStore(await openLevel(`${path}.rows`), data);
+  const objects = new ObjectStore(await openLevel(`${path}.records`), data);
   let replicas: Link[] | undefined;
   const handle = async (type: number, request: Message): Promise<Message> => {
     if (type === MESSAGE_TYPES.get) return objects.read(request.key);
@@ -62,7 +62,7 @@ export async function runOsd(
       return EMPTY_MESSAGE;
     }
     // A primary must look up the version that it replaces.
-    objects.findRow(request.key);
+    objects.findRecord(request.key);
     replicas ??= peerPorts.map(Link.connect);
     const copies = replicas.map((replica) => replica.request(MESSAGE_TYPES.replicate, request));
     await Promise.all([...copies, objects.write(request)]);
@@ -75,9 +75,9 @@ export async function runOsd(
 class ObjectStore {
   readonly #database: Level<string, Buffer>;
   readonly #data: DataStore;
-  /** Object rows that LevelDB does not have yet. */
+  /** Object records that LevelDB does not have yet. */
   readonly #unapplied = new Map<string, Buffer>();
-  #rows: Row[] = [];
+  #records: StoredRecord[] = [];
   #queue: (Write & { readonly resolve: () => void })[] = [];
   #isCommitting = false;
   #end = 0;
@@ -87,16 +87,16 @@ class ObjectStore {
     this.#data = data;
   }
 
-  findRow(key: string): Buffer | undefined {
+  findRecord(key: string): Buffer | undefined {
     return this.#unapplied.get(key) ?? this.#database.getSync(key);
   }
 
   read(key: string): Message {
-    const row = this.findRow(key);
-    if (row === undefined) throw new Error(`object "${key}" does not exist`);
-    const size = row.readUInt32LE(ROW_OFFSETS.size);
-    const parts = this.#data.read(row.readDoubleLE(ROW_OFFSETS.position), size);
-    const response = { key: "", checksum: row.readBigUInt64LE(ROW_OFFSETS.checksum), parts };
+    const record = this.findRecord(key);
+    if (record === undefined) throw new Error(`object "${key}" does not exist`);
+    const size = record.readUInt32LE(RECORD_OFFSETS.size);
+    const parts = this.#data.read(record.readDoubleLE(RECORD_OFFSETS.position), size);
+    const response = { key: "", checksum: record.readBigUInt64LE(RECORD_OFFSETS.checksum), parts };
     verifyChecksum(response);
     return response;
   }
@@ -104,19 +104,19 @@ class ObjectStore {
   write({ key, checksum, parts }: Message): Promise<void> {
     const position = this.#end;
     const size = sizeOf(parts);
-    this.#end += size + ROW_BYTES;
-    const row = Buffer.allocUnsafe(ROW_BYTES);
-    row.writeDoubleLE(position, ROW_OFFSETS.position);
-    row.writeUInt32LE(size, ROW_OFFSETS.size);
-    row.writeBigUInt64LE(checksum, ROW_OFFSETS.checksum);
-    this.#unapplied.set(key, row);
-    this.#rows.push(
-      { type: "put", key, value: row },
-      { type: "put", key: `log${positionKey(position)}`, value: row },
+    this.#end += size + RECORD_BYTES;
+    const record = Buffer.allocUnsafe(RECORD_BYTES);
+    record.writeDoubleLE(position, RECORD_OFFSETS.position);
+    record.writeUInt32LE(size, RECORD_OFFSETS.size);
+    record.writeBigUInt64LE(checksum, RECORD_OFFSETS.checksum);
+    this.#unapplied.set(key, record);
+    this.#records.push(
+      { type: "put", key, value: record },
+      { type: "put", key: `log${positionKey(position)}`, value: record },
     );
     if (!this.#isCommitting) setImmediate(() => void this.#commit());
     this.#isCommitting = true;
-    return new Promise((resolve) => this.#queue.push({ position, parts, row, resolve }));
+    return new Promise((resolve) => this.#queue.push({ position, parts, record, resolve }));
   }
 
   async #commit(): Promise<void> {
@@ -125,16 +125,16 @@ class ObjectStore {
       this.#queue = [];
       await this.#data.append(group);
       for (const { resolve } of group) resolve();
-      if (this.#rows.length >= ROWS_PER_BATCH) void this.#applyRows();
+      if (this.#records.length >= RECORDS_PER_BATCH) void this.#applyRecords();
     }
     this.#isCommitting = false;
   }
 
-  async #applyRows(): Promise<void> {
-    const rows = this.#rows;
-    this.#rows = [];
-    await this.#database.batch(rows, { sync: true });
-    for (const { key } of rows) this.#unapplied.delete(key);
+  async #applyRecords(): Promise<void> {
+    const records = this.#records;
+    this.#records = [];
+    await this.#database.batch(records, { sync: true });
+    for (const { key } of records) this.#unapplied.delete(key);
   }
 }
 
@@ -143,7 +143,7 @@ async function openFileStore(path: string): Promise<DataStore> {
   return {
     append(writes) {
       const buffers: Buffer[] = [];
-      for (const { parts, row } of writes) buffers.push(...parts, row);
+      for (const { parts, record } of writes) buffers.push(...parts, record);
       return file.writev(buffers, writes[0]?.position);
     },
     read(position, size) {
@@ -158,7 +158,7 @@ async function openLevelStore(path: string): Promise<DataStore> {
   const database = await openLevel(path);
   return {
     append(writes) {
-      const extents: Row[] = [];
+      const extents: StoredRecord[] = [];
       for (const { position, parts } of writes) {
         const bytes = join(parts);
         for (let at = 0; at < Math.max(bytes.length, 1); at += EXTENT_BYTES) {

@@ -8,17 +8,17 @@ import { osdId, poolId } from "../../cluster/base/ids.ts";
 import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
 import {
   diffMaps,
-  incrementalRows,
+  incrementalEntries,
   type MapDiff,
-  mapFromRows,
-  mapRows,
+  mapEntries,
+  mapFromEntries,
   toIncremental,
 } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { pgTable, updatePgTable } from "../../cluster/map/pg-table.ts";
 import type { UpmapPair } from "../../cluster/map/placement.ts";
-import type { Row } from "../../cluster/map/section.ts";
+import type { MapEntry } from "../../cluster/map/section.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { reweightItem } from "../../crush/map/builder.ts";
 import { buildOsdMap } from "../../test/cluster/map/osd-map-fixture.ts";
@@ -153,8 +153,8 @@ function measureEdit({ what, map, edit, limits, rounds }: EditCase): Measurement
 
 function recordOf({ map: { epoch, digest }, changes }: MapDiff): EpochRecord {
   const causes = [{ author: "client.bench", what: "change something" }];
-  const rows = toIncremental(changes);
-  return { epoch, wallMs: 0, controller: "controller.a", causes, requests: [], rows, digest };
+  const entries = toIncremental(changes);
+  return { epoch, wallMs: 0, controller: "controller.a", causes, requests: [], entries, digest };
 }
 
 function measureCheckpoint(map: OsdMap, rounds: number, progress: Progress): Measurement[] {
@@ -162,9 +162,9 @@ function measureCheckpoint(map: OsdMap, rounds: number, progress: Progress): Mea
   let size = 0;
   for (let round = 0; round <= rounds; round += 1) {
     progress(`checkpoint, ${round} of ${rounds}`);
-    const written = timed(() => encode(incrementalRows, [...mapRows(map)]));
+    const written = timed(() => encode(incrementalEntries, [...mapEntries(map)]));
     const read = timed(() =>
-      mapFromRows(map.epoch, decode(incrementalRows, written.result) as Row[]),
+      mapFromEntries(map.epoch, decode(incrementalEntries, written.result) as MapEntry[]),
     );
     assert(read.result.digest === map.digest, "checkpoint digest must match");
     size = written.result.length;

@@ -245,7 +245,7 @@ async function writeObject(
   index: number,
   name: string,
   payload: Uint8Array,
-  rows: readonly Write[],
+  records: readonly Write[],
   offset?: number,
 ): Promise<void> {
   const hash = Math.imul(index % SMALL_OBJECTS, 0x9e3779b1) >>> 0;
@@ -261,10 +261,10 @@ async function writeObject(
     writes: [{ offset: offset ?? 0, length: payload.byteLength }],
     attributes: [],
     removedRanges: [],
-    rows: [],
+    omapEntries: [],
   };
   const sequencer = `1.${index % SEQUENCER_COUNT}`;
-  const durable = store.commit({ sequencer, changes: [{ object, change, payload }], rows });
+  const durable = store.commit({ sequencer, changes: [{ object, change, payload }], records });
   object.close();
   await durable;
 }

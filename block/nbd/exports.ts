@@ -8,7 +8,7 @@
 import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { Group } from "../../cluster/net/budget.ts";
+import type { BudgetGroup } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import type { Attachment } from "../volume/attachment.ts";
 import {
@@ -40,7 +40,7 @@ export interface ExportInfo {
 
 export interface OpenExport extends ExportInfo {
   readonly attachment: Attachment;
-  readonly group: Group;
+  readonly group: BudgetGroup;
   /** The attachment's writable connections, which add and remove themselves. */
   readonly writers: Set<Writer>;
 }
@@ -50,7 +50,7 @@ type Client = string | undefined;
 interface Member {
   readonly client: Client;
   readonly channel: Pick<Channel, "signal" | "close">;
-  readonly group: Group;
+  readonly group: BudgetGroup;
   /** Undefined until the client has been admitted. */
   info?: ExportInfo;
 }

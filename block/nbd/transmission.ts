@@ -13,8 +13,8 @@ import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import {
-  type Account,
-  type Group,
+  type BudgetAccount,
+  type BudgetGroup,
   MAX_STALL_MS,
   type MemoryBudget,
 } from "../../cluster/net/budget.ts";
@@ -65,8 +65,8 @@ interface Task {
   readonly startedAtMs: number;
 }
 
-export class Transmission implements Account, Writer {
-  readonly group: Group;
+export class Transmission implements BudgetAccount, Writer {
+  readonly group: BudgetGroup;
   usedBytes = 0;
   readonly #channel: Channel;
   readonly #session: Session;

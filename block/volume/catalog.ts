@@ -7,7 +7,7 @@ import {
 import { BLOCK_SERVICE } from "./environment.ts";
 import { type VolumeRecord, volumeRecord } from "./record.ts";
 
-export type Transaction = CatalogTransaction<VolumeRecord>;
+export type VolumeTransaction = CatalogTransaction<VolumeRecord>;
 
 export class Catalog extends RecordCatalog<VolumeRecord> {
   constructor(access: CatalogAccess) {

@@ -12,7 +12,7 @@ export const BLOCK_SERVICE: Service = {
   poolName: BLOCK_POOL_NAME,
 };
 
-export const { checkResult, rowsOf } = createChecks();
+export const { checkResult, omapEntriesOf } = createChecks();
 
 /** Tells other processes to reread a volume's record. They also poll, so a wakeup may be lost. */
 export interface Wakeups {

@@ -8,7 +8,7 @@
 import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { Transaction } from "./catalog.ts";
+import type { VolumeTransaction } from "./catalog.ts";
 import { revertedError } from "./errors.ts";
 import { BASE_LAYER, findGarbage, findVisible, pruneBranches } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
@@ -56,7 +56,9 @@ export function progressOf({
 export async function runMaintenance(options: MaintenanceOptions): Promise<void> {
   const { lock, writer } = options;
   const { collectFrom, flattenFrom, isRemoving } = writer.volume;
-  const finish = (commit: (transaction: Transaction, volume: VolumeRecord) => Promise<void>) =>
+  const finish = (
+    commit: (transaction: VolumeTransaction, volume: VolumeRecord) => Promise<void>,
+  ) =>
     lock.catalog.transact(async (transaction) => {
       const volume = await transaction.require(writer.volume);
       lock.checkHeld(volume);
@@ -172,7 +174,10 @@ async function* flatten(
   }
 }
 
-async function releaseParent(transaction: Transaction, { parent }: VolumeRecord): Promise<void> {
+async function releaseParent(
+  transaction: VolumeTransaction,
+  { parent }: VolumeRecord,
+): Promise<void> {
   if (parent === undefined) return;
   // A restored catalog may lack the parent.
   const origin = await transaction.read(parent.name);

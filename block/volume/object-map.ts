@@ -17,7 +17,7 @@ import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
-import { checkResult, type ObjectClient, rowsOf } from "./environment.ts";
+import { checkResult, type ObjectClient, omapEntriesOf } from "./environment.ts";
 import { MissingObjectError } from "./errors.ts";
 import type { Version } from "./layers.ts";
 import { MAX_OBJECTS, type VolumeRecord, volumeRecord } from "./record.ts";
@@ -123,14 +123,14 @@ export class ObjectMap {
     const intents: ObjectId[] = [];
     for (let from = EMPTY_BYTES; ; ) {
       const range = { from, until: WRITER_RECORD_KEY, limit: MAX_OMAP_ENTRIES };
-      const { rows, isComplete } = await this.query(number, { type: "getRange", ...range });
-      for (const row of rows) {
-        const { index, layer, hasData } = decodeEntry(row);
-        if (row.key[0] === INTENT_TAG) intents.push({ index, layer });
+      const { entries, isComplete } = await this.query(number, { type: "getRange", ...range });
+      for (const entry of entries) {
+        const { index, layer, hasData } = decodeEntry(entry);
+        if (entry.key[0] === INTENT_TAG) intents.push({ index, layer });
         else if (versions.has(index)) versions.get(index)?.push({ layer, hasData });
         else versions.set(index, [{ layer, hasData }]);
       }
-      const last = rows.at(-1);
+      const last = entries.at(-1);
       if (isComplete || last === undefined) return { number, versions, intents };
       from = successorOf(last.key);
     }
@@ -150,23 +150,23 @@ export class ObjectMap {
   }
 
   async readVersions(index: number): Promise<Version[]> {
-    return (await this.query(pageOf(index), versionsStep(index))).rows.map(decodeEntry);
+    return (await this.query(pageOf(index), versionsStep(index))).entries.map(decodeEntry);
   }
 
   /** Returns a page's copies of the volume's record, or undefined if the page is missing. */
   async readRecords(number: number): Promise<VolumeRecord[] | undefined> {
     const keys = [WRITER_RECORD_KEY, COMMAND_RECORD_KEY];
-    const result = await this.operate(number, [{ type: "getRows", keys }]);
+    const result = await this.operate(number, [{ type: "getOmapValues", keys }]);
     if (isMissing(result)) return undefined;
-    return rowsOf(result).rows.map(({ value }) => decode(volumeRecord, value));
+    return omapEntriesOf(result).entries.map(({ value }) => decode(volumeRecord, value));
   }
 
   /** Copies a committed record to the volume's first page, if it has one. */
   async saveRecord(volume: VolumeRecord): Promise<void> {
     const number = listPageNumbers(volume).find((each) => this.usesPage(each));
     if (number === undefined) return;
-    const rows = [{ ...encodeRecord(volume), key: COMMAND_RECORD_KEY }];
-    const steps = [...REQUIRE_OBJECT, { type: "setRows", rows }, ALLOW_WHEN_FULL] as const;
+    const entries = [{ ...encodeRecord(volume), key: COMMAND_RECORD_KEY }];
+    const steps = [...REQUIRE_OBJECT, { type: "setOmapValues", entries }, ALLOW_WHEN_FULL] as const;
     const options = { timeoutMs: SAVE_RECORD_TIMEOUT_MS };
     checkResult(await this.client.operate(this.pageAddress(number), steps, options));
   }
@@ -177,19 +177,19 @@ export class ObjectMap {
     volume: VolumeRecord,
     objects: readonly ObjectId[],
   ): Promise<void> {
-    const rows = objects.map((object) => encodeVersion({ hasData: true, ...object }));
+    const entries = objects.map((object) => encodeVersion({ hasData: true, ...object }));
     const operate = (steps: readonly ObjectStep[]) =>
       this.client.operate(this.pageAddress(number), steps);
-    checkResult(await restoreObject(operate, [...rows, encodeRecord(volume)]), "MISMATCH");
+    checkResult(await restoreObject(operate, [...entries, encodeRecord(volume)]), "MISMATCH");
   }
 
   protected async query(number: number, step: ObjectStep) {
     if (this.usesPage(number)) {
       const result = await this.operate(number, [step]);
-      if (!isMissing(result)) return rowsOf(result);
+      if (!isMissing(result)) return omapEntriesOf(result);
       if (this.pages !== undefined) throw new MissingObjectError(this.pageAddress(number));
     }
-    return { rows: [], isComplete: true };
+    return { entries: [], isComplete: true };
   }
 
   protected operate(number: number, steps: readonly ObjectStep[]) {

@@ -17,7 +17,7 @@ import { isOperationError, OperationError } from "../../cluster/base/operation-e
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
-import { Catalog, type Transaction } from "./catalog.ts";
+import { Catalog, type VolumeTransaction } from "./catalog.ts";
 import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
 import { MissingObjectError } from "./errors.ts";
 import { AttachedError, checkDetached, expireAttachments } from "./liveness.ts";
@@ -399,7 +399,7 @@ export class Volumes {
   }
 
   async #newRecord(
-    transaction: Transaction,
+    transaction: VolumeTransaction,
     name: string,
     options: CreateOptions,
   ): Promise<VolumeRecord> {

@@ -7,7 +7,7 @@ import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep } from "../../cluster/message/osd-op.ts";
-import { checkResult, type ObjectClient, rowsOf } from "./environment.ts";
+import { checkResult, type ObjectClient, omapEntriesOf } from "./environment.ts";
 import { MissingObjectError } from "./errors.ts";
 import type { Version } from "./layers.ts";
 import {
@@ -67,7 +67,7 @@ export class WritableMap extends ObjectMap {
   /** Records the intent to create an object, and returns the existing versions at its index. */
   async addIntent(object: ObjectId): Promise<Version[]> {
     const steps = [setIntentsStep([object]), versionsStep(object.index)];
-    return rowsOf(await this.#change(pageOf(object.index), steps)).rows.map(decodeEntry);
+    return omapEntriesOf(await this.#change(pageOf(object.index), steps)).entries.map(decodeEntry);
   }
 
   /** Returns the intents that the change has added. Pass them to `settle`. */
@@ -79,8 +79,8 @@ export class WritableMap extends ObjectMap {
     await this.#change(page, [
       ALLOW_WHEN_FULL,
       setIntentsStep(intents),
-      { type: "removeRows", keys },
-      { type: "setRows", rows: added === undefined ? [] : [encodeVersion(added)] },
+      { type: "removeOmapKeys", keys },
+      { type: "setOmapValues", entries: added === undefined ? [] : [encodeVersion(added)] },
     ]);
     return intents;
   }
@@ -94,14 +94,14 @@ export class WritableMap extends ObjectMap {
       checkResult(await this.client.operate(this.dataAddress(intent), steps), "NOT_FOUND");
     });
     const keys = intents.map((intent) => encodeKey(INTENT_TAG, intent));
-    await this.#change(pageOf(first.index), [ALLOW_WHEN_FULL, { type: "removeRows", keys }]);
+    await this.#change(pageOf(first.index), [ALLOW_WHEN_FULL, { type: "removeOmapKeys", keys }]);
   }
 
   /** Settles an object's intent, if it has one. The caller must hold the object's lock. */
   async settleOrphan(object: ObjectId): Promise<void> {
     const keys = [VERSION_TAG, INTENT_TAG].map((tag) => encodeKey(tag, object));
-    const { rows } = await this.query(pageOf(object.index), { type: "getRows", keys });
-    const hasEntry = (tag: number) => rows.some(({ key }) => key[0] === tag);
+    const { entries } = await this.query(pageOf(object.index), { type: "getOmapValues", keys });
+    const hasEntry = (tag: number) => entries.some(({ key }) => key[0] === tag);
     // Only a whiteout can have both entries.
     if (hasEntry(INTENT_TAG)) await this.settle([{ isWhiteout: hasEntry(VERSION_TAG), ...object }]);
   }
@@ -172,7 +172,7 @@ export class WritableMap extends ObjectMap {
   }
 
   #stampStep(): ObjectStep {
-    return { type: "setRows", rows: [encodeRecord(this.#volume)] };
+    return { type: "setOmapValues", entries: [encodeRecord(this.#volume)] };
   }
 
   #forEachPage(task: (number: number) => Promise<void>): Promise<void> {
@@ -182,9 +182,9 @@ export class WritableMap extends ObjectMap {
 }
 
 function setIntentsStep(objects: readonly ObjectId[]): ObjectStep {
-  const rows = objects.map((object) => ({
+  const entries = objects.map((object) => ({
     key: encodeKey(INTENT_TAG, object),
     value: EMPTY_BYTES,
   }));
-  return { type: "setRows", rows };
+  return { type: "setOmapValues", entries };
 }

@@ -14,7 +14,7 @@ import {
   loadRevocations,
   renewIfDue,
   unlockKeyring,
-} from "../../cluster/coordination/credential-upkeep.ts";
+} from "../../cluster/coordination/credential-renewal.ts";
 import { coordinatorNetwork, openCoordinator } from "../../cluster/coordination/identity.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";

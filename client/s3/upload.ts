@@ -9,7 +9,7 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { Semaphore } from "../../cluster/base/waiters.ts";
-import { MAX_PARTS } from "../class/bucket-index/index-rows.ts";
+import { MAX_PARTS } from "../class/bucket-index/index-values.ts";
 import { startHash } from "./checksums.ts";
 import { formatHint, ignoreStatus } from "./client-error.ts";
 import { selectStoredHeaders } from "./protocol/object-headers.ts";

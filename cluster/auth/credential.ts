@@ -15,7 +15,7 @@ const PEM_LINE = /.{1,64}/g;
 const secretList = list(tuple(str, bytes), { max: MAX_SECRETS });
 const secretsBlock = versioned(
   1,
-  record({ ownerDigest: str, secrets: secretList, escrowKeys: secretList }),
+  record({ ownerDigest: str, secrets: secretList, wrappingKeys: secretList }),
 );
 
 export interface Credential {
@@ -27,13 +27,13 @@ export interface Credential {
   readonly ownerDigest: string;
   /** The secrets of the role, keyed by SecretName. */
   readonly secrets: ReadonlyMap<string, Uint8Array>;
-  /** Escrow keys by key ID. Those from before a rotation are kept to decrypt older snapshots. */
-  readonly escrowKeys: ReadonlyMap<string, Uint8Array>;
+  /** Wrapping keys by key ID. Those from before a rotation are kept to decrypt older snapshots. */
+  readonly wrappingKeys: ReadonlyMap<string, Uint8Array>;
 }
 
 export function formatCredential(credential: Omit<Credential, "principal">): string {
-  const { privateKey, certificate, authority, ownerDigest, secrets, escrowKeys } = credential;
-  const block = { ownerDigest, secrets: [...secrets], escrowKeys: [...escrowKeys] };
+  const { privateKey, certificate, authority, ownerDigest, secrets, wrappingKeys } = credential;
+  const block = { ownerDigest, secrets: [...secrets], wrappingKeys: [...wrappingKeys] };
   const body = Buffer.from(encode(secretsBlock, block)).toString("base64");
   return [
     formatPrivateKey(privateKey),
@@ -61,8 +61,8 @@ export function parseCredential(text: string): Credential | undefined {
     const isValid =
       certificate.checkPrivateKey(privateKey) && certificate.verify(authority.publicKey);
     if (principal === undefined || !isValid) return undefined;
-    const { ownerDigest, secrets, escrowKeys } = decode(secretsBlock, extra);
-    const maps = { secrets: new Map(secrets), escrowKeys: new Map(escrowKeys) };
+    const { ownerDigest, secrets, wrappingKeys } = decode(secretsBlock, extra);
+    const maps = { secrets: new Map(secrets), wrappingKeys: new Map(wrappingKeys) };
     return { principal, privateKey, certificate, authority, ownerDigest, ...maps };
   } catch {
     return undefined; // OpenSSL's errors have no common type.

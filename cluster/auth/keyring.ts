@@ -1,8 +1,8 @@
 /**
  * The keys of one process: either the cluster key, or a credential that is limited to a role.
  *
- * An admin or monitor credential starts out locked, and obtains the cluster key from an escrow. A
- * process that was given the cluster key itself issues its own certificate on first use.
+ * An admin or monitor credential starts out locked, and obtains the cluster key from a wrapped key.
+ * A process that was given the cluster key itself issues its own certificate on first use.
  */
 import type { KeyObject, X509Certificate } from "node:crypto";
 import { hostname, networkInterfaces } from "node:os";
@@ -15,7 +15,7 @@ import { renewalTimeOf } from "./certificate.ts";
 import { type Credential, formatCredential } from "./credential.ts";
 import { parseKeyFile, readKeyFile, replaceKeyFile } from "./key-file.ts";
 import type { Revocations } from "./revocations.ts";
-import { deriveSecret, type Escrow, type SecretName, unwrapKey } from "./secrets.ts";
+import { deriveSecret, type SecretName, unwrapKey, type WrappedKey } from "./secrets.ts";
 
 const SELF_ISSUED_LIFETIME_MS = 30 * 86_400_000;
 /** Minimum time between two reads of the credential file. */
@@ -117,11 +117,11 @@ export class Keyring {
     return this.credential?.secrets.get(name) ?? deriveSecret(this.clusterKey, name);
   }
 
-  /** Obtains the cluster key, if one of the escrows was made for this credential. */
-  unlock(escrows: readonly Escrow[]): void {
-    for (const { id, wrapped } of escrows) {
-      const escrowKey = this.credential?.escrowKeys.get(id);
-      if (escrowKey !== undefined) this.#clusterKey ??= unwrapKey(escrowKey, wrapped);
+  /** Obtains the cluster key, if one of the wrapped keys was made for this credential. */
+  unlock(wrappedKeys: readonly WrappedKey[]): void {
+    for (const { id, wrapped } of wrappedKeys) {
+      const wrappingKey = this.credential?.wrappingKeys.get(id);
+      if (wrappingKey !== undefined) this.#clusterKey ??= unwrapKey(wrappingKey, wrapped);
     }
   }
 

@@ -43,16 +43,16 @@ export function deriveRoleSecrets(clusterKey: Uint8Array, role: Role): Map<strin
 
 /**
  * The cluster key, encrypted for one admin or monitor credential. The credential file holds only
- * the escrow key. The escrow is kept in the coordinator, where revocation deletes it, and in
+ * the wrapping key. The wrapped key is kept in the coordinator, where revocation deletes it, and in
  * snapshots, for disaster recovery (invariant S4).
  */
-export interface Escrow {
+export interface WrappedKey {
   /** The key ID of the credential. */
   readonly id: string;
   readonly wrapped: Uint8Array;
 }
 
-export function deriveEscrowKey(clusterKey: Uint8Array, keyId: string): Uint8Array {
+export function deriveWrappingKey(clusterKey: Uint8Array, keyId: string): Uint8Array {
   return derive(clusterKey, `kelp escrow 1 ${keyId}`);
 }
 

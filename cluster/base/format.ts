@@ -48,7 +48,7 @@ export function formatTime(wallMs: number): string {
   return Number.isNaN(date.getTime()) ? "?" : date.toISOString().slice(0, 19).replace("T", " ");
 }
 
-/** Like `plural`, with thousands separators: "1 OSD", "1,024 PGs". */
+/** Formats a count with its noun: "1 OSD", "1,024 PGs". */
 export function formatQuantity(count: number, noun: string, plural = `${noun}s`): string {
   return `${formatCount(count)} ${count === 1 ? noun : plural}`;
 }

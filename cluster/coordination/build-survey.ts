@@ -7,7 +7,7 @@
  */
 
 import { decodeUtf8Lossy, utf8 } from "../base/bytes.ts";
-import { plural } from "../base/plural.ts";
+import { formatQuantity } from "../base/format.ts";
 import { advertiseBuild, type DaemonBuild, MAX_VERSION_LENGTH } from "../map/build.ts";
 import { controllerAddress } from "../message/controller.ts";
 import type { Machine } from "../runtime/machine.ts";
@@ -76,7 +76,7 @@ async function surveyMonitors(
     return { kind: "monitor", name, version: banner && parseBanner(banner) };
   });
   if (unlistedCount === 0) return listed;
-  const name = `${plural(unlistedCount, "monitor")} missing from the connect string`;
+  const name = `${formatQuantity(unlistedCount, "monitor")} missing from the connect string`;
   return [...listed, { kind: "monitor", name, version: undefined }];
 }
 

@@ -6,9 +6,9 @@
 
 import { concatBytes, equalBytes } from "../base/bytes.ts";
 import type { Epoch } from "../base/ids.ts";
-import { incrementalRow, mapFromRows, mapRows } from "../map/incremental.ts";
+import { incrementalEntry, mapEntries, mapFromEntries } from "../map/incremental.ts";
 import type { OsdMap } from "../map/osd-map.ts";
-import type { Row } from "../map/section.ts";
+import type { MapEntry } from "../map/section.ts";
 import { decode, encode } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { Reader } from "../wire/reader.ts";
@@ -47,8 +47,8 @@ export async function writeCheckpoint(
 function* encodeChunks(map: OsdMap): Generator<Uint8Array> {
   let parts: Uint8Array[] = [];
   let size = 0;
-  for (const row of mapRows(map)) {
-    let rest = encode(incrementalRow, row);
+  for (const entry of mapEntries(map)) {
+    let rest = encode(incrementalEntry, entry);
     while (size + rest.byteLength >= MAX_CHUNK_SIZE) {
       const freeBytes = MAX_CHUNK_SIZE - size;
       yield concatBytes(...parts, rest.subarray(0, freeBytes));
@@ -75,21 +75,21 @@ export async function readCheckpoint(
   );
   const chunks = await readAllNodes(client, paths);
   if (chunks === undefined) return undefined;
-  const map = mapFromRows(mapEpoch, decodeRows(concatBytes(...chunks), header));
+  const map = mapFromEntries(mapEpoch, decodeEntries(concatBytes(...chunks), header));
   if (map.digest === header.digest) return map;
   throw new CodecError("BAD_CHECKSUM", `digest mismatch in the checkpoint of epoch ${mapEpoch}`, 0);
 }
 
-function decodeRows(content: Uint8Array, { size }: CheckpointHeader): Row[] {
+function decodeEntries(content: Uint8Array, { size }: CheckpointHeader): MapEntry[] {
   const input = new Reader(content);
   if (content.byteLength !== size)
     throw input.fail("TRUNCATED", `expected a checkpoint of ${size} bytes`);
-  const rows: Row[] = [];
+  const entries: MapEntry[] = [];
   while (input.remaining > 0) {
-    const { section, key, value } = incrementalRow.decode(input);
+    const { section, key, value } = incrementalEntry.decode(input);
     if (value === undefined)
       throw input.fail("OUT_OF_RANGE", "unexpected deletion in a checkpoint");
-    rows.push({ section, key, value });
+    entries.push({ section, key, value });
   }
-  return rows;
+  return entries;
 }

@@ -13,10 +13,10 @@ import {
   type Revocation,
 } from "../auth/revocations.ts";
 import {
-  deriveEscrowKey,
   deriveRoleSecrets,
   deriveSharedKey,
-  type Escrow,
+  deriveWrappingKey,
+  type WrappedKey,
   wrapKey,
 } from "../auth/secrets.ts";
 import { ClusterError } from "../base/error.ts";
@@ -49,7 +49,7 @@ export const DEFAULT_LIFETIME_MS = 365 * DAY_MS;
 export const MAX_LIFETIME_MS = 3_650 * DAY_MS;
 export const MAX_POOLS = 256;
 export const MAX_HOSTS = 64;
-/** Each admin credential has an escrow in the header of every snapshot. */
+/** Each admin credential has a wrapped key in the header of every snapshot. */
 export const MAX_ADMINS = 255;
 /** A rotated credential can decrypt the snapshots of this many earlier keys. */
 const MAX_PREVIOUS_KEYS = 32;
@@ -58,7 +58,7 @@ const REVOCATION_MARGIN_MS = 30 * DAY_MS;
 /** Number of concurrent requests when updating ACLs. */
 const ACL_BATCH_SIZE = 64;
 /** The roles whose credentials can obtain the cluster key. */
-const ESCROW_ROLES: readonly Role[] = ["admin", "monitor"];
+const WRAPPED_KEY_ROLES: readonly Role[] = ["admin", "monitor"];
 /** The roles whose daemons can share one credential. */
 export const SHARED_ROLES = ["osd", "gateway", "nbd", "nfs"] as const;
 export type SharedRole = (typeof SHARED_ROLES)[number];
@@ -77,16 +77,16 @@ export const credentialRecord = versioned(
     createdMs: u53,
     /** When the certificate in the holder's file expires. */
     expiresAtMs: u53,
-    /** The keys that this one replaced, newest first. Only for roles with an escrow. */
+    /** The keys that this one replaced, newest first. Only for roles with a wrapped key. */
     previousKeyIds: list(str, { max: MAX_PREVIOUS_KEYS }),
-    escrow: optional(bytes),
+    wrappedKey: optional(bytes),
   }),
 );
 export type CredentialRecord = TypeOf<typeof credentialRecord>;
 export type CredentialSpec = Pick<CredentialRecord, "role" | "pools" | "hosts" | "lifetimeMs">;
 
-export function escrowsOf({ keyId, escrow }: CredentialRecord): Escrow[] {
-  return escrow === undefined ? [] : [{ id: keyId, wrapped: escrow }];
+export function wrappedKeysOf({ keyId, wrappedKey }: CredentialRecord): WrappedKey[] {
+  return wrappedKey === undefined ? [] : [{ id: keyId, wrapped: wrappedKey }];
 }
 
 export interface StoredCredential {
@@ -211,20 +211,20 @@ export class CredentialStore {
     const request = { ...spec, name, publicKey, isSelfIssued: false, issuedAtMs };
     const certificate = await authority.issue(request);
     const keyId = keyIdOf(publicKey);
-    const hasEscrow = ESCROW_ROLES.includes(role);
-    const earlier = previous && hasEscrow ? [previous.record.keyId] : [];
+    const hasWrappedKey = WRAPPED_KEY_ROLES.includes(role);
+    const earlier = previous && hasWrappedKey ? [previous.record.keyId] : [];
     const previousKeyIds = [...earlier, ...(previous?.record.previousKeyIds ?? [])].slice(
       0,
       MAX_PREVIOUS_KEYS,
     );
-    const escrowIds = hasEscrow ? [keyId, ...previousKeyIds] : [];
+    const wrappedKeyIds = hasWrappedKey ? [keyId, ...previousKeyIds] : [];
     const text = formatCredential({
       privateKey,
       certificate,
       authority: authority.certificate,
       ownerDigest: digestOf(this.#keyring, "owner"),
       secrets: deriveRoleSecrets(clusterKey, role),
-      escrowKeys: new Map(escrowIds.map((id) => [id, deriveEscrowKey(clusterKey, id)])),
+      wrappingKeys: new Map(wrappedKeyIds.map((id) => [id, deriveWrappingKey(clusterKey, id)])),
     });
     const record = {
       ...spec,
@@ -233,7 +233,9 @@ export class CredentialStore {
       createdMs,
       expiresAtMs: expiryOf(certificate),
       previousKeyIds,
-      escrow: hasEscrow ? wrapKey(deriveEscrowKey(clusterKey, keyId), clusterKey) : undefined,
+      wrappedKey: hasWrappedKey
+        ? wrapKey(deriveWrappingKey(clusterKey, keyId), clusterKey)
+        : undefined,
     };
     return { name, record, text, previous };
   }

@@ -1,5 +1,5 @@
 /** Probes monitors or ZooKeeper servers with the `srvr` command and diagnoses quorum loss. */
-import { plural } from "../base/plural.ts";
+import { formatQuantity } from "../base/format.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 import { DEFAULT_MACHINE } from "../runtime/machine.ts";
 import { sendFourLetterWord } from "./four-letter-word.ts";
@@ -118,7 +118,7 @@ export function describeQuorumLoss(servers: readonly ProbedMember[]): string | u
   if (tlsFailure !== undefined) return tlsFailure;
   const down = members.filter((member) => !isRunning(member));
   const runningCount = members.length - down.length;
-  const running = `${runningCount} of ${plural(members.length, "member")} running`;
+  const running = `${runningCount} of ${formatQuantity(members.length, "member")} running`;
   return runningCount < majority
     ? `quorum lost: ${running}, ${majority} required; start ${joinNames(down)}`
     : `no quorum: ${running}, but no leader is elected yet; check the monitor logs`;

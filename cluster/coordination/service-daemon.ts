@@ -11,7 +11,7 @@ import { realClock } from "../runtime/real-clock.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { waitForCluster } from "./cluster-node.ts";
-import { startKeyringUpkeep } from "./credential-upkeep.ts";
+import { startCredentialRenewal } from "./credential-renewal.ts";
 import { openCoordinator } from "./identity.ts";
 import { advertiseMetrics } from "./metrics-targets.ts";
 import { encodeRegistration, type RegisteredDaemon, registerDaemon } from "./registration.ts";
@@ -62,7 +62,7 @@ export async function joinCluster(
   zookeeper.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => zookeeper.close() });
   await waitForCluster(zookeeper, { log, shutdown, clock: realClock });
-  await startKeyringUpkeep(zookeeper, options);
+  await startCredentialRenewal(zookeeper, options);
   return zookeeper;
 }
 

@@ -29,9 +29,9 @@ const FORMAT = Uint8Array.of(1);
 
 /** The records of a new store, as if `newest` batches had been written. */
 export function buildInitialWrites(newest = MARKER_COUNT): Write[] {
-  const rows: Write[] = [{ type: "put", key: ORIGIN, value: FORMAT }];
-  for (let age = MARKER_COUNT - 1; age >= 0; age--) rows.push(putMarker(newest - age));
-  return rows;
+  const records: Write[] = [{ type: "put", key: ORIGIN, value: FORMAT }];
+  for (let age = MARKER_COUNT - 1; age >= 0; age--) records.push(putMarker(newest - age));
+  return records;
 }
 
 export function buildMarkerWrites(number: number): [put: Write, remove: Write] {
@@ -47,12 +47,12 @@ export interface MarkerCheck {
 }
 
 /** Checks a store's origin record and batch markers, given in key order. */
-export function checkBatchMarkers(rows: readonly KeyValue[]): MarkerCheck {
-  const numbers = rows
+export function checkBatchMarkers(records: readonly KeyValue[]): MarkerCheck {
+  const numbers = records
     .map(([key]) => parseBatchNumber(key))
     .filter((number) => number !== undefined);
   const newest = Math.max(MARKER_COUNT, ...numbers);
-  return { newest, problem: checkFormat(rows, numbers.length) ?? checkSequence(numbers) };
+  return { newest, problem: checkFormat(records, numbers.length) ?? checkSequence(numbers) };
 }
 
 function checkFormat([origin, ...others]: readonly KeyValue[], count: number): string | undefined {

@@ -20,7 +20,7 @@ import {
   MARKERS_END,
 } from "./batch-markers.ts";
 import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
-import { appendChecksum, verifyChecksum } from "./row-checksum.ts";
+import { appendChecksum, verifyChecksum } from "./record-checksum.ts";
 import type { KeyRange, KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
 
 export interface ChecksummedStoreOptions {
@@ -32,7 +32,7 @@ export interface ChecksummedStoreOptions {
   readonly hasRepairedFiles?: boolean;
 }
 
-export type LenientRow = readonly [key: Uint8Array, value: Uint8Array | undefined];
+export type LenientRecord = readonly [key: Uint8Array, value: Uint8Array | undefined];
 
 /** Keys are truncated to this length in error messages. */
 const MAX_PRINTED_KEY_SIZE = 64;
@@ -90,7 +90,7 @@ export class ChecksummedStore implements KvStore {
   }
 
   /** Like `iterate`, but yields an undefined value for a corrupt record instead of throwing. */
-  iterateLenient(options: ScanOptions): AsyncIterableIterator<LenientRow> {
+  iterateLenient(options: ScanOptions): AsyncIterableIterator<LenientRecord> {
     this.#requireOpen();
     return this.#lenientEntries(this.#inner.iterate({ ...options, ...innerRange(options) }));
   }
@@ -125,7 +125,7 @@ export class ChecksummedStore implements KvStore {
     }
   }
 
-  async *#lenientEntries(inner: AsyncIterable<KeyValue>): AsyncIterableIterator<LenientRow> {
+  async *#lenientEntries(inner: AsyncIterable<KeyValue>): AsyncIterableIterator<LenientRecord> {
     for await (const [key, stored] of inner) {
       this.#requireOpen();
       yield [outerKey(key), verifyChecksum(key, stored)];
@@ -159,36 +159,38 @@ export async function openChecksummedStore(
   options: ChecksummedStoreOptions,
 ): Promise<ChecksummedStore> {
   if (options.hasRepairedFiles && (await verifyBatchMarkers(inner))) await rewriteMarkers(inner);
-  const rows: KeyValue[] = [];
+  const records: KeyValue[] = [];
   for await (const [key, stored] of inner.iterate({ lt: MARKERS_END })) {
     const value = verifyChecksum(key, stored);
     if (value === undefined) throw corruptionError("recent writes are damaged or lost", options);
-    rows.push([key, value]);
+    records.push([key, value]);
   }
-  if (rows.length === 0 && (await isEmpty(inner))) {
+  if (records.length === 0 && (await isEmpty(inner))) {
     await inner.batch(buildInitialWrites().map(addChecksumToWrite), { durable: true });
     return new ChecksummedStore(inner, options, MARKER_COUNT);
   }
-  const { newest, problem } = checkBatchMarkers(rows);
+  const { newest, problem } = checkBatchMarkers(records);
   if (problem !== undefined) throw corruptionError(problem, options);
   return new ChecksummedStore(inner, options, newest);
 }
 
 /** Checks for lost batches without opening the store. Returns undefined if there are none. */
 export async function verifyBatchMarkers(inner: KvStore): Promise<string | undefined> {
-  const rows: KeyValue[] = [];
+  const records: KeyValue[] = [];
   for await (const [key, stored] of inner.iterate({ lt: MARKERS_END })) {
     const value = verifyChecksum(key, stored);
     if (value === undefined) return "recent writes are damaged or lost";
-    rows.push([key, value]);
+    records.push([key, value]);
   }
-  return checkBatchMarkers(rows).problem;
+  return checkBatchMarkers(records).problem;
 }
 
 async function rewriteMarkers(inner: KvStore): Promise<void> {
-  const rows = await inner.getRange({ lt: MARKERS_END });
-  const { newest } = checkBatchMarkers(rows.filter(([key, stored]) => verifyChecksum(key, stored)));
-  const deletes = rows.map(([key]): Write => ({ type: "delete", key }));
+  const records = await inner.getRange({ lt: MARKERS_END });
+  const { newest } = checkBatchMarkers(
+    records.filter(([key, stored]) => verifyChecksum(key, stored)),
+  );
+  const deletes = records.map(([key]): Write => ({ type: "delete", key }));
   const markers = buildInitialWrites(newest).map(addChecksumToWrite);
   await inner.batch([...deletes, ...markers], { durable: true });
 }

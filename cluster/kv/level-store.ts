@@ -69,7 +69,7 @@ const NO_LIMIT = -1;
 const ANCHOR_SUFFIX_BYTES = 16;
 
 /** Sequence number, lengths and filter bits that a table stores with each record. */
-export const TABLE_ROW_OVERHEAD_BYTES = 16;
+export const TABLE_RECORD_OVERHEAD_BYTES = 16;
 /** Greater than every key that does not start with 0xff. */
 export const END_KEY: Uint8Array = Uint8Array.of(0xff);
 const WRITE_BUFFER_BYTES = 4 << 20;
@@ -92,7 +92,7 @@ export class LevelStore implements KvStore {
   readonly #lockPath: string;
   readonly #repairer: TableRepairer | undefined;
   readonly #commit = new GroupCommit((writes, sync) => this.#write(writes, sync));
-  #rowsWritten = 0;
+  #recordsWritten = 0;
   #closing: Promise<void> | undefined;
 
   constructor(directory: string, database: Database, lockPath: string, repairer?: TableRepairer) {
@@ -113,8 +113,8 @@ export class LevelStore implements KvStore {
   }
 
   /** Puts and deletes since the store was opened. */
-  get rowsWritten(): number {
-    return this.#rowsWritten;
+  get recordsWritten(): number {
+    return this.#recordsWritten;
   }
 
   /** Whether LevelDB has a compaction backlog, which stalls writes if it keeps growing. */
@@ -274,7 +274,7 @@ export class LevelStore implements KvStore {
   }
 
   async #write(writes: readonly Write[], sync: boolean): Promise<void> {
-    this.#rowsWritten += writes.length;
+    this.#recordsWritten += writes.length;
     const operations = writes.map((write) =>
       write.type === "put" ? write : ({ type: "del", key: write.key } as const),
     );

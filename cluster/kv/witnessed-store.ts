@@ -22,7 +22,7 @@ import {
   corruptionError,
   openChecksummedStore,
 } from "./checksummed-store.ts";
-import { appendChecksum, CHECKSUM_SIZE, verifyChecksum } from "./row-checksum.ts";
+import { appendChecksum, CHECKSUM_SIZE, verifyChecksum } from "./record-checksum.ts";
 import { type KeyValue, type KvStore, type ScanOptions, type Write, writeList } from "./store.ts";
 
 const DAMAGED = EMPTY_BYTES;

@@ -1,10 +1,10 @@
 /**
  * Incrementals: the changes from one epoch to the next (Ceph's OSDMap::Incremental), as a list of
- * rows. A row is one key-value entry of the map (see section.ts).
+ * entries (see section.ts).
  *
  * An incremental holds new values rather than operations, so a chain of incrementals reproduces the
- * map byte for byte. The digest verifies this. It is the sum of all row hashes modulo 2^64, so it
- * can be updated from the changed rows alone.
+ * map byte for byte. The digest verifies this. It is the sum of all entry hashes modulo 2^64, so it
+ * can be updated from the changed entries alone.
  */
 import { assert } from "../base/assert.ts";
 import { type Epoch, epoch } from "../base/ids.ts";
@@ -13,16 +13,16 @@ import { bytes, encode, list, optional, record, type TypeOf, u8 } from "../wire/
 import { CodecError } from "../wire/codec-error.ts";
 import { BLANK_MAP, type OsdMap } from "./osd-map.ts";
 import { SECTIONS } from "./osd-map-sections.ts";
-import type { Row, RowChange, Section } from "./section.ts";
+import type { EntryChange, MapEntry, Section } from "./section.ts";
 
-/** Maximum rows in a map: enough for five per PG at MAX_PG_COUNT, plus the per-OSD rows. */
-export const MAX_ROW_COUNT = 1 << 21;
+/** Maximum entries in a map: enough for five per PG at MAX_PG_COUNT, plus the per-OSD entries. */
+export const MAX_ENTRY_COUNT = 1 << 21;
 
 const sectionsById = new Map(SECTIONS.map((section) => [section.id, section]));
 
-export const incrementalRow = record({ section: u8, key: bytes, value: optional(bytes) });
-export type IncrementalRow = TypeOf<typeof incrementalRow>;
-export const incrementalRows = list(incrementalRow, { max: MAX_ROW_COUNT });
+export const incrementalEntry = record({ section: u8, key: bytes, value: optional(bytes) });
+export type IncrementalEntry = TypeOf<typeof incrementalEntry>;
+export const incrementalEntries = list(incrementalEntry, { max: MAX_ENTRY_COUNT });
 
 /** The map of epoch 0. The first published map is an edit of it. */
 export const EMPTY_MAP: OsdMap = { ...BLANK_MAP, digest: computeDigest(BLANK_MAP) };
@@ -30,7 +30,7 @@ export const EMPTY_MAP: OsdMap = { ...BLANK_MAP, digest: computeDigest(BLANK_MAP
 export interface MapDiff {
   /** The edited map, with the next epoch number and the updated digest. */
   readonly map: OsdMap;
-  readonly changes: readonly RowChange[];
+  readonly changes: readonly EntryChange[];
 }
 
 export function nextEpoch(map: OsdMap): Epoch {
@@ -47,28 +47,28 @@ export function diffMaps(before: OsdMap, edited: OsdMap): MapDiff | undefined {
   return { map: { ...edited, epoch: nextEpoch(before), digest }, changes };
 }
 
-export function toIncremental(changes: readonly RowChange[]): IncrementalRow[] {
+export function toIncremental(changes: readonly EntryChange[]): IncrementalEntry[] {
   return changes.map(({ section, key, after }) => ({ section, key, value: after }));
 }
 
-/** Throws CodecError on rows that this version cannot decode. */
-export function applyIncremental(map: OsdMap, rows: readonly IncrementalRow[]): OsdMap {
+/** Throws CodecError on entries that this version cannot decode. */
+export function applyIncremental(map: OsdMap, entries: readonly IncrementalEntry[]): OsdMap {
   let { digest } = map;
-  for (const { section, key, value } of rows) {
+  for (const { section, key, value } of entries) {
     const before = sectionOf(section).valueOf(map, key);
     digest = updateDigest(digest, { section, key, before, after: value });
   }
-  return { ...withRows(map, rows), epoch: nextEpoch(map), digest };
+  return { ...withEntries(map, entries), epoch: nextEpoch(map), digest };
 }
 
-/** Applies rows without updating the epoch or the digest. */
-export function withRows(map: OsdMap, rows: readonly IncrementalRow[]): OsdMap {
-  const bySection = new Map<Section, IncrementalRow[]>();
-  for (const row of rows) {
-    const section = sectionOf(row.section);
+/** Applies entries without updating the epoch or the digest. */
+export function withEntries(map: OsdMap, entries: readonly IncrementalEntry[]): OsdMap {
+  const bySection = new Map<Section, IncrementalEntry[]>();
+  for (const entry of entries) {
+    const section = sectionOf(entry.section);
     const group = bySection.get(section);
-    if (group === undefined) bySection.set(section, [row]);
-    else group.push(row);
+    if (group === undefined) bySection.set(section, [entry]);
+    else group.push(entry);
   }
   return SECTIONS.reduce((result, section) => {
     const changed = bySection.get(section);
@@ -76,18 +76,18 @@ export function withRows(map: OsdMap, rows: readonly IncrementalRow[]): OsdMap {
   }, map);
 }
 
-export function* mapRows(map: OsdMap): Generator<Row> {
-  for (const section of SECTIONS) yield* section.rows(map);
+export function* mapEntries(map: OsdMap): Generator<MapEntry> {
+  for (const section of SECTIONS) yield* section.entries(map);
 }
 
-export function mapFromRows(mapEpoch: Epoch, rows: readonly Row[]): OsdMap {
-  return { ...applyIncremental(EMPTY_MAP, rows), epoch: mapEpoch };
+export function mapFromEntries(mapEpoch: Epoch, entries: readonly MapEntry[]): OsdMap {
+  return { ...applyIncremental(EMPTY_MAP, entries), epoch: mapEpoch };
 }
 
-/** Computes the digest from all rows. */
+/** Computes the digest from all entries. */
 export function computeDigest(map: OsdMap): bigint {
   let digest = 0n;
-  for (const row of mapRows(map)) digest += hashRow(row);
+  for (const entry of mapEntries(map)) digest += hashEntry(entry);
   return BigInt.asUintN(64, digest);
 }
 
@@ -97,14 +97,14 @@ export function sectionOf(id: number): Section {
   throw new CodecError("UNKNOWN_TYPE", `unknown OSD map section ${id}`, 0);
 }
 
-function updateDigest(digest: bigint, { section, key, before, after }: RowChange): bigint {
-  const removed = before === undefined ? 0n : hashRow({ section, key, value: before });
-  const added = after === undefined ? 0n : hashRow({ section, key, value: after });
+function updateDigest(digest: bigint, { section, key, before, after }: EntryChange): bigint {
+  const removed = before === undefined ? 0n : hashEntry({ section, key, value: before });
+  const added = after === undefined ? 0n : hashEntry({ section, key, value: after });
   return BigInt.asUintN(64, digest - removed + added);
 }
 
-function hashRow(row: Row): bigint {
-  return xxh64(encode(incrementalRow, row));
+function hashEntry(entry: MapEntry): bigint {
+  return xxh64(encode(incrementalEntry, entry));
 }
 
 /** Whether two maps have the same content. Stops at the first difference. */

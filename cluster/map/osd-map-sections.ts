@@ -1,5 +1,5 @@
 /**
- * The sections of the OSD map: its collections, each stored as key-value rows (see section.ts).
+ * The sections of the OSD map: its collections, each stored as key-value entries (see section.ts).
  * Section IDs are stored on disk and must never change.
  */
 
@@ -30,7 +30,7 @@ import {
   crushSlot,
   sortedMap,
   withCrushHeader,
-} from "./crush-rows.ts";
+} from "./crush-entries.ts";
 import { type Feature, featureCodec } from "./features.ts";
 import { epochCodec, MAX_OSD_COUNT, osdIdCodec, osdInfo, reweightCodec } from "./osd-info.ts";
 import { MAP_FLAGS, type MapFlag, type OsdMap } from "./osd-map.ts";
@@ -52,7 +52,7 @@ import {
 import { MAX_POOL_SIZE } from "./validate.ts";
 
 const noKey: Codec<undefined> = { encode: () => {}, decode: () => undefined };
-/** Set members are rows with an empty value. */
+/** Set members are entries with an empty value. */
 const noValue: Codec<true> = { encode: () => {}, decode: () => true };
 const pgKey: Codec<PgId> = record({ pool: poolIdCodec, seed: u32 });
 const argsKey: Codec<NestedKey> = record({ outer: chooseArgsKey, inner: i32 });
@@ -96,15 +96,15 @@ function crushField<F extends keyof CrushMap, K, V>(
   });
 }
 
-function pgRows<V>(value: Codec<V>) {
+function pgEntries<V>(value: Codec<V>) {
   return { table: byPgTable<V>(), key: pgKey, value, format: formatPgId };
 }
 
-function keyedRows<K, V>(key: Codec<K>, value: Codec<V>) {
+function keyedEntries<K, V>(key: Codec<K>, value: Codec<V>) {
   return { table: mapTable<K, V>(), key, value };
 }
 
-function singleRow<V>(value: Codec<V>) {
+function singleEntry<V>(value: Codec<V>) {
   return { table: singleTable<V>(), key: noKey, value, format: () => "" };
 }
 
@@ -118,7 +118,7 @@ export const OWNED_SECTIONS: readonly number[] = [REWEIGHTS_ID, POOL_SETTINGS_ID
 
 /** Incrementals are applied in this order. */
 export const SECTIONS: readonly Section[] = [
-  // First, so that an unknown feature is reported before any row that depends on it.
+  // First, so that an unknown feature is reported before any entry that depends on it.
   field("features", NOT_UNDOABLE, {
     id: 14,
     name: "feature",
@@ -133,54 +133,54 @@ export const SECTIONS: readonly Section[] = [
     key: str,
     value: noValue,
   }),
-  field("osds", NOT_UNDOABLE, { id: 1, name: "osd", ...keyedRows(osdIdCodec, osdInfo) }),
+  field("osds", NOT_UNDOABLE, { id: 1, name: "osd", ...keyedEntries(osdIdCodec, osdInfo) }),
   field("reweights", UNDOABLE, {
     id: REWEIGHTS_ID,
     name: "weight of osd",
-    ...keyedRows(osdIdCodec, reweightCodec),
+    ...keyedEntries(osdIdCodec, reweightCodec),
   }),
-  field("pools", NOT_UNDOABLE, { id: 3, name: "pool", ...keyedRows(poolIdCodec, poolInfo) }),
+  field("pools", NOT_UNDOABLE, { id: 3, name: "pool", ...keyedEntries(poolIdCodec, poolInfo) }),
   field("poolSettings", UNDOABLE, {
     id: POOL_SETTINGS_ID,
     name: "settings of pool",
-    ...keyedRows(poolIdCodec, poolSettings),
+    ...keyedEntries(poolIdCodec, poolSettings),
   }),
   field("poolScaling", NOT_UNDOABLE, {
     id: 20,
     name: "scaling of pool",
-    ...keyedRows(poolIdCodec, poolScaling),
+    ...keyedEntries(poolIdCodec, poolScaling),
   }),
-  field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleRow(u53) }),
+  field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleEntry(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),
-  field("ratios", UNDOABLE, { id: 7, name: "full ratios", ...singleRow(ratios) }),
-  field("pgUpmap", UNDOABLE, { id: 8, name: "upmap of PG", ...pgRows(osdList) }),
+  field("ratios", UNDOABLE, { id: 7, name: "full ratios", ...singleEntry(ratios) }),
+  field("pgUpmap", UNDOABLE, { id: 8, name: "upmap of PG", ...pgEntries(osdList) }),
   field("pgUpmapItems", UNDOABLE, {
     id: 9,
     name: "upmap items of PG",
-    ...pgRows(list(upmapPair, { max: MAX_POOL_SIZE })),
+    ...pgEntries(list(upmapPair, { max: MAX_POOL_SIZE })),
   }),
   field("pgTemp", NOT_UNDOABLE, {
     id: 10,
     name: "temporary acting set of PG",
-    ...pgRows(list(osdOrNone, { max: MAX_POOL_SIZE })),
+    ...pgEntries(list(osdOrNone, { max: MAX_POOL_SIZE })),
   }),
   field("primaryTemp", NOT_UNDOABLE, {
     id: 11,
     name: "temporary primary of PG",
-    ...pgRows(osdIdCodec),
+    ...pgEntries(osdIdCodec),
   }),
-  field("creating", NOT_UNDOABLE, { id: 12, name: "creation of PG", ...pgRows(epochCodec) }),
+  field("creating", NOT_UNDOABLE, { id: 12, name: "creation of PG", ...pgEntries(epochCodec) }),
   field("lostPgs", NOT_UNDOABLE, {
     id: 21,
     name: "loss of PG",
-    ...pgRows(record({ epoch: epochCodec, pgNum: u32 })),
+    ...pgEntries(record({ epoch: epochCodec, pgNum: u32 })),
   }),
   field("checkedLostPgs", NOT_UNDOABLE, {
     id: 22,
     name: "checked loss of PG",
-    ...pgRows(record({ epoch: epochCodec, pgNum: u32 })),
+    ...pgEntries(record({ epoch: epochCodec, pgNum: u32 })),
   }),
-  field("blocklist", NOT_UNDOABLE, { id: 13, name: "blocked client", ...keyedRows(str, u53) }),
+  field("blocklist", NOT_UNDOABLE, { id: 13, name: "blocked client", ...keyedEntries(str, u53) }),
   crushField("buckets", {
     id: 32,
     name: "CRUSH bucket",
@@ -196,11 +196,15 @@ export const SECTIONS: readonly Section[] = [
     key: crushRuleId,
     value: crushRule,
   }),
-  crushField("typeNames", { id: 34, name: "name of CRUSH type", ...keyedRows(i32, str) }),
-  crushField("itemNames", { id: 35, name: "name of CRUSH item", ...keyedRows(i32, str) }),
-  crushField("ruleNames", { id: 36, name: "name of CRUSH rule", ...keyedRows(i32, str) }),
-  crushField("classNames", { id: 37, name: "name of device class", ...keyedRows(i32, str) }),
-  crushField("itemClasses", { id: 38, name: "device class of CRUSH item", ...keyedRows(i32, i32) }),
+  crushField("typeNames", { id: 34, name: "name of CRUSH type", ...keyedEntries(i32, str) }),
+  crushField("itemNames", { id: 35, name: "name of CRUSH item", ...keyedEntries(i32, str) }),
+  crushField("ruleNames", { id: 36, name: "name of CRUSH rule", ...keyedEntries(i32, str) }),
+  crushField("classNames", { id: 37, name: "name of device class", ...keyedEntries(i32, str) }),
+  crushField("itemClasses", {
+    id: 38,
+    name: "device class of CRUSH item",
+    ...keyedEntries(i32, i32),
+  }),
   crushField("classBuckets", {
     id: 39,
     name: "shadow tree of CRUSH bucket",

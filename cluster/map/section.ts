@@ -1,7 +1,7 @@
 /**
  * Key-value view of the OSD map. Each collection in the map is a section, and each entry of a
- * collection is a row with an encoded key and value. Incrementals, checkpoints, digests and undo
- * work only on rows, so a new collection needs just one declaration in osd-map-sections.ts.
+ * collection is stored as an encoded key and value. Incrementals, checkpoints, digests and undo
+ * work only on entries, so a new collection needs just one declaration in osd-map-sections.ts.
  */
 
 import { assert } from "../base/assert.ts";
@@ -24,7 +24,7 @@ import {
 export type KeyChanges<K, V> = readonly (readonly [K, V | undefined])[];
 
 /** Adapts an immutable in-memory collection to key-value access. `with` returns a copy. */
-export interface RowTable<C, K, V> {
+export interface EntryTable<C, K, V> {
   /** If set, keys cannot be deleted. */
   readonly isRequired?: boolean;
   get(collection: C, key: K): V | undefined;
@@ -34,7 +34,7 @@ export interface RowTable<C, K, V> {
   dropShared?(left: C, right: C): readonly [C, C];
 }
 
-export function mapTable<K, V>(): RowTable<ReadonlyMap<K, V>, K, V> {
+export function mapTable<K, V>(): EntryTable<ReadonlyMap<K, V>, K, V> {
   return {
     get: (map, key) => map.get(key),
     entries: (map) => map,
@@ -49,7 +49,7 @@ export function mapTable<K, V>(): RowTable<ReadonlyMap<K, V>, K, V> {
   };
 }
 
-export function setTable<K>(): RowTable<ReadonlySet<K>, K, true> {
+export function setTable<K>(): EntryTable<ReadonlySet<K>, K, true> {
   return {
     get: (set, key) => (set.has(key) ? true : undefined),
     *entries(set) {
@@ -66,7 +66,7 @@ export function setTable<K>(): RowTable<ReadonlySet<K>, K, true> {
   };
 }
 
-export function byPgTable<V>(): RowTable<PgTable<V>, PgId, V> {
+export function byPgTable<V>(): EntryTable<PgTable<V>, PgId, V> {
   return {
     get: pgEntry,
     entries: pgEntries,
@@ -76,7 +76,7 @@ export function byPgTable<V>(): RowTable<PgTable<V>, PgId, V> {
 }
 
 /** An array indexed by key. It grows as needed, so the key codec must bound the keys. */
-export function slotTable<V>(): RowTable<readonly (V | undefined)[], number, V> {
+export function slotTable<V>(): EntryTable<readonly (V | undefined)[], number, V> {
   return {
     get: (slots, slot) => slots[slot],
     *entries(slots) {
@@ -98,7 +98,7 @@ export interface NestedKey {
   readonly inner: number;
 }
 
-export function nestedTable<V>(): RowTable<NestedMap<number, number, V>, NestedKey, V> {
+export function nestedTable<V>(): EntryTable<NestedMap<number, number, V>, NestedKey, V> {
   return {
     get: (map, { outer, inner }) => map.get(outer)?.get(inner),
     *entries(map) {
@@ -107,15 +107,15 @@ export function nestedTable<V>(): RowTable<NestedMap<number, number, V>, NestedK
       }
     },
     with(map, changes) {
-      const rows = changes.map(([{ outer, inner }, value]) => [outer, inner, value] as const);
-      return updateNestedMap(map, rows);
+      const entries = changes.map(([{ outer, inner }, value]) => [outer, inner, value] as const);
+      return updateNestedMap(map, entries);
     },
     dropShared: dropSharedInnerMaps,
   };
 }
 
-/** A single required value, stored as one row. */
-export function singleTable<V>(): RowTable<V, undefined, V> {
+/** A single required value, stored as one entry. */
+export function singleTable<V>(): EntryTable<V, undefined, V> {
   return {
     isRequired: true,
     get: (value) => value,
@@ -130,14 +130,14 @@ export function singleTable<V>(): RowTable<V, undefined, V> {
   };
 }
 
-export interface Row {
+export interface MapEntry {
   readonly section: number;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
-/** A changed row. `before` is undefined for an insertion, and `after` for a deletion. */
-export interface RowChange {
+/** A changed entry. `before` is undefined for an insertion, and `after` for a deletion. */
+export interface EntryChange {
   readonly section: number;
   readonly key: Uint8Array;
   readonly before: Uint8Array | undefined;
@@ -154,11 +154,11 @@ export interface Section {
   readonly name: string;
   /** Whether the section holds configuration, which can be undone (invariant C8). */
   readonly isUndoable: boolean;
-  rows(map: OsdMap): Iterable<Row>;
-  changes(before: OsdMap, after: OsdMap): Iterable<RowChange>;
+  entries(map: OsdMap): Iterable<MapEntry>;
+  changes(before: OsdMap, after: OsdMap): Iterable<EntryChange>;
   valueOf(map: OsdMap, key: Uint8Array): Uint8Array | undefined;
   /** Throws CodecError if a key or value is invalid for this section. */
-  apply(map: OsdMap, rows: readonly KeyAndValue[]): OsdMap;
+  apply(map: OsdMap, entries: readonly KeyAndValue[]): OsdMap;
   /** Formats a key for display. */
   describe(key: Uint8Array): string;
 }
@@ -167,7 +167,7 @@ export interface SectionDeclaration<C, K, V> {
   readonly id: number;
   readonly name: string;
   readonly isUndoable: boolean;
-  readonly table: RowTable<C, K, V>;
+  readonly table: EntryTable<C, K, V>;
   readonly key: Codec<K>;
   readonly value: Codec<V>;
   read(map: OsdMap): C;
@@ -181,7 +181,7 @@ export function section<C, K, V>(declaration: SectionDeclaration<C, K, V>): Sect
   const valueBytes = (value: V | undefined): Uint8Array | undefined =>
     value === undefined ? undefined : encode(valueCodec, value);
 
-  function* changes(before: OsdMap, after: OsdMap): Generator<RowChange> {
+  function* changes(before: OsdMap, after: OsdMap): Generator<EntryChange> {
     const [fullBefore, fullAfter] = [read(before), read(after)];
     if (fullBefore === fullAfter) return;
     const [old, current] = table.dropShared?.(fullBefore, fullAfter) ?? [fullBefore, fullAfter];
@@ -204,14 +204,14 @@ export function section<C, K, V>(declaration: SectionDeclaration<C, K, V>): Sect
     name,
     isUndoable,
     changes,
-    *rows(map) {
+    *entries(map) {
       for (const [key, value] of table.entries(read(map))) {
         yield { section: id, key: encode(keyCodec, key), value: encode(valueCodec, value) };
       }
     },
     valueOf: (map, key) => valueBytes(table.get(read(map), decode(keyCodec, key))),
-    apply(map, rows) {
-      const decoded: KeyChanges<K, V> = rows.map(({ key, value }) => {
+    apply(map, entries) {
+      const decoded: KeyChanges<K, V> = entries.map(({ key, value }) => {
         if (value !== undefined) return [decode(keyCodec, key), decode(valueCodec, value)];
         if (table.isRequired) throw new CodecError("OUT_OF_RANGE", `${name} cannot be deleted`, 0);
         return [decode(keyCodec, key), undefined];

@@ -1,7 +1,7 @@
 /**
  * Undo of an epoch. It reverts configuration, never cluster state (invariant C8).
  *
- * An epoch's undo rows hold the old and new values of the configuration entries that it changed
+ * An epoch's undo entries hold the old and new values of the configuration entries that it changed
  * (see section.ts). An undo is a new edit of the current map. It is rejected if one of those
  * entries has changed since, or if the result would be inconsistent with the existing OSDs and
  * pools.
@@ -9,24 +9,24 @@
 import { equalBytes } from "../base/bytes.ts";
 import { type Epoch, epoch, type OsdId } from "../base/ids.ts";
 import { bytes, list, optional, record, type TypeOf, u8 } from "../wire/codec.ts";
-import { MAX_ROW_COUNT, sectionOf, withRows } from "./incremental.ts";
+import { MAX_ENTRY_COUNT, sectionOf, withEntries } from "./incremental.ts";
 import type { OsdMap } from "./osd-map.ts";
 import { OWNED_SECTIONS } from "./osd-map-sections.ts";
 import { formatPgId, type PgId } from "./pg-id.ts";
 import { pgEntries, pgEntry } from "./pg-table.ts";
-import type { RowChange } from "./section.ts";
+import type { EntryChange } from "./section.ts";
 import { validateMap } from "./validate.ts";
 
-const undoRow = record({
+const undoEntry = record({
   section: u8,
   key: bytes,
   before: optional(bytes),
   after: optional(bytes),
 });
-export const undoRows = list(undoRow, { max: MAX_ROW_COUNT });
-export type UndoRows = TypeOf<typeof undoRows>;
+export const undoEntries = list(undoEntry, { max: MAX_ENTRY_COUNT });
+export type UndoEntries = TypeOf<typeof undoEntries>;
 
-export function selectUndoRows(changes: readonly RowChange[]): UndoRows {
+export function selectUndoEntries(changes: readonly EntryChange[]): UndoEntries {
   return changes.filter(({ section }) => sectionOf(section).isUndoable);
 }
 
@@ -42,13 +42,14 @@ export function parseUndoneEpoch(description: string): Epoch | undefined {
 }
 
 /**
- * Whether the rows could be undone, if nothing had changed since. The settings of an OSD or a pool
- * are added or removed only when the OSD or pool is created or deleted, which cannot be undone.
+ * Whether the entries could be undone, if nothing had changed since. The settings of an OSD or a
+ * pool are added or removed only when the OSD or pool is created or deleted, which cannot be
+ * undone.
  */
-export function isReversible(rows: UndoRows): boolean {
-  const isLifecycleChange = ({ section, before, after }: UndoRows[number]): boolean =>
+export function isReversible(entries: UndoEntries): boolean {
+  const isLifecycleChange = ({ section, before, after }: UndoEntries[number]): boolean =>
     OWNED_SECTIONS.includes(section) && (before === undefined || after === undefined);
-  return rows.length > 0 && !rows.some(isLifecycleChange);
+  return entries.length > 0 && !entries.some(isLifecycleChange);
 }
 
 export type UndoResult =
@@ -57,17 +58,17 @@ export type UndoResult =
   | { readonly type: "rejected"; readonly conflicts: readonly string[] };
 
 /** Restores the old values in `map`. The result is unpublished, so it keeps the epoch of `map`. */
-export function undo(map: OsdMap, rows: UndoRows): UndoResult {
+export function undo(map: OsdMap, entries: UndoEntries): UndoResult {
   const conflicts: string[] = [];
-  for (const { section: id, key, after } of rows) {
+  for (const { section: id, key, after } of entries) {
     const section = sectionOf(id);
     if (isSame(section.valueOf(map, key), after)) continue;
     const subject = `${section.name} ${section.describe(key)}`.trimEnd();
     conflicts.push(`${subject} has changed since`);
   }
   if (conflicts.length > 0) return { type: "rejected", conflicts };
-  const before = rows.map(({ section, key, before: value }) => ({ section, key, value }));
-  const undone = withRows(map, before);
+  const before = entries.map(({ section, key, before: value }) => ({ section, key, value }));
+  const undone = withEntries(map, before);
   const problems = [...validateMap(undone), ...findMissingTargets(map, undone)];
   if (problems.length > 0) return { type: "rejected", conflicts: problems };
   return { type: "undone", map: undone };

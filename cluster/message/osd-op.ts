@@ -2,8 +2,8 @@
  * Messages between clients and OSDs (Ceph's MOSDOp).
  *
  * An operation is a list of steps (Ceph's OSDOp) on one object, which the PG's primary executes
- * atomically. In step names such as `getRows`, "row" means an omap entry. Object data travels in
- * the frame payload, concatenated in step order: writes in the request, reads in the response.
+ * atomically. Object data travels in the frame payload, concatenated in step order: writes in the
+ * request, reads in the response.
  *
  * A read step sees the attribute and omap changes of earlier steps. An operation that modifies the
  * object cannot read its data.
@@ -56,7 +56,7 @@ export const objectStep = union({
   assertVersion: { id: 3, body: record({ version: objectVersion }) },
   /** A value of undefined asserts that the attribute or omap key is absent. */
   compareAttribute: { id: 4, body: record({ name: str, value: optional(bytes) }) },
-  compareRow: { id: 5, body: record({ key: bytes, value: optional(bytes) }) },
+  compareOmapValue: { id: 5, body: record({ key: bytes, value: optional(bytes) }) },
   /** Also asserts that the object exists. */
   assertMinSize: { id: 6, body: record({ size: u53 }) },
 
@@ -64,7 +64,7 @@ export const objectStep = union({
   read: { id: 16, body: record({ offset: u53, length: u53 }) },
   stat: { id: 17, body: record({}) },
   getAttributes: { id: 18, body: record({}) },
-  getRows: { id: 19, body: record({ keys: omapKeys }) },
+  getOmapValues: { id: 19, body: record({ keys: omapKeys }) },
   /** Omap entries in the range [from, until), in key order. */
   getRange: { id: 20, body: record({ from: bytes, until: optional(bytes), limit: u32 }) },
 
@@ -80,8 +80,8 @@ export const objectStep = union({
   remove: { id: 38, body: record({}) },
   setAttributes: { id: 39, body: record({ attributes }) },
   removeAttributes: { id: 40, body: record({ names: list(str, { max: MAX_ATTRIBUTES }) }) },
-  setRows: { id: 41, body: record({ rows: omapEntries }) },
-  removeRows: { id: 42, body: record({ keys: omapKeys }) },
+  setOmapValues: { id: 41, body: record({ entries: omapEntries }) },
+  removeOmapKeys: { id: 42, body: record({ keys: omapKeys }) },
   removeRange: { id: 43, body: record({ from: bytes, until: optional(bytes) }) },
 
   /** Calls an object class method (see osd/class). */
@@ -97,7 +97,7 @@ export const stepResult = union({
   stat: { id: 3, body: record({ size: u53, version: objectVersion }) },
   attributes: { id: 4, body: record({ attributes }) },
   /** Keys that do not exist are omitted. */
-  rows: { id: 5, body: record({ rows: omapEntries, isComplete: bool }) },
+  entries: { id: 5, body: record({ entries: omapEntries, isComplete: bool }) },
   output: { id: 6, body: record({ output: bytes }) },
 });
 export type StepResult = TypeOf<typeof stepResult>;

@@ -23,13 +23,13 @@ const RESERVED_BYTES = 48 << 10;
 export const MAX_STALL_MS = 5_000;
 const STALL_CHECK_MS = 1_000;
 
-export interface Group {
+export interface BudgetGroup {
   usedBytes: number;
 }
 
 /** One connection's use of the budget. */
-export interface Account {
-  readonly group: Group;
+export interface BudgetAccount {
+  readonly group: BudgetGroup;
   /** Only the budget changes this. */
   usedBytes: number;
   /** When the oldest unfinished receive or send began. Infinity if there is none. */
@@ -38,7 +38,7 @@ export interface Account {
 }
 
 interface Waiter {
-  readonly account: Account;
+  readonly account: BudgetAccount;
   readonly cost: number;
   readonly start: () => void;
 }
@@ -47,11 +47,11 @@ type Limit = "connection" | "group" | "share" | "process";
 
 export class MemoryBudget {
   readonly #clock: Clock;
-  readonly #accounts = new Set<Account>();
-  readonly #closed = new WeakSet<Account>();
+  readonly #accounts = new Set<BudgetAccount>();
+  readonly #closed = new WeakSet<BudgetAccount>();
   /** At most one new request per connection, and the parked requests that are resuming. */
   readonly #waiting = new Set<Waiter>();
-  readonly #parkedBytesByGroup = new WeakMap<Group, number>();
+  readonly #parkedBytesByGroup = new WeakMap<BudgetGroup, number>();
   #parkedBytes = 0;
   #usedBytes = 0;
   #timer: Timer | undefined;
@@ -68,19 +68,19 @@ export class MemoryBudget {
     return this.#parkedBytes;
   }
 
-  open(account: Account): void {
+  open(account: BudgetAccount): void {
     this.#accounts.add(account);
   }
 
   /** Admits the account's waiting requests at once. They must release their memory unused. */
-  close(account: Account): void {
+  close(account: BudgetAccount): void {
     this.#accounts.delete(account);
     this.#closed.add(account);
     this.#admit();
   }
 
   /** If this returns false, call `wait`. */
-  tryAcquire(account: Account, cost: number): boolean {
+  tryAcquire(account: BudgetAccount, cost: number): boolean {
     const isReserved = account.usedBytes === 0 && cost <= RESERVED_BYTES;
     if (!isReserved && (this.#waiting.size > 0 || this.#findLimit(account, cost))) return false;
     this.#add(account, cost);
@@ -88,23 +88,23 @@ export class MemoryBudget {
   }
 
   /** Calls `start` in a microtask, once the memory has been acquired. */
-  wait(account: Account, cost: number, start: () => void): void {
+  wait(account: BudgetAccount, cost: number, start: () => void): void {
     this.#waiting.add({ account, cost, start });
     this.#admit();
   }
 
-  release(account: Account, cost: number): void {
+  release(account: BudgetAccount, cost: number): void {
     this.#add(account, -cost);
     if (this.#waiting.size > 0) this.#admit();
   }
 
-  canPark({ group }: Account): boolean {
+  canPark({ group }: BudgetAccount): boolean {
     const groupBytes = this.#parkedBytesByGroup.get(group) ?? 0;
     return groupBytes < MAX_GROUP_BYTES && this.#parkedBytes < MAX_PROCESS_BYTES;
   }
 
   /** Releases `cost`, waits for `until`, and acquires it again. Check `canPark` first. */
-  async park(account: Account, cost: number, retainedBytes: number, until: Promise<unknown>) {
+  async park(account: BudgetAccount, cost: number, retainedBytes: number, until: Promise<unknown>) {
     this.#addParked(account, retainedBytes);
     this.release(account, cost);
     await until;
@@ -112,19 +112,19 @@ export class MemoryBudget {
     this.#addParked(account, -retainedBytes);
   }
 
-  #addParked({ group }: Account, bytes: number): void {
+  #addParked({ group }: BudgetAccount, bytes: number): void {
     this.#parkedBytesByGroup.set(group, (this.#parkedBytesByGroup.get(group) ?? 0) + bytes);
     this.#parkedBytes += bytes;
   }
 
-  #add(account: Account, cost: number): void {
+  #add(account: BudgetAccount, cost: number): void {
     account.usedBytes += cost;
     account.group.usedBytes += cost;
     this.#usedBytes += cost;
   }
 
   /** Returns the first limit that the request would exceed. */
-  #findLimit(account: Account, cost: number): Limit | undefined {
+  #findLimit(account: BudgetAccount, cost: number): Limit | undefined {
     const groupBytes = account.group.usedBytes;
     if (exceeds(account.usedBytes, cost, MAX_CONNECTION_BYTES)) return "connection";
     if (exceeds(groupBytes, cost, MAX_GROUP_BYTES)) return "group";
@@ -133,8 +133,8 @@ export class MemoryBudget {
   }
 
   /** Admits waiting requests. Returns a test for the groups whose memory others are waiting for. */
-  #admit(): (group: Group) => boolean {
-    const fullGroups = new Set<Group>();
+  #admit(): (group: BudgetGroup) => boolean {
+    const fullGroups = new Set<BudgetGroup>();
     let isFull = false;
     let isScarce = false;
     for (const waiter of this.#waiting) {

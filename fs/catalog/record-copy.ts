@@ -13,11 +13,15 @@ import { type FileSystemRecord, fileSystemRecord } from "./record.ts";
 const KEY = utf8("record");
 
 export function writeRecordCopy(client: StoreClient, record: FileSystemRecord): Promise<void> {
-  const rows = [{ key: KEY, value: encode(fileSystemRecord, record) }];
-  return writeJournal(client, record, [{ type: "assertExists" }, { type: "setRows", rows }]);
+  const entries = [{ key: KEY, value: encode(fileSystemRecord, record) }];
+  return writeJournal(client, record, [
+    { type: "assertExists" },
+    { type: "setOmapValues", entries },
+  ]);
 }
 
 export async function readRecordCopy(client: StoreClient, layout: Layout) {
-  const row = (await readRange(client, journalAddress(layout), { from: KEY, limit: 1 }))?.rows[0];
-  return row && tryDecode(fileSystemRecord, row.value);
+  const entry = (await readRange(client, journalAddress(layout), { from: KEY, limit: 1 }))
+    ?.entries[0];
+  return entry && tryDecode(fileSystemRecord, entry.value);
 }

@@ -82,7 +82,7 @@ class FileSystemCheck {
       if (this.#isSelected(dataAddress(this.#target, object))) report(ino, "file data");
     for (const ino of affected) {
       report(ino, "a parent directory");
-      for (const [, entry] of snapshot.listRows(entryTable(ino))) affected.add(entry.ino);
+      for (const [, entry] of snapshot.listItems(entryTable(ino))) affected.add(entry.ino);
     }
   }
 

@@ -24,7 +24,7 @@ import {
 } from "../store/schema.ts";
 import { type FileExtent, Metadata } from "./metadata.ts";
 import { listObjects } from "./objects.ts";
-import { type Fault, Snapshot, withSnapshot } from "./snapshot.ts";
+import { type Fault, MetadataSnapshot, withSnapshot } from "./snapshot.ts";
 
 export type Target = Layout & Pick<FileSystemRecord, "name" | "root">;
 
@@ -93,9 +93,9 @@ async function loadMetadata(context: CheckContext, layout: Layout) {
   return await withSnapshot(client, layout, async (snapshot) => {
     const shards = new Map<number, Fault | undefined>();
     for (const shard of new Set([...(await listShards()), ...found])) {
-      const fault = await snapshot.loadShard(shard, async (rowCount) => {
+      const fault = await snapshot.loadShard(shard, async (itemCount) => {
         await snapshot.catchUp();
-        onProgress(rowCount);
+        onProgress(itemCount);
       });
       // The server may have emptied and deleted the shard meanwhile.
       if (fault !== "missing" || (await listShards()).has(shard)) shards.set(shard, fault);
@@ -112,7 +112,7 @@ async function salvageMetadata(context: CheckContext, layout: Layout, problem: s
     if (isClusterError(error, "STORE_CORRUPT")) return EMPTY_HEAD;
     throw error;
   });
-  const snapshot = new Snapshot(client, layout, head);
+  const snapshot = new MetadataSnapshot(client, layout, head);
   await snapshot.applyRecords(head);
   const shards = new Map<number, Fault | undefined>();
   for (const shard of await searchShards(context, layout))

@@ -21,7 +21,7 @@ import {
   ROOT_INO,
   TRIM_TABLE,
 } from "../store/schema.ts";
-import type { Snapshot } from "./snapshot.ts";
+import type { MetadataSnapshot } from "./snapshot.ts";
 
 export interface FileExtent extends Extent {
   readonly ino: number;
@@ -41,7 +41,7 @@ interface Link {
 }
 
 export class Metadata {
-  readonly snapshot: Snapshot;
+  readonly snapshot: MetadataSnapshot;
   /** The problems that make data or names inaccessible. */
   readonly losses: MetadataProblem[] = [];
   /** The problems that cost no data, such as a wrong link count. */
@@ -54,13 +54,13 @@ export class Metadata {
   readonly counters = { nextIno: ROOT_INO, nextObject: 0, inodeCount: 0, usedBytes: 0 };
   readonly #links = new Map<number, Link[]>();
 
-  constructor(snapshot: Snapshot, root: FileSystemOptions["root"]) {
+  constructor(snapshot: MetadataSnapshot, root: FileSystemOptions["root"]) {
     this.snapshot = snapshot;
-    for (const { table, key } of snapshot.corruptRows)
+    for (const { table, key } of snapshot.corruptItems)
       this.#addLoss(
         table === inodeTable(key) ? key : ownerOf(table) || undefined,
-        "a metadata row is corrupt",
-        "remove the row",
+        "a metadata item is corrupt",
+        "remove the item",
       );
     this.#restoreInodes(root);
     this.#connectTree();
@@ -95,7 +95,7 @@ export class Metadata {
     for (let link = linkOf(directory); link; link = linkOf(link.directory)) yield link;
   }
 
-  /** Recreates each inode that a row refers to. Only root may access any surviving contents. */
+  /** Recreates each inode that an item refers to. Only root may access any surviving contents. */
   #restoreInodes(root: FileSystemOptions["root"]): void {
     const { snapshot } = this;
     const restore = (
@@ -116,7 +116,7 @@ export class Metadata {
     // The name stays, so that the loss does not look like a deletion, for example to a backup tool.
     const placeholder = { type: "file", mode: 0o444, size: 1, hasLostExtents: true } as const;
     for (const table of snapshot.listTables<DirectoryEntry>("entries")) {
-      for (const [key, { ino }] of snapshot.listRows(table)) {
+      for (const [key, { ino }] of snapshot.listItems(table)) {
         // An interrupted checkpoint can leave the entry of a removed file.
         if (snapshot.findInode(ino) === undefined && snapshot.get(TRIM_TABLE, ino))
           snapshot.set(table, key, undefined);
@@ -131,7 +131,7 @@ export class Metadata {
     const unreached = [...snapshot.listInodes()].filter(({ ino }) => !this.#isReached(ino));
     const children = new Set<number>();
     for (const { ino } of unreached)
-      for (const [, entry] of snapshot.listRows(entryTable(ino))) children.add(entry.ino);
+      for (const [, entry] of snapshot.listItems(entryTable(ino))) children.add(entry.ino);
     const tops = unreached.filter(({ ino }) => !children.has(ino));
     // A directory that is still unreached after `tops` is in or below a cycle.
     const directories = unreached.filter(({ type }) => type === "directory");
@@ -153,7 +153,7 @@ export class Metadata {
     const directories = [top];
     for (const directory of directories) {
       const names = new Set<ByteString>();
-      for (const [key, { name, ino }] of snapshot.listRows(entryTable(directory))) {
+      for (const [key, { name, ino }] of snapshot.listItems(entryTable(directory))) {
         const isDirectory = snapshot.findInode(ino)?.type === "directory";
         const isMisplaced = key - (key % KEYS_PER_HASH) !== hashName(name);
         if (isMisplaced || names.has(name) || (isDirectory && this.#isReached(ino))) {
@@ -177,7 +177,7 @@ export class Metadata {
     for (const table of snapshot.listTables<Extent>("extents")) {
       const ino = ownerOf(table);
       const isFile = (snapshot.findInode(ino)?.type ?? "file") === "file";
-      for (const [index, { object, length }] of snapshot.listRows(table)) {
+      for (const [index, { object, length }] of snapshot.listItems(table)) {
         counters.nextObject = Math.max(counters.nextObject, object + 1);
         if (isFile && length > 0 && length <= OBJECT_SIZE && !extents.has(object)) {
           extents.set(object, { object, length, ino, index });
@@ -194,7 +194,7 @@ export class Metadata {
   #fixUnusedObjects(): void {
     const { snapshot, extents, counters } = this;
     for (const table of [RESERVED_TABLE, GARBAGE_TABLE]) {
-      for (const [object] of snapshot.listRows(table)) {
+      for (const [object] of snapshot.listItems(table)) {
         counters.nextObject = Math.max(counters.nextObject, object + 1);
         const ino = extents.get(object)?.ino;
         if (ino === undefined) continue;
@@ -212,7 +212,7 @@ export class Metadata {
     const { ino } = inode;
     let size = 0;
     let nlink = 2;
-    for (const [, entry] of this.snapshot.listRows(entryTable(ino))) {
+    for (const [, entry] of this.snapshot.listItems(entryTable(ino))) {
       size += 1;
       if (this.snapshot.findInode(entry.ino)?.type === "directory") nlink += 1;
     }
@@ -231,7 +231,7 @@ export class Metadata {
     let { size, hasLostExtents } = inode;
     let usedBytes = 0;
     let visibleBytes = 0;
-    for (const [index, { length }] of snapshot.listRows(extentTable(ino))) {
+    for (const [index, { length }] of snapshot.listItems(extentTable(ino))) {
       usedBytes += length;
       if (isTrimming && index * OBJECT_SIZE >= inode.size) continue;
       visibleBytes += length;

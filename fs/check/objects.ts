@@ -51,18 +51,18 @@ export async function confirmFaults(
   while (remaining.length > 0) {
     const batch = remaining.splice(-EXTENTS_PER_SNAPSHOT);
     await withSnapshot(context.client, layout, async (snapshot) => {
-      const findRow = ({ ino, index }: FileExtent) => snapshot.get(extentTable(ino), index);
+      const findItem = ({ ino, index }: FileExtent) => snapshot.get(extentTable(ino), index);
       await forEachConcurrently(batch, new Semaphore(MAX_CONCURRENT_REQUESTS), ({ ino, index }) =>
-        snapshot.loadRow(extentTable(ino), index),
+        snapshot.loadItem(extentTable(ino), index),
       );
       await snapshot.catchUp();
-      const rows = new Set(batch.flatMap((extent) => findRow(extent) ?? []));
-      const current = batch.filter(findRow).map((extent) => ({ ...extent, ...findRow(extent) }));
+      const items = new Set(batch.flatMap((extent) => findItem(extent) ?? []));
+      const current = batch.filter(findItem).map((extent) => ({ ...extent, ...findItem(extent) }));
       const faulty = await findFaultyExtents(context, layout, current);
       await snapshot.catchUp();
       for (const extent of faulty) {
-        const row = findRow(extent);
-        if (row !== undefined && rows.has(row)) confirmed.push(extent);
+        const item = findItem(extent);
+        if (item !== undefined && items.has(item)) confirmed.push(extent);
       }
     });
   }

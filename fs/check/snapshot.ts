@@ -1,7 +1,7 @@
 /**
  * A consistent copy of metadata that a server may be changing.
  *
- * A stored row differs from its value at a checkpoint only if a later journal record has changed
+ * A stored item differs from its value at a checkpoint only if a later journal record has changed
  * it (invariant F1). The shards can therefore be read at any time, provided that all records since
  * that checkpoint are applied on top.
  */
@@ -13,9 +13,9 @@ import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { FileError } from "../store/errors.ts";
 import {
+  type ItemChange,
   type JournalHead,
   journalDamage,
-  type RowChange,
   readHead,
   readRecords,
 } from "../store/journal.ts";
@@ -36,7 +36,7 @@ import {
 } from "../store/schema.ts";
 
 const MAX_ATTEMPTS = 10;
-const ROWS_PER_READ = 2_000;
+const ITEMS_PER_READ = 2_000;
 const KEY_SIZE = 16;
 
 /** Why an object cannot be read. An unfound object cannot be written either. */
@@ -56,11 +56,11 @@ class JournalGap extends Error {}
 export async function withSnapshot<T>(
   client: StoreClient,
   layout: Layout,
-  read: (snapshot: Snapshot) => Promise<T>,
+  read: (snapshot: MetadataSnapshot) => Promise<T>,
 ): Promise<T> {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     try {
-      return await read(new Snapshot(client, layout, await readHead(client, layout)));
+      return await read(new MetadataSnapshot(client, layout, await readHead(client, layout)));
     } catch (error) {
       if (!(error instanceof JournalGap)) throw error;
     }
@@ -71,16 +71,16 @@ export async function withSnapshot<T>(
   );
 }
 
-/** The rows and counters are consistent after each `catchUp`. */
-export class Snapshot {
-  /** The stored rows that do not decode. The snapshot treats them as deleted. */
-  readonly corruptRows: Pick<RowChange, "table" | "key">[] = [];
+/** The items and counters are consistent after each `catchUp`. */
+export class MetadataSnapshot {
+  /** The stored items that do not decode. The snapshot treats them as deleted. */
+  readonly corruptItems: Pick<ItemChange, "table" | "key">[] = [];
   counters: Counters;
   readonly #client: StoreClient;
   readonly #layout: Layout;
-  /** A row that the journal has deleted is undefined, so that loading a shard cannot restore it. */
+  /** An item that the journal has deleted is undefined, so that loading a shard cannot restore it. */
   readonly #tables = new Map<Table, Map<number, object | undefined>>();
-  /** The keys of the rows that may differ from the shards. */
+  /** The keys of the items that may differ from the shards. */
   readonly #changed = new Map<Table, Set<number>>();
   readonly #changedInodes = new Set<number>();
   #sequence: number;
@@ -97,20 +97,20 @@ export class Snapshot {
     return this.#sequence;
   }
 
-  /** Returns the same object until a journal record replaces the row. */
-  get<Row extends object>(table: Table<Row>, key: number): Row | undefined {
-    return this.#tables.get(table)?.get(key) as Row | undefined;
+  /** Returns the same object until a journal record replaces the item. */
+  get<Item extends object>(table: Table<Item>, key: number): Item | undefined {
+    return this.#tables.get(table)?.get(key) as Item | undefined;
   }
 
-  /** Changes only this copy. Undefined deletes the row. */
-  set<Row extends object>(table: Table<Row>, key: number, row: NoInfer<Row> | undefined): void {
-    this.#openTable(table).set(key, row);
+  /** Changes only this copy. Undefined deletes the item. */
+  set<Item extends object>(table: Table<Item>, key: number, item: NoInfer<Item> | undefined): void {
+    this.#openTable(table).set(key, item);
     this.#changed.set(table, (this.#changed.get(table) ?? new Set<number>()).add(key));
   }
 
-  *listChanges(): Generator<RowChange> {
+  *listChanges(): Generator<ItemChange> {
     for (const [table, keys] of this.#changed)
-      for (const key of keys) yield { table, key, row: this.get(table, key) };
+      for (const key of keys) yield { table, key, item: this.get(table, key) };
   }
 
   findInode(ino: number): Inode | undefined {
@@ -133,36 +133,36 @@ export class Snapshot {
 
   *listInodes(): Generator<Inode> {
     for (const table of this.listTables<Inode>("inodes"))
-      for (const [, inode] of this.listRows(table)) yield inode;
+      for (const [, inode] of this.listItems(table)) yield inode;
   }
 
-  /** Yields the tables of a kind that have rows. */
-  *listTables<Row extends object>(kind: TableKind): Generator<Table<Row>> {
+  /** Yields the tables of a kind that have items. */
+  *listTables<Item extends object>(kind: TableKind): Generator<Table<Item>> {
     for (const table of this.#tables.keys())
-      if (kindOf(table) === kind && !this.listRows(table).next().done) yield table as Table<Row>;
+      if (kindOf(table) === kind && !this.listItems(table).next().done) yield table as Table<Item>;
   }
 
-  /** Yields keys and rows in no particular order. */
-  *listRows<Row extends object>(table: Table<Row>): Generator<[number, Row]> {
+  /** Yields keys and items in no particular order. */
+  *listItems<Item extends object>(table: Table<Item>): Generator<[number, Item]> {
     for (const entry of this.#tables.get(table) ?? [])
-      if (entry[1] !== undefined) yield entry as [number, Row];
+      if (entry[1] !== undefined) yield entry as [number, Item];
   }
 
-  /** Loads all rows of a shard, or returns why it cannot. Waits for `onPage` after each page. */
+  /** Loads all items of a shard, or returns why it cannot. Waits for `onPage` after each page. */
   async loadShard(
     shard: number,
-    onPage: (rowCount: number) => unknown,
+    onPage: (itemCount: number) => unknown,
   ): Promise<Fault | undefined> {
     for (let from: Uint8Array = EMPTY_BYTES; ; ) {
       const page = await this.#load(shard, { from });
       if (typeof page === "string") return page;
-      await onPage(page.rows.length);
+      await onPage(page.entries.length);
       if (page.isComplete) return undefined;
-      from = successorOf((page.rows.at(-1) as OmapEntry).key);
+      from = successorOf((page.entries.at(-1) as OmapEntry).key);
     }
   }
 
-  async loadRow(table: Table, key: number): Promise<void> {
+  async loadItem(table: Table, key: number): Promise<void> {
     await this.#load(shardOf(table), {
       from: encodeKey(table, key),
       until: encodeKey(table, key + 1),
@@ -183,7 +183,7 @@ export class Snapshot {
   async applyRecords(head: JournalHead): Promise<number> {
     let missingCount = head.sequence - this.#sequence;
     for await (const { changes } of readRecords(this.#client, this.#layout, this.#sequence, head)) {
-      for (const { table, key, row } of changes) this.set(table, key, row);
+      for (const { table, key, item } of changes) this.set(table, key, item);
       missingCount -= 1;
     }
     this.#sequence = head.sequence;
@@ -193,33 +193,33 @@ export class Snapshot {
 
   async #load(shard: number, range: { from: Uint8Array; until?: Uint8Array }) {
     const address = shardAddress(this.#layout, shard);
-    const page = await readRange(this.#client, address, { limit: ROWS_PER_READ, ...range }).catch(
+    const page = await readRange(this.#client, address, { limit: ITEMS_PER_READ, ...range }).catch(
       classifyFault,
     );
-    if (typeof page === "object") for (const entry of page.rows) this.#addRow(shard, entry);
+    if (typeof page === "object") for (const entry of page.entries) this.#addItem(shard, entry);
     return page ?? "missing";
   }
 
   /** Ignores a key that belongs to no table of this shard, because no server looks it up. */
-  #addRow(shard: number, entry: OmapEntry): void {
+  #addItem(shard: number, entry: OmapEntry): void {
     if (entry.key.byteLength !== KEY_SIZE) return;
     const { prefix, key } = decodeKey(entry.key);
     const table = prefix as Table;
     if (kindOf(table) === undefined || shardOf(table) !== shard) return;
-    const rows = this.#openTable(table);
-    if (rows.has(key)) return;
-    const row = tryDecode(codecOf(table), entry.value);
-    if (row !== undefined && (kindOf(table) !== "inodes" || (row as Inode).ino === key))
-      rows.set(key, row);
+    const items = this.#openTable(table);
+    if (items.has(key)) return;
+    const item = tryDecode(codecOf(table), entry.value);
+    if (item !== undefined && (kindOf(table) !== "inodes" || (item as Inode).ino === key))
+      items.set(key, item);
     else {
-      this.corruptRows.push({ table, key });
+      this.corruptItems.push({ table, key });
       this.set(table, key, undefined);
     }
   }
 
   #openTable(table: Table) {
-    const rows = this.#tables.get(table) ?? new Map<number, object | undefined>();
-    this.#tables.set(table, rows);
-    return rows;
+    const items = this.#tables.get(table) ?? new Map<number, object | undefined>();
+    this.#tables.set(table, items);
+    return items;
   }
 }

@@ -5,7 +5,7 @@
 import { xxh64 } from "../../cluster/wire/checksum.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import { type ByteString, entryTable, type Inode } from "../store/schema.ts";
-import type { Transaction } from "../store/transaction.ts";
+import type { MetadataTransaction } from "../store/transaction.ts";
 import { findInode, requireInode } from "./inodes.ts";
 import { checkPermission, EXECUTE, READ } from "./permissions.ts";
 import {
@@ -37,7 +37,11 @@ export function hashName(name: ByteString): number {
   return Number(xxh64(Buffer.from(name, "latin1")) >> 16n) * KEYS_PER_HASH;
 }
 
-export function findSlot(transaction: Transaction, caller: Caller, location: Location): Slot {
+export function findSlot(
+  transaction: MetadataTransaction,
+  caller: Caller,
+  location: Location,
+): Slot {
   const { name } = location;
   const directory = openDirectory(transaction, location.directory);
   checkPermission(caller, directory, EXECUTE);
@@ -53,19 +57,19 @@ export function findSlot(transaction: Transaction, caller: Caller, location: Loc
   const pageBits = Math.ceil(Math.log2(Math.max(1, directory.size / ENTRIES_PER_PAGE)));
   const range = { from, until, limit: KEYS_PER_HASH, alignment: 2 ** (KEY_BITS - pageBits) };
   let freeKey = from;
-  for (const { key, row } of transaction.scan(entryTable(directory.ino), range)) {
+  for (const { key, item } of transaction.scan(entryTable(directory.ino), range)) {
     if (key === freeKey) freeKey += 1;
-    if (row.name !== name) continue;
-    const inode = findInode(transaction, row.ino);
+    if (item.name !== name) continue;
+    const inode = findInode(transaction, item.ino);
     if (inode !== undefined) return { directory, name, inode, key };
-    throw new DamageError(`directory ${directory.ino} refers to the missing inode ${row.ino}`);
+    throw new DamageError(`directory ${directory.ino} refers to the missing inode ${item.ino}`);
   }
   checkEntriesExist(transaction, directory);
   return { directory, name, inode: undefined, key: freeKey < until ? freeKey : undefined };
 }
 
 export function listEntries(
-  transaction: Transaction,
+  transaction: MetadataTransaction,
   caller: Caller,
   ino: number,
   { cookie, limit }: ListOptions,
@@ -77,10 +81,10 @@ export function listEntries(
     { name: "..", ino: parentOf(directory), cookie: 2 },
   ].slice(cookie);
   const from = Math.max(0, cookie + 1 - FIRST_COOKIE);
-  const rows = transaction.scan(entryTable(ino), { from, limit: limit + 1 });
-  if (rows.length === 0) checkEntriesExist(transaction, directory);
-  for (const { key, row } of rows)
-    entries.push({ name: row.name, ino: row.ino, cookie: key + FIRST_COOKIE });
+  const items = transaction.scan(entryTable(ino), { from, limit: limit + 1 });
+  if (items.length === 0) checkEntriesExist(transaction, directory);
+  for (const { key, item } of items)
+    entries.push({ name: item.name, ino: item.ino, cookie: key + FIRST_COOKIE });
   return { directory, entries: entries.slice(0, limit), isEnd: entries.length <= limit };
 }
 
@@ -89,12 +93,12 @@ export function parentOf({ ino, parent = ino }: Inode): number {
 }
 
 /** A directory that has lost its entries must not look empty. */
-function checkEntriesExist(transaction: Transaction, { ino, size }: Inode): void {
+function checkEntriesExist(transaction: MetadataTransaction, { ino, size }: Inode): void {
   if (size > 0 && transaction.scan(entryTable(ino), { limit: 1 }).length === 0)
     throw new DamageError(`the entries of directory ${ino} are missing`);
 }
 
-function openDirectory(transaction: Transaction, ino: number): Inode {
+function openDirectory(transaction: MetadataTransaction, ino: number): Inode {
   const directory = requireInode(transaction, ino);
   if (directory.type !== "directory") throw new FileError("NOTDIR");
   if (directory.size === 0) transaction.assumeEmpty(entryTable(ino));

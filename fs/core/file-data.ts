@@ -23,7 +23,7 @@ import {
   OBJECT_SIZE,
   RESERVED_TABLE,
 } from "../store/schema.ts";
-import type { Transaction } from "../store/transaction.ts";
+import type { MetadataTransaction } from "../store/transaction.ts";
 import {
   type CallContext,
   checkFileSize,
@@ -272,7 +272,7 @@ function isFinal(error: unknown): boolean {
 }
 
 /** Throws if the first `length` bytes at this index include a hole that may have held data. */
-function findExtent(transaction: Transaction, inode: Inode, index: number, length: number) {
+function findExtent(transaction: MetadataTransaction, inode: Inode, index: number, length: number) {
   const { ino, usedBytes, hasLostExtents } = inode;
   const table = extentTable(ino);
   if (usedBytes === 0) transaction.assumeEmpty(table);

@@ -14,7 +14,7 @@ import { DamageError, FileError } from "../store/errors.ts";
 import { MetadataStore } from "../store/metadata-store.ts";
 import type { Reply } from "../store/reply-cache.ts";
 import { type ByteString, type Counters, type Inode, ROOT_INO } from "../store/schema.ts";
-import type { Transaction } from "../store/transaction.ts";
+import type { MetadataTransaction } from "../store/transaction.ts";
 import { findSlot, listEntries, type Slot } from "./directories.ts";
 import { FileData } from "./file-data.ts";
 import {
@@ -198,7 +198,7 @@ export class FileSystem {
     }
   }
 
-  #query<T>(body: (transaction: Transaction) => T): Promise<T> {
+  #query<T>(body: (transaction: MetadataTransaction) => T): Promise<T> {
     return this.#track(() => this.#store.transact(body));
   }
 

@@ -10,7 +10,7 @@ import {
   OBJECT_SIZE,
   TRIM_TABLE,
 } from "../store/schema.ts";
-import type { Transaction } from "../store/transaction.ts";
+import type { MetadataTransaction } from "../store/transaction.ts";
 import { checkDataAccess, modeAfterWrite, resolveAttributes } from "./permissions.ts";
 import {
   type AttributeChanges,
@@ -26,7 +26,7 @@ const MAX_RELEASED_EXTENTS = 256;
 
 /** The transaction, caller, timestamp and limits of a modifying call. */
 export interface CallContext {
-  readonly transaction: Transaction;
+  readonly transaction: MetadataTransaction;
   readonly caller: Caller;
   readonly nowNs: bigint;
   readonly limits: Pick<FileSystemOptions, "quota" | "isFull">;
@@ -39,11 +39,11 @@ export function recordReply({ transaction, caller: { callId } }: CallContext, ou
   return outcome;
 }
 
-export function findInode(transaction: Transaction, ino: number): Inode | undefined {
+export function findInode(transaction: MetadataTransaction, ino: number): Inode | undefined {
   return ino < transaction.counters.nextIno ? transaction.get(inodeTable(ino), ino) : undefined;
 }
 
-export function requireInode(transaction: Transaction, ino: number): Inode {
+export function requireInode(transaction: MetadataTransaction, ino: number): Inode {
   const inode = findInode(transaction, ino);
   if (inode === undefined) throw new FileError("STALE", `inode ${ino} does not exist`);
   return inode;
@@ -135,7 +135,7 @@ function resize({ transaction, caller, nowNs }: CallContext, inode: Inode, size:
 }
 
 /** Releases more extents of a truncated or removed file. Returns whether any remain to release. */
-export function continueTrim(transaction: Transaction, ino: number): boolean {
+export function continueTrim(transaction: MetadataTransaction, ino: number): boolean {
   const inode = findInode(transaction, ino);
   const trimmed = inode && trim(transaction, inode);
   const { isTrimming } = trimmed ?? releaseExtents(transaction, ino, 0);
@@ -144,7 +144,7 @@ export function continueTrim(transaction: Transaction, ino: number): boolean {
   return isTrimming;
 }
 
-function trim(transaction: Transaction, inode: Inode): Inode {
+function trim(transaction: MetadataTransaction, inode: Inode): Inode {
   const { releasedBytes, isTrimming } = releaseExtents(transaction, inode.ino, inode.size);
   // Bytes that are still charged to an empty file belong to lost extents.
   const lostBytes = inode.size === 0 && !isTrimming ? inode.usedBytes - releasedBytes : 0;
@@ -153,14 +153,14 @@ function trim(transaction: Transaction, inode: Inode): Inode {
 }
 
 /** Shortens the extent that contains `size`, and turns later ones into garbage (invariant F4). */
-function releaseExtents(transaction: Transaction, ino: number, size: number) {
+function releaseExtents(transaction: MetadataTransaction, ino: number, size: number) {
   const table = extentTable(ino);
   const from = Math.floor(size / OBJECT_SIZE);
   const extents = transaction.scan(table, { from, limit: MAX_RELEASED_EXTENTS });
   let releasedBytes = 0;
   for (const {
     key,
-    row: { object, length },
+    item: { object, length },
   } of extents) {
     const keptLength = Math.min(length, Math.max(0, size - key * OBJECT_SIZE));
     releasedBytes += length - keptLength;

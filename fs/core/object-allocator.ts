@@ -199,8 +199,8 @@ export class ObjectAllocator {
   async *#listBatches(table: Table, until = END_KEY): AsyncGenerator<number[]> {
     for (let from = 0; !this.#isStopped; ) {
       const range = { from, until, limit: BATCH_SIZE };
-      const rows = await this.#store.transact((transaction) => transaction.scan(table, range));
-      const keys = rows.map(({ key }) => key);
+      const items = await this.#store.transact((transaction) => transaction.scan(table, range));
+      const keys = items.map(({ key }) => key);
       // A reverted shard can list objects as reserved that files now use (invariant C15).
       if (keys.length > 0 && this.#options.mayHaveReverted?.())
         throw new FileError("IO", "a PG of the metadata pool was declared lost; run kelp check");

@@ -13,7 +13,7 @@ import { setMaxListeners } from "node:events";
 import { EMPTY_BYTES, transientBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
-import type { Account, Group, MemoryBudget } from "../../cluster/net/budget.ts";
+import type { BudgetAccount, BudgetGroup, MemoryBudget } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
@@ -49,10 +49,10 @@ export interface ConnectionOptions {
   onFailure(call: Call, error: unknown): void;
 }
 
-export class RpcConnection implements Account, Peer {
+export class RpcConnection implements BudgetAccount, Peer {
   readonly host: string;
   readonly signal: AbortSignal;
-  readonly group: Group;
+  readonly group: BudgetGroup;
   usedBytes = 0;
   /** When the latest record began, or the connection was opened. */
   activeAtMs: number;
@@ -71,7 +71,7 @@ export class RpcConnection implements Account, Peer {
   /** Set once no more calls are accepted. */
   #closeReason: string | undefined;
 
-  constructor(channel: Channel, host: string, group: Group, options: ConnectionOptions) {
+  constructor(channel: Channel, host: string, group: BudgetGroup, options: ConnectionOptions) {
     this.host = host;
     this.signal = channel.signal;
     this.group = group;

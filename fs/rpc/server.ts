@@ -8,7 +8,7 @@
 import { createServer, type Server, type Socket } from "node:net";
 import type { Log } from "../../cluster/base/log.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import { type Group, MAX_PROCESS_BYTES, MemoryBudget } from "../../cluster/net/budget.ts";
+import { type BudgetGroup, MAX_PROCESS_BYTES, MemoryBudget } from "../../cluster/net/budget.ts";
 import { Channel } from "../../cluster/net/channel.ts";
 import { listenOn } from "../../cluster/net/tcp.ts";
 import { type ConnectionOptions, RpcConnection } from "./connection.ts";
@@ -32,7 +32,7 @@ export interface RpcServerOptions extends Omit<ConnectionOptions, "budget" | "on
   isAuthorized(host: string): boolean;
 }
 
-interface ConnectionGroup extends Group {
+interface ConnectionGroup extends BudgetGroup {
   readonly connections: Set<RpcConnection>;
 }
 

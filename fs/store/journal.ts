@@ -1,7 +1,7 @@
 /**
  * The redo log of a file system's metadata, stored in one object.
  *
- * A record is an omap entry with a batch of transactions: the rows that they changed, and the
+ * A record is an omap entry with a batch of transactions: the items that they changed, and the
  * replies to the calls that caused them. One record is written at a time, and transactions that
  * arrive meanwhile share the next. A checkpoint marks the records that the shards contain, and
  * copies their replies to an entry that outlives them. It also updates the list of the shards that
@@ -38,7 +38,7 @@ import {
   inodeTable,
   journalAddress,
   type Layout,
-  measureRow,
+  measureItem,
   shardAddress,
   shardOf,
   type Table,
@@ -47,7 +47,7 @@ import {
 /** A batch is closed at this size, which keeps its record below the limit for an omap value. */
 const MAX_BATCH_BYTES = 512 << 10;
 const MAX_LIST_LENGTH = 1 << 16;
-/** The estimated memory of a reply, as `measureRow` gives for a row. */
+/** The estimated memory of a reply, as `measureItem` gives for an item. */
 const REPLY_BYTES = 160;
 const READ_PAGE_SIZE = 2_000;
 const RECORD_PREFIX = 1;
@@ -55,31 +55,31 @@ const REPLIES_PREFIX = 2;
 const SHARD_PREFIX = 3;
 const ASSERT_EXISTS = { type: "assertExists" } as const;
 
-export interface RowChange {
+export interface ItemChange {
   readonly table: Table;
   readonly key: number;
-  /** Undefined deletes the row. */
-  readonly row: object | undefined;
+  /** Undefined deletes the item. */
+  readonly item: object | undefined;
 }
 
-const rowChange: Codec<RowChange> = {
-  encode(out, { table, key, row }) {
+const itemChange: Codec<ItemChange> = {
+  encode(out, { table, key, item }) {
     out.u53(table);
     out.u53(key);
-    out.bool(row !== undefined);
-    if (row !== undefined) codecOf(table).encode(out, row);
+    out.bool(item !== undefined);
+    if (item !== undefined) codecOf(table).encode(out, item);
   },
   decode(input) {
     const table = input.u53() as Table;
     const key = input.u53();
-    return { table, key, row: input.bool() ? codecOf(table).decode(input) : undefined };
+    return { table, key, item: input.bool() ? codecOf(table).decode(input) : undefined };
   },
 };
 
 const journalRecord = versioned(
   1,
   record({
-    changes: list(rowChange, { max: MAX_LIST_LENGTH }),
+    changes: list(itemChange, { max: MAX_LIST_LENGTH }),
     replies: list(replyCodec, { max: MAX_LIST_LENGTH }),
   }),
 );
@@ -161,7 +161,7 @@ export async function* readSavedReplies(client: StoreClient, layout: Layout) {
   }
 }
 
-/** Returns the shards that must exist. All rows of other shards are in the journal. */
+/** Returns the shards that must exist. All items of other shards are in the journal. */
 export async function readShardList(client: StoreClient, layout: Layout, head: JournalHead) {
   const shards = new Set<number>();
   if (head.hasShardList) {
@@ -186,9 +186,9 @@ async function* readEntries(
     const range = { from: encodeKey(prefix, next), until, limit: READ_PAGE_SIZE };
     const page = await readRange(client, journalAddress(layout), range);
     if (page === undefined && layout.isInitialized) throw journalDamage("is missing");
-    for (const row of page?.rows ?? []) {
-      const { key } = decodeKey(row.key);
-      yield { key, value: row.value };
+    for (const item of page?.entries ?? []) {
+      const { key } = decodeKey(item.key);
+      yield { key, value: item.value };
       next = key + 1;
     }
     if (page?.isComplete !== false) return;
@@ -196,12 +196,12 @@ async function* readEntries(
 }
 
 export function measureRecord({ changes, replies }: JournalRecord): number {
-  return changes.reduce((sum, { row }) => sum + measureRow(row), replies.length * REPLY_BYTES);
+  return changes.reduce((sum, { item }) => sum + measureItem(item), replies.length * REPLY_BYTES);
 }
 
 interface Batch {
   readonly sequence: number;
-  readonly changes: RowChange[];
+  readonly changes: ItemChange[];
   readonly replies: Reply[];
   /** Released when the batch is durable or the journal has stopped. */
   readonly settled: Latch;
@@ -325,7 +325,7 @@ export interface RepairTransaction {
   readonly after: number;
   /** Discards all earlier records and replies, and creates the journal if necessary. */
   readonly isReset: boolean;
-  readonly changes: Iterable<RowChange>;
+  readonly changes: Iterable<ItemChange>;
   readonly counters: Counters;
   readonly shards: Iterable<number>;
 }
@@ -356,12 +356,12 @@ export async function commitRepair(
   ]);
 }
 
-function* splitChanges(changes: Iterable<RowChange>): Generator<RowChange[]> {
-  const batch: RowChange[] = [];
+function* splitChanges(changes: Iterable<ItemChange>): Generator<ItemChange[]> {
+  const batch: ItemChange[] = [];
   let bytes = 0;
   for (const change of changes) {
     batch.push(change);
-    bytes += measureRow(change.row);
+    bytes += measureItem(change.item);
     if (bytes < MAX_BATCH_BYTES) continue;
     yield batch.splice(0);
     bytes = 0;
@@ -392,7 +392,7 @@ function removeEntries(prefix: number, until = END_KEY): ObjectStep {
 
 function storeRecord(sequence: number, record: JournalRecord): ObjectStep {
   const key = encodeKey(RECORD_PREFIX, sequence);
-  return { type: "setRows", rows: [{ key, value: encode(journalRecord, record) }] };
+  return { type: "setOmapValues", entries: [{ key, value: encode(journalRecord, record) }] };
 }
 
 function replaceShardList(shards: Iterable<number>): ObjectStep[] {
@@ -406,16 +406,17 @@ function* updateShardList(changes: ShardListChanges): Generator<ObjectStep> {
   for (const [shard, exists] of changes)
     (exists ? added : removed).push(encodeKey(SHARD_PREFIX, shard));
   yield setAttribute("hasShardList", EMPTY_BYTES);
-  while (removed.length > 0) yield { type: "removeRows", keys: removed.splice(-MAX_OMAP_ENTRIES) };
+  while (removed.length > 0)
+    yield { type: "removeOmapKeys", keys: removed.splice(-MAX_OMAP_ENTRIES) };
   while (added.length > 0) {
-    const rows = added.splice(-MAX_OMAP_ENTRIES).map((key) => ({ key, value: EMPTY_BYTES }));
-    yield { type: "setRows", rows };
+    const entries = added.splice(-MAX_OMAP_ENTRIES).map((key) => ({ key, value: EMPTY_BYTES }));
+    yield { type: "setOmapValues", entries };
   }
 }
 
 function storeReplies(checkpoint: number, replies: readonly Reply[]): ObjectStep {
   const key = encodeKey(REPLIES_PREFIX, checkpoint);
-  if (replies.length === 0) return { type: "removeRows", keys: [key] };
+  if (replies.length === 0) return { type: "removeOmapKeys", keys: [key] };
   const value = encode(journalRecord, { changes: [], replies });
-  return { type: "setRows", rows: [{ key, value }] };
+  return { type: "setOmapValues", entries: [{ key, value }] };
 }

@@ -2,9 +2,9 @@
  * A transactional store for the metadata of one file system (invariant F1).
  *
  * A transaction takes effect in memory at once, so the next one need not wait for the journal. Its
- * result is withheld until everything that it read or wrote is durable. Changed rows stay in memory
- * until a checkpoint has written them to the shards. If a shard is unavailable, the checkpoint
- * journals its rows again, so that it does not hold up changes to other shards.
+ * result is withheld until everything that it read or wrote is durable. Changed items stay in
+ * memory until a checkpoint has written them to the shards. If a shard is unavailable, the
+ * checkpoint journals its items again, so that it does not hold up changes to other shards.
  */
 
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
@@ -14,23 +14,23 @@ import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { FileError } from "./errors.ts";
 import {
+  type ItemChange,
   Journal,
   type JournalHead,
   type JournalRecord,
   journalDamage,
   measureRecord,
-  type RowChange,
   readHead,
   readRecords,
   readSavedReplies,
   readShardList,
 } from "./journal.ts";
 import { isStall, type StoreClient } from "./objects.ts";
-import { findKeyPosition, type Page, type PageCache, PageIndex, setRow } from "./page-cache.ts";
+import { findKeyPosition, type Page, type PageCache, PageIndex, setItem } from "./page-cache.ts";
 import { type Reply, ReplyCache } from "./reply-cache.ts";
 import { type ByteString, type Counters, type Layout, shardOf, type Table } from "./schema.ts";
-import { type DirtyRows, Shards } from "./shards.ts";
-import { CacheMiss, Transaction } from "./transaction.ts";
+import { type DirtyItems, Shards } from "./shards.ts";
+import { CacheMiss, MetadataTransaction } from "./transaction.ts";
 import { WriteFence } from "./write-fence.ts";
 
 /** A checkpoint starts when this much has been journaled, or CHECKPOINT_DELAY_MS after a change. */
@@ -73,11 +73,11 @@ export class MetadataStore {
   readonly #loads = new Map<string, Promise<void>>();
   #counters: Counters;
   /** The changes since the latest checkpoint started. */
-  #dirty: DirtyRows = new Map();
+  #dirty: DirtyItems = new Map();
   /** The changes that the running checkpoint writes. */
-  #flushing: DirtyRows | undefined;
+  #flushing: DirtyItems | undefined;
   #unflushedBytes = 0;
-  /** The size of the rows that the last checkpoint could not write. */
+  /** The size of the items that the last checkpoint could not write. */
   #carriedBytes = 0;
   #checkpointCount = 0;
   #runningCheckpoint: Promise<void> | undefined;
@@ -132,12 +132,12 @@ export class MetadataStore {
   }
 
   /** Runs `body` atomically. It may run several times, and changes nothing if it throws. */
-  async transact<T>(body: (transaction: Transaction) => T): Promise<T> {
+  async transact<T>(body: (transaction: MetadataTransaction) => T): Promise<T> {
     const pinned: Page[] = [];
     try {
       for (;;) {
         this.#throwIfStopped();
-        const transaction = new Transaction(this.#pages, this.#counters);
+        const transaction = new MetadataTransaction(this.#pages, this.#counters);
         let result: T;
         try {
           result = body(transaction);
@@ -189,7 +189,7 @@ export class MetadataStore {
   }
 
   /** Returns undefined if the journal has room. Throws if only a lagging shard can make room. */
-  #waitForBacklog({ changes }: Transaction): Promise<void> | undefined {
+  #waitForBacklog({ changes }: MetadataTransaction): Promise<void> | undefined {
     if (this.#unflushedBytes >= MAX_UNFLUSHED_BYTES) return this.#startCheckpoint();
     if (this.#carriedBytes < THROTTLE_CARRIED_BYTES) return undefined;
     const isLagging = changes.some(({ table }) => this.#shards.isLagging(shardOf(table)));
@@ -227,7 +227,7 @@ export class MetadataStore {
     this.#throwIfStopped();
   }
 
-  #commit(transaction: Transaction): number {
+  #commit(transaction: MetadataTransaction): number {
     this.#counters = transaction.counters;
     this.#journal.append(transaction, transaction.counters);
     this.#apply(transaction);
@@ -238,15 +238,15 @@ export class MetadataStore {
 
   #apply(record: JournalRecord): void {
     for (const change of record.changes) {
-      const { table, key, row } = change;
+      const { table, key, item } = change;
       this.#markDirty(change);
-      this.#pages.update(table, key, row, this.#journal.lastSequence);
+      this.#pages.update(table, key, item, this.#journal.lastSequence);
     }
     this.#replies.add(record.replies);
     this.#unflushedBytes += measureRecord(record);
   }
 
-  #markDirty(change: RowChange): void {
+  #markDirty(change: ItemChange): void {
     const { table, key } = change;
     this.#dirty.set(table, (this.#dirty.get(table) ?? new Map()).set(key, change));
   }
@@ -279,11 +279,11 @@ export class MetadataStore {
     if (this.#pages.find(table, from) !== undefined) return;
     page.until = Math.min(page.until, this.#pages.findGap(table, from).until);
     page.keys.length = findKeyPosition(page.keys, page.until);
-    page.rows.length = page.keys.length;
+    page.items.length = page.keys.length;
     for (const dirty of [this.#flushing, this.#dirty]) {
-      for (const { key, row } of dirty?.get(table)?.values() ?? []) {
+      for (const { key, item } of dirty?.get(table)?.values() ?? []) {
         if (key < from || key >= page.until) continue;
-        setRow(page, key, row);
+        setItem(page, key, item);
         page.sequence = this.#journal.lastSequence;
       }
     }
@@ -331,8 +331,10 @@ export class MetadataStore {
     this.#carriedBytes = measureRecord({ changes: unwritten, replies: [] });
   }
 
-  /** Resolves once each row, or a newer version of it, is durable in a record after the checkpoint. */
-  async #carryOver(changes: readonly RowChange[]): Promise<void> {
+  /**
+   * Resolves once each item, or a newer version of it, is durable in a record after the checkpoint.
+   */
+  async #carryOver(changes: readonly ItemChange[]): Promise<void> {
     this.#throwIfStopped();
     for (const change of changes) {
       if (this.#dirty.get(change.table)?.has(change.key)) continue;

@@ -21,7 +21,7 @@ export async function readRange(
   range: { readonly from: Uint8Array; readonly until?: Uint8Array; readonly limit: number },
 ) {
   const result = await client.operate(address, [{ type: "getRange", ...range }]);
-  return checkResult(result, "NOT_FOUND") && checks.rowsOf(result);
+  return checkResult(result, "NOT_FOUND") && checks.omapEntriesOf(result);
 }
 
 /** Returns undefined if the object is missing. */

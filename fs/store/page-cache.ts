@@ -1,14 +1,14 @@
 /**
- * The metadata cache. A page holds all rows in one key range of a table, so it also answers lookups
- * of absent keys. Pages exist only in memory, and evicting one never requires a write.
+ * The metadata cache. A page holds all items in one key range of a table, so it also answers
+ * lookups of absent keys. Pages exist only in memory, and evicting one never requires a write.
  */
-import { END_KEY, kindOf, measureRow, type Table } from "./schema.ts";
+import { END_KEY, kindOf, measureItem, type Table } from "./schema.ts";
 
 const MAX_CACHE_BYTES = 96 << 20;
 /** Eviction stops at this fraction of the limit, so that it runs rarely. */
 const LOW_WATER_RATIO = 0.95;
 const PAGE_OVERHEAD_BYTES = 400;
-/** Larger pages are split, which bounds the memory that a transaction pins for each row. */
+/** Larger pages are split, which bounds the memory that a transaction pins for each item. */
 const MAX_PAGE_BYTES = 32 << 10;
 
 export interface PageContents {
@@ -16,7 +16,7 @@ export interface PageContents {
   until: number;
   /** In ascending order. */
   readonly keys: number[];
-  readonly rows: object[];
+  readonly items: object[];
   /** The page's contents are durable once the journal record with this number is. */
   sequence: number;
 }
@@ -81,13 +81,23 @@ export class PageIndex {
   }
 
   /** The page must lie within a gap. */
-  add(table: Table, { from, until, keys, rows, sequence }: PageContents): void {
-    const page = { table, from, until, keys, rows, sequence, pinCount: 0, wasUsed: true, bytes: 0 };
+  add(table: Table, { from, until, keys, items, sequence }: PageContents): void {
+    const page = {
+      table,
+      from,
+      until,
+      keys,
+      items,
+      sequence,
+      pinCount: 0,
+      wasUsed: true,
+      bytes: 0,
+    };
     const pages = this.#tables.get(table);
     if (pages === undefined) this.#tables.set(table, [page]);
     else pages.splice(findPagePosition(pages, from), 0, page);
     this.#cache.pages.set(page, this);
-    this.#resize(page, PAGE_OVERHEAD_BYTES + measureRows(rows));
+    this.#resize(page, PAGE_OVERHEAD_BYTES + measureItems(items));
   }
 
   remove(page: Page): void {
@@ -102,13 +112,13 @@ export class PageIndex {
     for (const page of [...this.#tables.values()].flat().reverse()) this.remove(page);
   }
 
-  /** Sets or deletes a row, if its page is cached. */
-  update(table: Table, key: number, row: object | undefined, sequence: number): void {
+  /** Sets or deletes an item, if its page is cached. */
+  update(table: Table, key: number, item: object | undefined, sequence: number): void {
     const page = this.find(table, key);
     if (page === undefined) return;
     page.sequence = sequence;
-    const previous = setRow(page, key, row);
-    this.#resize(page, (row ? measureRow(row) : 0) - (previous ? measureRow(previous) : 0));
+    const previous = setItem(page, key, item);
+    this.#resize(page, (item ? measureItem(item) : 0) - (previous ? measureItem(previous) : 0));
     if (page.keys.length === 0) this.#mergeEmpty(page);
   }
 
@@ -122,11 +132,11 @@ export class PageIndex {
     const { table, until, sequence } = page;
     const middle = page.keys.length >> 1;
     const keys = page.keys.splice(middle);
-    const rows = page.rows.splice(middle);
+    const items = page.items.splice(middle);
     const from = keys[0] as number;
     page.until = from;
-    this.#resize(page, -measureRows(rows));
-    this.add(table, { from, until, keys, rows, sequence });
+    this.#resize(page, -measureItems(items));
+    this.add(table, { from, until, keys, items, sequence });
   }
 
   #mergeEmpty(page: Page): void {
@@ -138,17 +148,17 @@ export class PageIndex {
   }
 }
 
-/** Sets or deletes a row, and returns the row that it replaces. */
-export function setRow({ keys, rows }: PageContents, key: number, row: object | undefined) {
+/** Sets or deletes an item, and returns the item that it replaces. */
+export function setItem({ keys, items }: PageContents, key: number, item: object | undefined) {
   const position = findKeyPosition(keys, key);
-  const previous = keys[position] === key ? rows[position] : undefined;
-  if (row !== undefined && previous !== undefined) rows[position] = row;
-  else if (row !== undefined) {
+  const previous = keys[position] === key ? items[position] : undefined;
+  if (item !== undefined && previous !== undefined) items[position] = item;
+  else if (item !== undefined) {
     keys.splice(position, 0, key);
-    rows.splice(position, 0, row);
+    items.splice(position, 0, item);
   } else if (previous !== undefined) {
     keys.splice(position, 1);
-    rows.splice(position, 1);
+    items.splice(position, 1);
   }
   return previous;
 }
@@ -173,6 +183,6 @@ function partitionPoint<T>(items: readonly T[], isBefore: (item: T) => boolean):
   return low;
 }
 
-function measureRows(rows: readonly object[]): number {
-  return rows.reduce((sum: number, row) => sum + measureRow(row), 0);
+function measureItems(items: readonly object[]): number {
+  return items.reduce((sum: number, item) => sum + measureItem(item), 0);
 }

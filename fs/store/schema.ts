@@ -5,7 +5,7 @@
  *   ID.shard.N    the tables of 4,096 consecutive inodes, as omap entries
  *   ID.data.N     up to 1 MiB of one file
  *
- * Metadata consists of tables, each of which maps integers to rows of one kind. Inode numbers and
+ * Metadata consists of tables, each of which maps integers to items of one kind. Inode numbers and
  * data object numbers are never reused.
  */
 
@@ -94,11 +94,11 @@ const extent = versioned(1, record({ object: u53, length: u32 }));
 export type Extent = TypeOf<typeof extent>;
 
 const marker = versioned(1, record({}));
-/** The row of a table that is only a set of keys. */
+/** An item of a table that is only a set of keys. */
 export const MARKER = {};
 
 /** A table's ID contains the position of its kind, so add new kinds only at the end. */
-const ROW_CODECS = {
+const ITEM_CODECS = {
   inodes: inode,
   entries: directoryEntry,
   extents: extent,
@@ -106,23 +106,23 @@ const ROW_CODECS = {
   garbage: marker,
   trims: marker,
 };
-export type TableKind = keyof typeof ROW_CODECS;
-const KINDS = Object.keys(ROW_CODECS) as TableKind[];
-const CODECS = Object.values(ROW_CODECS);
+export type TableKind = keyof typeof ITEM_CODECS;
+const KINDS = Object.keys(ITEM_CODECS) as TableKind[];
+const CODECS = Object.values(ITEM_CODECS);
 const MAX_KINDS = 16;
 
 /** A table's ID, which combines its kind with the number of the inode that owns it. */
-export type Table<Row extends object = object> = Brand<number, "Table"> & { readonly row?: Row };
+export type Table<Item extends object = object> = Brand<number, "Table"> & { readonly item?: Item };
 
 function tableOf<Kind extends TableKind>(kind: Kind, owner: number) {
-  return (owner * MAX_KINDS + KINDS.indexOf(kind)) as Table<TypeOf<(typeof ROW_CODECS)[Kind]>>;
+  return (owner * MAX_KINDS + KINDS.indexOf(kind)) as Table<TypeOf<(typeof ITEM_CODECS)[Kind]>>;
 }
 
 /** Returns the table that holds an inode and its neighbours, by inode number. */
 export const inodeTable = (ino: number) => tableOf("inodes", ino - (ino % INODES_PER_TABLE));
 /** Returns the table of a directory's entries, by name hash. */
 export const entryTable = (ino: number) => tableOf("entries", ino);
-/** Returns the table of a file's extents, by offset divided by OBJECT_SIZE. Holes have no row. */
+/** Returns the table of a file's extents, by offset divided by OBJECT_SIZE. Holes have no item. */
 export const extentTable = (ino: number) => tableOf("extents", ino);
 /** The data objects that the server may create. */
 export const RESERVED_TABLE = tableOf("reserved", 0);
@@ -136,10 +136,10 @@ export const ownerOf = (table: Table) => Math.floor(table / MAX_KINDS);
 export const shardOf = (table: Table) => Math.floor(ownerOf(table) / INODES_PER_SHARD);
 export const codecOf = (table: Table) => CODECS[table % MAX_KINDS] as Codec<object>;
 
-/** Estimates the memory that a row takes, which also exceeds its encoded size. */
-export function measureRow(row: Partial<Inode & DirectoryEntry> | undefined): number {
-  if (row?.type !== undefined) return 240 + (row.target?.length ?? 0);
-  return 88 + (row?.name?.length ?? 0);
+/** Estimates the memory that an item takes, which also exceeds its encoded size. */
+export function measureItem(item: Partial<Inode & DirectoryEntry> | undefined): number {
+  if (item?.type !== undefined) return 240 + (item.target?.length ?? 0);
+  return 88 + (item?.name?.length ?? 0);
 }
 
 /** Returns an omap key that sorts by `prefix` and then by `key`. */

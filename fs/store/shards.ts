@@ -9,7 +9,7 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import { DamageError } from "./errors.ts";
-import type { RowChange, ShardListChanges } from "./journal.ts";
+import type { ItemChange, ShardListChanges } from "./journal.ts";
 import { checkResult, readRange, type StoreClient, succeedsWithin } from "./objects.ts";
 import type { PageContents } from "./page-cache.ts";
 import {
@@ -24,15 +24,15 @@ import {
 } from "./schema.ts";
 import type { WriteFence } from "./write-fence.ts";
 
-const ROWS_PER_READ = 256;
-/** Small enough for one operation even if every row is a symbolic link of maximum length. */
-const ROWS_PER_WRITE = 512;
+const ITEMS_PER_READ = 256;
+/** Small enough for one operation even if every item is a symbolic link of maximum length. */
+const ITEMS_PER_WRITE = 512;
 const MAX_CONCURRENT_WRITES = 8;
 /** A checkpoint continues without a shard that takes longer than this. */
 const MAX_WAIT_MS = 2_000;
 
-/** The latest change of each row, by table and key. */
-export type DirtyRows = Map<Table, Map<number, RowChange>>;
+/** The latest change of each item, by table and key. */
+export type DirtyItems = Map<Table, Map<number, ItemChange>>;
 
 export interface ShardOptions {
   readonly client: StoreClient;
@@ -50,9 +50,9 @@ export class Shards {
   readonly #missing = new Set<number>();
   /** At most one writer runs for each shard. It can outlast its checkpoint. */
   readonly #writers = new Map<number, Promise<void>>();
-  readonly #written = new WeakSet<RowChange>();
+  readonly #written = new WeakSet<ItemChange>();
   #listChanges = new Map<number, boolean>();
-  /** The shards that did not take all rows of the last checkpoint. */
+  /** The shards that did not take all items of the last checkpoint. */
   #lagging = new Set<number>();
 
   constructor(options: ShardOptions, existing: Set<number>) {
@@ -60,7 +60,7 @@ export class Shards {
     this.#existing = existing;
   }
 
-  /** Reads the rows of a range. The result covers only its beginning if there are many. */
+  /** Reads the items of a range. The result covers only its beginning if there are many. */
   async readPage(table: Table, from: number, until: number): Promise<PageContents> {
     const shard = shardOf(table);
     const address = shardAddress(this.#options.layout, shard);
@@ -68,20 +68,20 @@ export class Shards {
     const stored = await readRange(this.#options.client, address, {
       from: encodeKey(table, from),
       until: encodeKey(table, until),
-      limit: ROWS_PER_READ,
+      limit: ITEMS_PER_READ,
     });
     if (stored === undefined) {
       if (hasExisted && this.#existing.has(shard)) throw missingShard(shard);
-      return { from, until, keys: [], rows: [], sequence: 0 };
+      return { from, until, keys: [], items: [], sequence: 0 };
     }
-    const keys = stored.rows.map(({ key }) => decodeKey(key).key);
-    const rows = stored.rows.map(({ value }) => {
-      const row = tryDecode(codecOf(table), value);
-      if (row !== undefined) return row;
-      throw new DamageError(`shard ${shard} has a corrupt row`);
+    const keys = stored.entries.map(({ key }) => decodeKey(key).key);
+    const items = stored.entries.map(({ value }) => {
+      const item = tryDecode(codecOf(table), value);
+      if (item !== undefined) return item;
+      throw new DamageError(`shard ${shard} has a corrupt item`);
     });
     const end = stored.isComplete ? until : (keys.at(-1) as number) + 1;
-    return { from, until: end, keys, rows, sequence: 0 };
+    return { from, until: end, keys, items, sequence: 0 };
   }
 
   /** Throws if the shard lags because it is missing, since waiting for it would not help. */
@@ -90,12 +90,12 @@ export class Shards {
     return this.#lagging.has(shard);
   }
 
-  /** Writes the rows of a checkpoint. The journal must keep those that are returned as unwritten. */
-  async write(dirty: DirtyRows, nextIno: number) {
-    const byShard = new Map<number, RowChange[]>();
-    for (const [table, rows] of dirty) {
+  /** Writes the items of a checkpoint. The journal must keep those that are returned as unwritten. */
+  async write(dirty: DirtyItems, nextIno: number) {
+    const byShard = new Map<number, ItemChange[]>();
+    for (const [table, items] of dirty) {
       const changes = byShard.get(shardOf(table)) ?? [];
-      for (const change of rows.values()) if (!this.#written.has(change)) changes.push(change);
+      for (const change of items.values()) if (!this.#written.has(change)) changes.push(change);
       if (changes.length > 0) byShard.set(shardOf(table), changes);
     }
     const slots = new Semaphore(MAX_CONCURRENT_WRITES);
@@ -133,36 +133,36 @@ export class Shards {
     await Promise.all(this.#writers.values());
   }
 
-  async #writeShard(shard: number, changes: readonly RowChange[], nextIno: number): Promise<void> {
+  async #writeShard(shard: number, changes: readonly ItemChange[], nextIno: number): Promise<void> {
     const { client, layout } = this.#options;
     const address = shardAddress(layout, shard);
     if (!this.#existing.has(shard)) {
-      // The creation carries no rows, so that it is harmless if it executes late.
+      // The creation carries no items, so that it is harmless if it executes late.
       checkResult(await client.operate(address, [{ type: "create", isExclusive: false }]));
       this.#existing.add(shard);
       this.#listChanges.set(shard, true);
     }
-    for (let start = 0; start < changes.length; start += ROWS_PER_WRITE)
-      await this.#writeRows(shard, changes.slice(start, start + ROWS_PER_WRITE));
+    for (let start = 0; start < changes.length; start += ITEMS_PER_WRITE)
+      await this.#writeItems(shard, changes.slice(start, start + ITEMS_PER_WRITE));
     // Only a shard that can get no new inodes stays empty.
-    if (shard >= shardOf(inodeTable(nextIno)) || changes.some(({ row }) => row)) return;
+    if (shard >= shardOf(inodeTable(nextIno)) || changes.some(({ item }) => item)) return;
     const remaining = await readRange(client, address, { from: EMPTY_BYTES, limit: 1 });
-    if (remaining?.rows.length !== 0) return;
+    if (remaining?.entries.length !== 0) return;
     this.#existing.delete(shard);
     this.#listChanges.set(shard, false);
   }
 
-  async #writeRows(shard: number, changes: readonly RowChange[]): Promise<void> {
-    const rows: OmapEntry[] = [];
+  async #writeItems(shard: number, changes: readonly ItemChange[]): Promise<void> {
+    const entries: OmapEntry[] = [];
     const keys: Uint8Array[] = [];
-    for (const { table, key, row } of changes) {
-      if (row === undefined) keys.push(encodeKey(table, key));
-      else rows.push({ key: encodeKey(table, key), value: encode(codecOf(table), row) });
+    for (const { table, key, item } of changes) {
+      if (item === undefined) keys.push(encodeKey(table, key));
+      else entries.push({ key: encodeKey(table, key), value: encode(codecOf(table), item) });
     }
     const result = await this.#options.fence.write(shardAddress(this.#options.layout, shard), [
       { type: "assertExists" },
-      { type: "setRows", rows },
-      { type: "removeRows", keys },
+      { type: "setOmapValues", entries },
+      { type: "removeOmapKeys", keys },
       ALLOW_WHEN_FULL,
     ]);
     if (checkResult(result, "NOT_FOUND") === undefined) {

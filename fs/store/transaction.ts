@@ -1,8 +1,9 @@
 /**
  * A metadata transaction. Its body is synchronous, so transactions are serializable without locks.
- * Reading an uncached row throws a CacheMiss; the store then loads the row and runs the body again.
+ * Reading an uncached item throws a CacheMiss; the store then loads the item and runs the body
+ * again.
  */
-import type { RowChange } from "./journal.ts";
+import type { ItemChange } from "./journal.ts";
 import { findKeyPosition, type Page, type PageIndex } from "./page-cache.ts";
 import type { Reply } from "./reply-cache.ts";
 import { type Counters, END_KEY, INODES_PER_TABLE, type Table } from "./schema.ts";
@@ -29,11 +30,11 @@ export interface ScanOptions {
   readonly alignment?: number;
 }
 
-export class Transaction {
-  readonly changes: RowChange[] = [];
+export class MetadataTransaction {
+  readonly changes: ItemChange[] = [];
   readonly replies: Reply[] = [];
   readonly counters: { -readonly [Name in keyof Counters]: number };
-  /** The last journal record on which the rows that were read may depend. */
+  /** The last journal record on which the items that were read may depend. */
   readSequence = 0;
   /** Called when the changes take effect in memory, before they are durable. */
   onCommit: (() => void) | undefined;
@@ -45,45 +46,45 @@ export class Transaction {
   }
 
   /** Sees this transaction's own changes. */
-  get<Row extends object>(table: Table<Row>, key: number): Row | undefined {
+  get<Item extends object>(table: Table<Item>, key: number): Item | undefined {
     const own = this.changes.findLast((change) => change.table === table && change.key === key);
-    if (own !== undefined) return own.row as Row | undefined;
-    const { keys, rows } = this.#readPage(table, key, INODES_PER_TABLE);
+    if (own !== undefined) return own.item as Item | undefined;
+    const { keys, items } = this.#readPage(table, key, INODES_PER_TABLE);
     const position = findKeyPosition(keys, key);
-    return keys[position] === key ? (rows[position] as Row) : undefined;
+    return keys[position] === key ? (items[position] as Item) : undefined;
   }
 
-  /** Returns rows in key order. Does not see this transaction's own changes. */
-  scan<Row extends object>(
-    table: Table<Row>,
+  /** Returns items in key order. Does not see this transaction's own changes. */
+  scan<Item extends object>(
+    table: Table<Item>,
     { from = 0, until = END_KEY, limit, alignment = 1 }: ScanOptions,
-  ): { key: number; row: Row }[] {
-    const found: { key: number; row: Row }[] = [];
+  ): { key: number; item: Item }[] {
+    const found: { key: number; item: Item }[] = [];
     for (let next = from; next < until && found.length < limit; ) {
-      const { keys, rows, until: pageEnd } = this.#readPage(table, next, alignment);
+      const { keys, items, until: pageEnd } = this.#readPage(table, next, alignment);
       for (let position = findKeyPosition(keys, next); position < keys.length; position++) {
         const key = keys[position] as number;
         if (key >= until || found.length === limit) break;
-        found.push({ key, row: rows[position] as Row });
+        found.push({ key, item: items[position] as Item });
       }
       next = pageEnd;
     }
     return found;
   }
 
-  put<Row extends object>(table: Table<Row>, key: number, row: NoInfer<Row>): void {
-    this.changes.push({ table, key, row });
+  put<Item extends object>(table: Table<Item>, key: number, item: NoInfer<Item>): void {
+    this.changes.push({ table, key, item });
   }
 
   delete(table: Table, key: number): void {
-    this.changes.push({ table, key, row: undefined });
+    this.changes.push({ table, key, item: undefined });
   }
 
-  /** Avoids loading a table that is empty according to rows that this transaction has read. */
+  /** Avoids loading a table that is empty according to items that this transaction has read. */
   assumeEmpty(table: Table): void {
     if (this.#pages.hasPages(table)) return;
     const sequence = this.readSequence;
-    this.#pages.add(table, { from: 0, until: END_KEY, keys: [], rows: [], sequence });
+    this.#pages.add(table, { from: 0, until: END_KEY, keys: [], items: [], sequence });
   }
 
   #readPage(table: Table, key: number, alignment: number): Page {

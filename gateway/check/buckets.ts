@@ -134,7 +134,7 @@ async function restoreRecord(
 function clearSettingsSteps(bucket: StoredBucket): ObjectStep[] {
   return [
     { type: "compareAttribute", name: RECORD_ATTRIBUTE, value: encode(bucketRecord, bucket) },
-    { type: "removeRows", keys: [...bucket.settings.keys()].map(utf8) },
+    { type: "removeOmapKeys", keys: [...bucket.settings.keys()].map(utf8) },
   ];
 }
 

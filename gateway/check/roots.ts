@@ -27,10 +27,10 @@ import { KeyStore } from "../store/key-store.ts";
 import {
   failureToError,
   listObjectNames,
-  listRows,
+  listOmapEntries,
+  omapEntriesOf,
   operateIfExists,
   operateOrThrow,
-  rowsOf,
 } from "../store/operation.ts";
 import {
   CATALOG_OBJECT,
@@ -60,7 +60,7 @@ export async function isRootLost(scan: Scan, name: RootName): Promise<boolean> {
 }
 
 export async function readBackup({ context, pool }: Scan, object: RootName) {
-  return (await context.readBackup({ pool, object }))?.rows;
+  return (await context.readBackup({ pool, object }))?.entries;
 }
 
 export async function checkRoot(
@@ -74,15 +74,15 @@ export async function checkRoot(
     report({ state: "damaged", message, repair: await describeRestore(scan, name) });
     return;
   }
-  for await (const { object, row } of findRevertedRows(scan, name)) {
-    const message = `${object} has reverted to a version without ${decodeUtf8(row.key)}`;
+  for await (const { object, entry } of findRevertedEntries(scan, name)) {
+    const message = `${object} has reverted to a version without ${decodeUtf8(entry.key)}`;
     report({ state: "damaged", message, repair: "add it again" });
   }
   if (name === KEY_STORE_OBJECT) {
     const keys = new KeyStore(scan);
-    for (const row of (await readBackup(scan, name).catch(ignoreUnreadable)) ?? []) {
-      if (await keys.includes(row)) continue;
-      const message = `master key ${decodeUtf8(row.key)} has lost versions`;
+    for (const entry of (await readBackup(scan, name).catch(ignoreUnreadable)) ?? []) {
+      if (await keys.includes(entry)) continue;
+      const message = `master key ${decodeUtf8(entry.key)} has lost versions`;
       report({ state: "damaged", message, repair: "add them from the backup" });
     }
   } else if (name === CATALOG_OBJECT) {
@@ -94,28 +94,28 @@ export async function checkRoot(
 }
 
 /** Yields the entries that the webhooks, the catalog or an owner's list have lost by reverting. */
-async function* findRevertedRows(scan: Scan, name: RootName) {
+async function* findRevertedEntries(scan: Scan, name: RootName) {
   const { client, pool } = scan;
-  for await (const { object, row } of listExpectedRows(scan, name)) {
-    const step = { type: "getRows", keys: [row.key] } as const;
+  for await (const { object, entry } of listExpectedEntries(scan, name)) {
+    const step = { type: "getOmapValues", keys: [entry.key] } as const;
     const found = await operateIfExists(client, { pool, object }, [step]);
-    if (found !== undefined && rowsOf(found[0]).length === 0) yield { object, row };
+    if (found !== undefined && omapEntriesOf(found[0]).length === 0) yield { object, entry };
   }
 }
 
-async function* listExpectedRows(scan: Scan, name: RootName) {
+async function* listExpectedEntries(scan: Scan, name: RootName) {
   const isLost = (object: string) => scan.context.isLost(scan.pool, object);
   if (name === WEBHOOKS_OBJECT && isLost(name)) {
-    yield* ((await readBackup(scan, name)) ?? []).map((row) => ({ object: name, row }));
+    yield* ((await readBackup(scan, name)) ?? []).map((entry) => ({ object: name, entry }));
   }
   if (name !== CATALOG_OBJECT) return;
   if (isLost(name)) {
-    const rows = (await recoverLostEntries(scan)).filter(({ key }) => isLost(decodeUtf8(key)));
-    yield* rows.map((row) => ({ object: name, row }));
+    const entries = (await recoverLostEntries(scan)).filter(({ key }) => isLost(decodeUtf8(key)));
+    yield* entries.map((entry) => ({ object: name, entry }));
   }
   for await (const bucket of listBuckets(scan, isLost(name))) {
     const object = ownerObjectName(bucket.owner);
-    if (isLost(object)) yield { object, row: toOwnedRow(bucket, "pending") };
+    if (isLost(object)) yield { object, entry: toOwnedEntry(bucket, "pending") };
   }
 }
 
@@ -136,17 +136,17 @@ async function* listBuckets(scan: Scan, searchesPool = false): AsyncGenerator<St
 }
 
 /** A gateway verifies a pending entry against the bucket's record. */
-function toOwnedRow(bucket: StoredBucket, state: "pending" | "confirmed"): OmapEntry {
+function toOwnedEntry(bucket: StoredBucket, state: "pending" | "confirmed"): OmapEntry {
   return { key: utf8(bucket.name), value: encode(ownedBucket, { ...bucket, state }) };
 }
 
-async function restoreRevertedRows(scan: Scan, name: RootName): Promise<void> {
+async function restoreRevertedEntries(scan: Scan, name: RootName): Promise<void> {
   const { client, pool } = scan.writer;
-  for await (const { object, row } of findRevertedRows(scan, name)) {
+  for await (const { object, entry } of findRevertedEntries(scan, name)) {
     await operateOrThrow(client, { pool, object }, [
       { type: "assertExists" },
-      { type: "compareRow", key: row.key, value: undefined },
-      call(indexClass.setRowEvenIfFull, row),
+      { type: "compareOmapValue", key: entry.key, value: undefined },
+      call(indexClass.setRowEvenIfFull, entry),
     ]);
   }
 }
@@ -167,16 +167,16 @@ async function checkOwnerList(scan: Scan, owner: string): Promise<Problem | unde
 
 export const ROOT_REPAIRS: Readonly<Record<RootName, (scan: Scan) => Promise<void>>> = {
   async keystore(scan) {
-    const rows = (await readBackup(scan, KEY_STORE_OBJECT)) ?? [];
+    const entries = (await readBackup(scan, KEY_STORE_OBJECT)) ?? [];
     if (await isRootLost(scan, KEY_STORE_OBJECT))
-      await createWithRows(scan, KEY_STORE_OBJECT, rows);
+      await createWithEntries(scan, KEY_STORE_OBJECT, entries);
     const keys = new KeyStore({ ...scan, ...scan.writer });
-    for (const row of rows) if (!(await keys.includes(row))) await keys.merge(row);
+    for (const entry of entries) if (!(await keys.includes(entry))) await keys.merge(entry);
   },
   async webhooks(scan) {
     if (!(await isRootLost(scan, WEBHOOKS_OBJECT)))
-      return await restoreRevertedRows(scan, WEBHOOKS_OBJECT);
-    await createWithRows(
+      return await restoreRevertedEntries(scan, WEBHOOKS_OBJECT);
+    await createWithEntries(
       scan,
       WEBHOOKS_OBJECT,
       (await readBackup(scan, WEBHOOKS_OBJECT)) ?? [NO_BACKLOGS],
@@ -189,9 +189,9 @@ export const ROOT_REPAIRS: Readonly<Record<RootName, (scan: Scan) => Promise<voi
         await catalog.adopt(object, () => newToken(scan));
     };
     if (await isRootLost(scan, CATALOG_OBJECT)) {
-      await createWithRows(scan, CATALOG_OBJECT, await recoverLostEntries(scan), adoptSurvivors);
+      await createWithEntries(scan, CATALOG_OBJECT, await recoverLostEntries(scan), adoptSurvivors);
     } else await adoptSurvivors();
-    await restoreRevertedRows(scan, CATALOG_OBJECT);
+    await restoreRevertedEntries(scan, CATALOG_OBJECT);
     for await (const owner of listOwners(scan)) {
       if (!(await exists(scan, ownerObjectName(owner)))) await rebuildOwnerList(scan, owner);
     }
@@ -204,7 +204,7 @@ export function newToken({ randomBytes }: Scan): string {
 
 /** Yields nothing if the catalog is missing. */
 export function listCatalog({ client, pool }: Scan): AsyncGenerator<OmapEntry> {
-  return listRows(client, { pool, object: CATALOG_OBJECT });
+  return listOmapEntries(client, { pool, object: CATALOG_OBJECT });
 }
 
 async function* listOwners(scan: Scan): AsyncGenerator<string> {
@@ -216,11 +216,11 @@ async function* listOwners(scan: Scan): AsyncGenerator<string> {
 
 /** The owner cannot create or delete a bucket while the list is missing. */
 async function rebuildOwnerList(scan: Scan, owner: string): Promise<void> {
-  const rows: OmapEntry[] = [];
+  const entries: OmapEntry[] = [];
   for await (const bucket of listBuckets(scan)) {
-    if (bucket.owner === owner) rows.push(toOwnedRow(bucket, "confirmed"));
+    if (bucket.owner === owner) entries.push(toOwnedEntry(bucket, "confirmed"));
   }
-  await createWithRows(scan, ownerObjectName(owner), rows);
+  await createWithEntries(scan, ownerObjectName(owner), entries);
 }
 
 /**
@@ -230,7 +230,7 @@ async function rebuildOwnerList(scan: Scan, owner: string): Promise<void> {
 export async function recoverLostEntries(scan: Scan): Promise<OmapEntry[]> {
   const backup = (await readBackup(scan, CATALOG_OBJECT)) ?? [];
   const copies = new Map(
-    backup.flatMap((row) => fromBucketEntry(row) ?? []).map((copy) => [copy.id, copy]),
+    backup.flatMap((entry) => fromBucketEntry(entry) ?? []).map((copy) => [copy.id, copy]),
   );
   const owners = new Set([...copies.values()].map(({ owner }) => owner));
   for await (const object of listObjectNames(scan.listing)) {
@@ -274,14 +274,14 @@ async function* listOwned(
 }
 
 /**
- * Creates an object with as many of its rows as one operation allows, and then adds the others.
- * Never replaces a row. The object counts as missing until `addMore` has finished, so an interrupted
- * restore is repeated.
+ * Creates an object with as many of its entries as one operation allows, and then adds the others.
+ * Never replaces an entry. The object counts as missing until `addMore` has finished, so an
+ * interrupted restore is repeated.
  */
-async function createWithRows(
+async function createWithEntries(
   { writer }: Scan,
   object: string,
-  rows: readonly OmapEntry[],
+  entries: readonly OmapEntry[],
   addMore?: () => Promise<void>,
 ) {
   const address = { pool: writer.pool, object };
@@ -292,21 +292,21 @@ async function createWithRows(
     throw failureToError(result.failure, address);
   };
   let size = 0;
-  const first = rows.slice(0, MAX_OMAP_ENTRIES).filter(({ key, value }) => {
+  const first = entries.slice(0, MAX_OMAP_ENTRIES).filter(({ key, value }) => {
     size += key.byteLength + value.byteLength;
     return size <= MAX_BATCH_BYTES;
   });
   const isCreated = await write(
     { type: "create", isExclusive: true },
     { type: "setAttributes", attributes: new Map([[RESTORING.name, RESTORING.value]]) },
-    { type: "setRows", rows: first },
+    { type: "setOmapValues", entries: first },
   );
   const guard: ObjectStep = { type: "compareAttribute", ...RESTORING };
-  for (const row of rows.slice(isCreated ? first.length : 0)) {
+  for (const entry of entries.slice(isCreated ? first.length : 0)) {
     await write(
       guard,
-      { type: "compareRow", key: row.key, value: undefined },
-      { type: "setRows", rows: [row] },
+      { type: "compareOmapValue", key: entry.key, value: undefined },
+      { type: "setOmapValues", entries: [entry] },
     );
   }
   await addMore?.();

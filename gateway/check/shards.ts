@@ -10,8 +10,8 @@
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
-  keyOfRow,
-  rowKey,
+  objectKeyOf,
+  omapKey,
 } from "../../client/class/bucket-index/index-keys.ts";
 import type { Location, Problem } from "../../client/damage.ts";
 import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
@@ -231,6 +231,6 @@ export function toKeyRange({
   readonly from: IndexPosition;
   readonly to?: IndexPosition | undefined;
 }): Location {
-  const keyAt = (position: IndexPosition) => keyOfRow(rowKey("e", position));
+  const keyAt = (position: IndexPosition) => objectKeyOf(omapKey("e", position));
   return { type: "key-range", from: keyAt(from), ...(to && { until: keyAt(to) }) };
 }

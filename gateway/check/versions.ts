@@ -5,18 +5,18 @@
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
-  afterRow,
-  keyOfRow,
-  positionOfRow,
+  afterEntry,
+  objectKeyOf,
+  omapKey,
+  positionOfEntry,
   rangeOfKind,
-  rowKey,
-  suffixOfRow,
+  suffixOfEntry,
 } from "../../client/class/bucket-index/index-keys.ts";
 import {
-  detailsRow,
+  detailsCodec,
   isExpired,
   MAX_PAGE_ITEMS,
-} from "../../client/class/bucket-index/index-rows.ts";
+} from "../../client/class/bucket-index/index-values.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { Location, Problem } from "../../client/damage.ts";
 import { compareBytes, readU53BE } from "../../cluster/base/bytes.ts";
@@ -29,7 +29,7 @@ import { isServiceError } from "../service-error.ts";
 import { readHeader, type Shard } from "../store/bucket-index.ts";
 import { bucketSubject, type StoredBucket } from "../store/bucket-record.ts";
 import { KeyStore } from "../store/key-store.ts";
-import { callIndex, isIndexError, operateIfExists, rowsOf } from "../store/operation.ts";
+import { callIndex, isIndexError, omapEntriesOf, operateIfExists } from "../store/operation.ts";
 import { KEY_STORE_OBJECT } from "../store/roots.ts";
 import { mapToStripes } from "../store/stripes.ts";
 import { findDependency, type Scan, toProblem } from "./scan.ts";
@@ -54,28 +54,28 @@ export class VersionCheck {
     let [object, from] = [shard.object, range.from];
     while (range.until === undefined || compareBytes(from, range.until) < 0) {
       const step = { type: "getRange", from, until: range.until, limit: MAX_PAGE_ITEMS } as const;
-      const page = rowsOf((await operateIfExists(client, { pool, object }, [step]))?.[0]);
+      const page = omapEntriesOf((await operateIfExists(client, { pool, object }, [step]))?.[0]);
       // A shard's range only shrinks, so it owned this range when the page was read.
       const { to, next } = await readHeader(this.#scan, object);
-      const rows = page.filter(
-        ({ key }) => to === undefined || compareBytes(positionOfRow(key), to) < 0,
+      const entries = page.filter(
+        ({ key }) => to === undefined || compareBytes(positionOfEntry(key), to) < 0,
       );
-      await this.#checkPage(object, rows);
-      const last = rows.at(-1);
-      if (last !== undefined) from = afterRow(last.key);
+      await this.#checkPage(object, entries);
+      const last = entries.at(-1);
+      if (last !== undefined) from = afterEntry(last.key);
       else if (to === undefined || next === undefined) return;
       else {
         object = next;
-        if (compareBytes(positionOfRow(from), to) < 0) from = rowKey("d", to);
+        if (compareBytes(positionOfEntry(from), to) < 0) from = omapKey("d", to);
       }
     }
   }
 
-  async #checkPage(shard: string, rows: readonly OmapEntry[]): Promise<void> {
+  async #checkPage(shard: string, entries: readonly OmapEntry[]): Promise<void> {
     const { context } = this.#scan;
     const subject = bucketSubject(this.#bucket);
-    for (let start = 0; start < rows.length; start += MAX_CONCURRENT_VERSIONS) {
-      const batch = rows.slice(start, start + MAX_CONCURRENT_VERSIONS);
+    for (let start = 0; start < entries.length; start += MAX_CONCURRENT_VERSIONS) {
+      const batch = entries.slice(start, start + MAX_CONCURRENT_VERSIONS);
       const findings = await Promise.all(
         batch.map(async ({ key, value }) => {
           const problems = await this.#findProblems(value);
@@ -89,8 +89,8 @@ export class VersionCheck {
   }
 
   /** Returns the first problem of each state. */
-  async #findProblems(row: Uint8Array): Promise<Problem[]> {
-    const { details, data } = decode(detailsRow, row);
+  async #findProblems(entry: Uint8Array): Promise<Problem[]> {
+    const { details, data } = decode(detailsCodec, entry);
     const { envelope } = decode(objectMetadata, details.metadata);
     const problems: Problem[] = [];
     const add = (problem: Problem | undefined): void => {
@@ -136,11 +136,11 @@ export class VersionCheck {
    * Returns undefined if the version has been deleted. Stripes are collected only after that, so
    * those of a version that still exists were really lost.
    */
-  async #locate(shard: string, row: Uint8Array): Promise<Location | undefined> {
+  async #locate(shard: string, entry: Uint8Array): Promise<Location | undefined> {
     const { client, pool, clock } = this.#scan;
     const { id: bucket, versioning } = this.#bucket;
-    const key = keyOfRow(row);
-    const selector = { type: "sequence", sequence: readU53BE(suffixOfRow(row), 0) } as const;
+    const key = objectKeyOf(entry);
+    const selector = { type: "sequence", sequence: readU53BE(suffixOfEntry(entry), 0) } as const;
     try {
       const { version } = await callIndex(client, { pool, object: shard }, indexClass.get, {
         bucket,
@@ -156,15 +156,15 @@ export class VersionCheck {
     } catch (error) {
       if (isIndexError(error, "NO_VERSION", "CLOSING")) return undefined;
       if (isIndexError(error, "BUSY")) {
-        // The target of a split rejects lookups until it is opened, but its rows are complete.
+        // The target of a split rejects lookups until it is opened, but its entries are complete.
         const found = await operateIfExists(client, { pool, object: shard }, [
-          { type: "getRows", keys: [row] },
+          { type: "getOmapValues", keys: [entry] },
         ]);
-        return rowsOf(found?.[0]).length === 0 ? undefined : { type: "key", key };
+        return omapEntriesOf(found?.[0]).length === 0 ? undefined : { type: "key", key };
       }
       if (!isIndexError(error, "ELSEWHERE")) throw error;
       const { next } = await readHeader(this.#scan, shard);
-      return next === undefined ? undefined : await this.#locate(next, row);
+      return next === undefined ? undefined : await this.#locate(next, entry);
     }
   }
 }

@@ -1,6 +1,6 @@
 /** Formats a recorded event as an Amazon S3 event message. */
 import { createHash } from "node:crypto";
-import type { StoredEvent } from "../../client/class/bucket-index/index-rows.ts";
+import type { StoredEvent } from "../../client/class/bucket-index/index-values.ts";
 import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
 import type { WebhookMessage } from "../webhooks/webhook-client.ts";

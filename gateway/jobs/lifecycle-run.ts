@@ -8,7 +8,7 @@
 
 import { indexClass, type VersionRole } from "../../client/class/bucket-index/index-class.ts";
 import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
-import type { IndexedVersion, ShardHeader } from "../../client/class/bucket-index/index-rows.ts";
+import type { IndexedVersion, ShardHeader } from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";

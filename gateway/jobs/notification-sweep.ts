@@ -6,7 +6,7 @@
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-rows.ts";
+import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
 import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
 import type { Buckets } from "../store/buckets.ts";
 import { type CollectorOptions, listIndexObjects } from "../store/collector.ts";

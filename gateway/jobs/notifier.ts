@@ -10,7 +10,7 @@
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import type { WebhookRef } from "../../client/class/bucket-index/index-rows.ts";
+import type { WebhookRef } from "../../client/class/bucket-index/index-values.ts";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";

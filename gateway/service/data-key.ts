@@ -16,7 +16,7 @@
  * authenticated only by the tags of its segment and of the manifest.
  */
 import { createCipheriv, createSecretKey, type KeyObject, timingSafeEqual } from "node:crypto";
-import type { Segment } from "../../client/class/bucket-index/index-rows.ts";
+import type { Segment } from "../../client/class/bucket-index/index-values.ts";
 import { GCM, NONCE_SIZE, openGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { ServiceError } from "../service-error.ts";

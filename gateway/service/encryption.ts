@@ -9,7 +9,7 @@
  * bucket ID and the object key, so an envelope is useless under another name (invariant G15).
  */
 import { createHash } from "node:crypto";
-import type { ObjectData } from "../../client/class/bucket-index/index-rows.ts";
+import type { ObjectData } from "../../client/class/bucket-index/index-values.ts";
 import { TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { equalBytes, toHex } from "../../cluster/base/bytes.ts";

@@ -8,12 +8,12 @@
  */
 
 import { indexClass, MAX_INLINE_BYTES } from "../../client/class/bucket-index/index-class.ts";
-import { positionOfKey, rowKey } from "../../client/class/bucket-index/index-keys.ts";
+import { omapKey, positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import {
   type ObjectData,
   STRIPE_BYTES,
   stripeCount,
-} from "../../client/class/bucket-index/index-rows.ts";
+} from "../../client/class/bucket-index/index-values.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -87,7 +87,7 @@ export function withQuota<T>(
 async function abandonIntents({ options, bucket, key, intents }: Omit<PendingWrite, "reserve">) {
   if (intents.length === 0) return;
   const position = positionOfKey(key);
-  const intentKeys = intents.map((id) => rowKey("i", position, utf8(id)));
+  const intentKeys = intents.map((id) => omapKey("i", position, utf8(id)));
   await bucket.index
     .callAt(indexClass.abandon, position, { bucket: bucket.id, intents: intentKeys })
     .catch((error: unknown) =>

@@ -1,5 +1,5 @@
 /** A bucket's object lock configuration. The index enforces the locks (invariant G12). */
-import { type ObjectLock, RETENTION_MODES } from "../../client/class/bucket-index/index-rows.ts";
+import { type ObjectLock, RETENTION_MODES } from "../../client/class/bucket-index/index-values.ts";
 import { oneOf, optional, record, type TypeOf, u32 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";

@@ -1,6 +1,6 @@
 /** Stored metadata of objects and multipart uploads. To the index, it is opaque bytes. */
 
-import { MAX_PARTS, objectLock } from "../../client/class/bucket-index/index-rows.ts";
+import { MAX_PARTS, objectLock } from "../../client/class/bucket-index/index-values.ts";
 import { CHECKSUM_ALGORITHMS } from "../../client/s3/checksums.ts";
 import {
   bytes,

@@ -23,7 +23,7 @@ import {
   type Segment,
   type VersionDetails,
   type VersionExtras,
-} from "../../client/class/bucket-index/index-rows.ts";
+} from "../../client/class/bucket-index/index-values.ts";
 import type { ReportDamage } from "../../client/damage.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { utf8Size } from "../../cluster/base/bytes.ts";

@@ -118,7 +118,7 @@ export class BucketCatalog {
   async update(name: BucketName, newId: () => string): Promise<void> {
     const key = utf8(bucketObjectName(name));
     for (;;) {
-      const [stored] = await this.#root.getRows(key);
+      const [stored] = await this.#root.getOmapValues(key);
       const bucket = await readBucket(this.#index, name);
       const isOpen = bucket !== undefined && bucket.closing === undefined;
       if (stored === undefined) {
@@ -150,7 +150,7 @@ export class BucketCatalog {
     const creates = steps[0]?.type === "create";
     const first = await operateIfComplete(this.#index, address.object, steps);
     if (first !== undefined) return first;
-    const [entry] = await this.#root.getRows(utf8(address.object));
+    const [entry] = await this.#root.getOmapValues(utf8(address.object));
     if (entry === undefined) {
       if (!creates) return NO_LIST;
       await operateOrThrow(client, address, [{ type: "create", isExclusive: false }]);
@@ -163,7 +163,7 @@ export class BucketCatalog {
   }
 
   async #readCopy(name: BucketName): Promise<StoredBucket | undefined> {
-    const [entry] = await this.#root.getRows(utf8(bucketObjectName(name)));
+    const [entry] = await this.#root.getOmapValues(utf8(bucketObjectName(name)));
     return entry && fromBucketEntry(entry);
   }
 
@@ -171,9 +171,9 @@ export class BucketCatalog {
   async #swap(key: Uint8Array, before: Uint8Array | undefined, after: Uint8Array | undefined) {
     if (before !== undefined && after !== undefined && equalBytes(before, after)) return true;
     return await this.#root.write(
-      { type: "compareRow", key, value: before },
+      { type: "compareOmapValue", key, value: before },
       after === undefined
-        ? { type: "removeRows", keys: [key] }
+        ? { type: "removeOmapKeys", keys: [key] }
         : call(indexClass.setRowEvenIfFull, { key, value: after }),
     );
   }

@@ -16,7 +16,7 @@ import {
   positionOfKey,
   positionOfPrefix,
 } from "../../client/class/bucket-index/index-keys.ts";
-import type { ShardHeader } from "../../client/class/bucket-index/index-rows.ts";
+import type { ShardHeader } from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";

@@ -15,7 +15,7 @@
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { VERSIONING } from "../../client/class/bucket-index/index-rows.ts";
+import { VERSIONING } from "../../client/class/bucket-index/index-values.ts";
 import { call } from "../../client/class/class-method.ts";
 import type { Subject } from "../../client/damage.ts";
 import type { ListCursor } from "../../client/list-page.ts";
@@ -40,11 +40,11 @@ import {
   failureToError,
   type IndexPool,
   listObjectNames,
-  listRows,
+  listOmapEntries,
+  omapEntriesOf,
   operateIfExists,
   operateOrThrow,
   type PoolListing,
-  rowsOf,
 } from "./operation.ts";
 
 export const RECORD_ATTRIBUTE = "bucket";
@@ -118,26 +118,26 @@ export async function readBucket(
   const address = { pool, object: bucketObjectName({ tenant, name }) };
   const results = await operateIfExists(client, address, [
     { type: "getAttributes" },
-    { type: "getRows", keys: BUCKET_SETTINGS.map(utf8) },
+    { type: "getOmapValues", keys: BUCKET_SETTINGS.map(utf8) },
   ]);
   if (results === undefined) return undefined;
-  const [attributes, rows] = results;
+  const [attributes, entries] = results;
   const stored = attributesOf(attributes).get(RECORD_ATTRIBUTE);
   const fields = decode(bucketRecord, assertDefined(stored, `the record of bucket ${name}`));
   const settings = new Map(
-    rowsOf(rows).map(({ key, value }) => [decodeUtf8(key) as BucketSetting, value]),
+    omapEntriesOf(entries).map(({ key, value }) => [decodeUtf8(key) as BucketSetting, value]),
   );
   return { tenant, name, ...fields, settings };
 }
 
 /** The steps that create a bucket object. They fail with EXISTS if the name is taken. */
 export function createBucketSteps(bucket: Omit<StoredBucket, keyof BucketName>): ObjectStep[] {
-  const rows = [...bucket.settings].map(([setting, value]) => ({ key: utf8(setting), value }));
+  const entries = [...bucket.settings].map(([setting, value]) => ({ key: utf8(setting), value }));
   const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, bucket)]]);
   return [
     { type: "create", isExclusive: true },
     { type: "setAttributes", attributes },
-    { type: "setRows", rows },
+    { type: "setOmapValues", entries },
   ];
 }
 
@@ -235,7 +235,7 @@ export class OwnedBuckets {
     const { client, pool } = this.#options;
     const address = { pool, object: ownerObjectName(owner) };
     const tenant = tenantOf(owner);
-    for await (const { key, value } of listRows(client, address)) {
+    for await (const { key, value } of listOmapEntries(client, address)) {
       yield { tenant, name: decodeUtf8(key), ...decode(ownedBucket, value) };
     }
   }
@@ -246,7 +246,7 @@ export class OwnedBuckets {
     const value = encode(ownedBucket, { id, createdMs, state: "pending" });
     await operateOrThrow(client, address, [
       { type: "create", isExclusive: false },
-      { type: "setRows", rows: [{ key: utf8(name), value }] },
+      { type: "setOmapValues", entries: [{ key: utf8(name), value }] },
     ]);
   }
 
@@ -291,8 +291,10 @@ export class OwnedBuckets {
   async #readEntry(owner: string, name: string): Promise<OwnedBucket | undefined> {
     const { client, pool } = this.#options;
     const address = { pool, object: ownerObjectName(owner) };
-    const result = await operateOrThrow(client, address, [{ type: "getRows", keys: [utf8(name)] }]);
-    const [found] = rowsOf(result.results[0]);
+    const result = await operateOrThrow(client, address, [
+      { type: "getOmapValues", keys: [utf8(name)] },
+    ]);
+    const [found] = omapEntriesOf(result.results[0]);
     return found && decode(ownedBucket, found.value);
   }
 
@@ -307,10 +309,13 @@ export class OwnedBuckets {
     const address = { pool, object: ownerObjectName(owner) };
     const key = utf8(name);
     const result = await client.operate(address, [
-      { type: "compareRow", key, value: encode(ownedBucket, entry) },
+      { type: "compareOmapValue", key, value: encode(ownedBucket, entry) },
       state === undefined
-        ? { type: "removeRows", keys: [key] }
-        : { type: "setRows", rows: [{ key, value: encode(ownedBucket, { ...entry, state }) }] },
+        ? { type: "removeOmapKeys", keys: [key] }
+        : {
+            type: "setOmapValues",
+            entries: [{ key, value: encode(ownedBucket, { ...entry, state }) }],
+          },
     ]);
     if (result.type === "done") return true;
     if (result.failure.code === "MISMATCH") return false;

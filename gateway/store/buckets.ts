@@ -13,7 +13,7 @@ import {
   type IndexVersioning,
   NO_COUNTS,
   type WebhookRef,
-} from "../../client/class/bucket-index/index-rows.ts";
+} from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -238,8 +238,8 @@ export class Buckets {
     const key = utf8(setting);
     const step: ObjectStep =
       value === undefined
-        ? { type: "removeRows", keys: [key] }
-        : { type: "setRows", rows: [{ key, value }] };
+        ? { type: "removeOmapKeys", keys: [key] }
+        : { type: "setOmapValues", entries: [{ key, value }] };
     const isSame = equalBytes(bucket.settings.get(setting) ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
     const next = nextGeneration(bucket, isSame);
     await this.#updateRecord(bucket, next, [step]);

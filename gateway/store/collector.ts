@@ -219,7 +219,7 @@ async function abandonIntents(options: CollectorOptions, { object, bucket }: Sha
       indexClass.oldIntents,
       query,
     );
-    await resetAges(client, address, { bucket, kind: "intents", rows: postdated });
+    await resetAges(client, address, { bucket, kind: "intents", entries: postdated });
     if (intents.length > 0)
       await callIndex(client, address, indexClass.abandon, { bucket, intents });
     from = cursor;
@@ -250,19 +250,19 @@ async function* listDeferredDeletes(
     );
     // Without a minimum age, timestamps do not matter.
     if (query.ageMs > 0)
-      await resetAges(client, address, { bucket, kind: "deletes", rows: postdated });
+      await resetAges(client, address, { bucket, kind: "deletes", entries: postdated });
     if (deletes.length > 0) yield deletes;
     from = cursor;
   } while (from !== undefined);
 }
 
-/** The real age of a row that is dated in the future is unknown, so its wait starts again. */
+/** The real age of an entry that is dated in the future is unknown, so its wait starts again. */
 async function resetAges(
   client: CollectorOptions["client"],
   address: ObjectAddress,
   input: TypeOf<typeof indexClass.resetAges.input>,
 ): Promise<void> {
-  if (input.rows.length > 0) await callIndex(client, address, indexClass.resetAges, input);
+  if (input.entries.length > 0) await callIndex(client, address, indexClass.resetAges, input);
 }
 
 async function executeDeletes(
@@ -283,7 +283,7 @@ async function executeDeletes(
   await Promise.all(Array.from({ length: concurrency }, work));
   const address = { pool, object };
   // Remove the deferred deletes only after their stripes, so that a crash leaks nothing.
-  const omapKeys = deletes.map(({ row }) => row);
+  const omapKeys = deletes.map(({ omapKey }) => omapKey);
   if (omapKeys.length > 0)
     await callIndex(client, address, indexClass.deleted, { bucket, deletes: omapKeys });
 }

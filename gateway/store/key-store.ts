@@ -134,7 +134,7 @@ export class KeyStore {
   /** Returns all keys in name order. */
   async list(): Promise<KeySummary[]> {
     const keys: KeySummary[] = [];
-    for await (const { key, value } of this.#root.listRows()) {
+    for await (const { key, value } of this.#root.listOmapEntries()) {
       keys.push(summarize(decodeUtf8(key), decode(masterKeyRecord, value)));
     }
     return keys;
@@ -142,7 +142,7 @@ export class KeyStore {
 
   /** Whether the store has every version of a key from a backup. */
   async includes({ key, value }: OmapEntry): Promise<boolean> {
-    return hasAllVersions((await this.#root.getRows(key))[0]?.value, value);
+    return hasAllVersions((await this.#root.getOmapValues(key))[0]?.value, value);
   }
 
   /** Restores a key's lost or altered versions from a backup. Keeps its state and other versions. */
@@ -150,13 +150,13 @@ export class KeyStore {
     const backup = decode(masterKeyRecord, value);
     const ids = new Set(backup.versions.map(({ id }) => id));
     for (let isWritten = false; !isWritten; ) {
-      const [stored] = await this.#root.getRows(key);
+      const [stored] = await this.#root.getOmapValues(key);
       const old = (stored && tryDecode(masterKeyRecord, stored.value)) ?? backup;
       const versions = [...backup.versions, ...old.versions.filter(({ id }) => !ids.has(id))];
-      const row = { key, value: encode(masterKeyRecord, { ...old, versions }) };
+      const entry = { key, value: encode(masterKeyRecord, { ...old, versions }) };
       isWritten = await this.#root.write(
-        { type: "compareRow", key, value: stored?.value },
-        call(indexClass.setRowEvenIfFull, row),
+        { type: "compareOmapValue", key, value: stored?.value },
+        call(indexClass.setRowEvenIfFull, entry),
       );
     }
   }
@@ -205,31 +205,31 @@ export class KeyStore {
     }
     const key = utf8(name);
     for (;;) {
-      const stored = await this.#readRow(name);
+      const stored = await this.#readEntry(name);
       const updated = edit(stored && decode(masterKeyRecord, stored));
-      const row = { key, value: encode(masterKeyRecord, updated) };
+      const entry = { key, value: encode(masterKeyRecord, updated) };
       const isWritten = await this.#root.write(
-        { type: "compareRow", key, value: stored },
+        { type: "compareOmapValue", key, value: stored },
         // Disabling or enabling a key needs no space, and must work on a full cluster.
-        row.value.byteLength === stored?.byteLength
-          ? call(indexClass.setRowEvenIfFull, row)
-          : { type: "setRows", rows: [row] },
+        entry.value.byteLength === stored?.byteLength
+          ? call(indexClass.setRowEvenIfFull, entry)
+          : { type: "setOmapValues", entries: [entry] },
       );
       this.#cache.delete(name);
       if (isWritten) return updated;
     }
   }
 
-  async #readRow(name: string): Promise<Uint8Array | undefined> {
-    return (await this.#root.getRows(utf8(name)))[0]?.value;
+  async #readEntry(name: string): Promise<Uint8Array | undefined> {
+    return (await this.#root.getOmapValues(utf8(name)))[0]?.value;
   }
 
   /** Missing keys and failures are not cached. */
   #readCached(name: string): Promise<KeyRecord | undefined> {
     return this.#cache.get(name, async () => {
-      const row = await this.#readRow(name);
-      if (row === undefined) this.#cache.delete(name);
-      return row && decode(masterKeyRecord, row);
+      const entry = await this.#readEntry(name);
+      if (entry === undefined) this.#cache.delete(name);
+      return entry && decode(masterKeyRecord, entry);
     });
   }
 

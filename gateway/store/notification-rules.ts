@@ -9,7 +9,7 @@ import type {
   VersionRole,
   VersionSelector,
 } from "../../client/class/bucket-index/index-class.ts";
-import { type NewEvent, webhookRef } from "../../client/class/bucket-index/index-rows.ts";
+import { type NewEvent, webhookRef } from "../../client/class/bucket-index/index-values.ts";
 import { list, optional, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { BucketName, BucketRecord } from "./bucket-record.ts";

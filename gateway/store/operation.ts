@@ -1,6 +1,6 @@
 /**
  * Helpers for OSD operations and for calls of the bucket index class. A step is one sub-operation
- * (Ceph's OSDOp), and a row is an omap entry.
+ * (Ceph's OSDOp).
  */
 
 import type { IndexErrorCode } from "../../client/class/bucket-index/index-class.ts";
@@ -129,16 +129,16 @@ export async function objectExists(client: OsdClient, address: ObjectAddress): P
 }
 
 /** Yields an object's omap entries in key order, or nothing if the object does not exist. */
-export async function* listRows(
+export async function* listOmapEntries(
   client: OsdClient,
   address: ObjectAddress,
 ): AsyncGenerator<OmapEntry> {
   for (let from = EMPTY_BYTES; ; ) {
     const step = { type: "getRange", from, limit: PAGE_SIZE } as const;
     const [page] = (await operateIfExists(client, address, [step])) ?? [];
-    if (page?.type !== "rows") return;
-    yield* page.rows;
-    const last = page.rows.at(-1);
+    if (page?.type !== "entries") return;
+    yield* page.entries;
+    const last = page.entries.at(-1);
     if (last === undefined || page.isComplete) return;
     from = successorOf(last.key);
   }
@@ -181,6 +181,6 @@ export function attributesOf(result: StepResult | undefined): ReadonlyMap<string
   return result?.type === "attributes" ? result.attributes : new Map();
 }
 
-export function rowsOf(result: StepResult | undefined) {
-  return result?.type === "rows" ? result.rows : [];
+export function omapEntriesOf(result: StepResult | undefined) {
+  return result?.type === "entries" ? result.entries : [];
 }

@@ -8,7 +8,7 @@
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import type { ObjectData } from "../../client/class/bucket-index/index-rows.ts";
+import type { ObjectData } from "../../client/class/bucket-index/index-values.ts";
 import { decodeUtf8, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -16,7 +16,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { callIndex, type OsdClient, operateIfExists, rowsOf } from "./operation.ts";
+import { callIndex, type OsdClient, omapEntriesOf, operateIfExists } from "./operation.ts";
 
 const LONG_READ_MS = 5 * 60_000;
 const RENEW_INTERVAL_MS = 60_000;
@@ -180,16 +180,17 @@ export async function readLongReadAges({
 }: LongReadStore): Promise<Map<string, number>> {
   const address = { pool, object: LONG_READS_OBJECT };
   const step = { type: "getRange", from: EMPTY_BYTES, limit: MAX_GATEWAYS } as const;
-  const rows = rowsOf((await operateIfExists(client, address, [step]))?.[0]);
+  const entries = omapEntriesOf((await operateIfExists(client, address, [step]))?.[0]);
   const ages = new Map<string, number>();
-  if (rows.length === 0) return ages;
+  if (entries.length === 0) return ages;
   const { earliestMs: nowMs } = await callIndex(client, address, indexClass.clusterTime, {});
   const expired: Uint8Array[] = [];
-  for (const { key, value } of rows) {
+  for (const { key, value } of entries) {
     const { startedAtMs, expiresAtMs } = decode(longRead, value);
     if (expiresAtMs < nowMs) expired.push(key);
     else ages.set(decodeUtf8(key), nowMs - startedAtMs);
   }
-  if (expired.length > 0) await client.operate(address, [{ type: "removeRows", keys: expired }]);
+  if (expired.length > 0)
+    await client.operate(address, [{ type: "removeOmapKeys", keys: expired }]);
   return ages;
 }

@@ -16,11 +16,11 @@ import { ServiceError } from "../service-error.ts";
 import {
   failureToError,
   type IndexPool,
-  listRows,
+  listOmapEntries,
   type OsdClient,
   objectExists,
+  omapEntriesOf,
   operateOrThrow,
-  rowsOf,
 } from "./operation.ts";
 
 export const KEY_STORE_OBJECT = "keystore";
@@ -109,13 +109,13 @@ export class RootObject {
     this.#address = { pool: index.pool, object };
   }
 
-  async getRows(...keys: Uint8Array[]): Promise<readonly OmapEntry[]> {
-    const step = { type: "getRows", keys } as const;
-    return rowsOf((await operateOrThrow(this.#client, this.#address, [step])).results[0]);
+  async getOmapValues(...keys: Uint8Array[]): Promise<readonly OmapEntry[]> {
+    const step = { type: "getOmapValues", keys } as const;
+    return omapEntriesOf((await operateOrThrow(this.#client, this.#address, [step])).results[0]);
   }
 
-  listRows(): AsyncGenerator<OmapEntry> {
-    return listRows(this.#client, this.#address);
+  listOmapEntries(): AsyncGenerator<OmapEntry> {
+    return listOmapEntries(this.#client, this.#address);
   }
 
   /** Returns false if a comparison among the steps fails. */

@@ -9,7 +9,7 @@
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { NO_COUNTS } from "../../client/class/bucket-index/index-rows.ts";
+import { NO_COUNTS } from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
@@ -102,7 +102,8 @@ async function copyMovingEntries(
       indexClass.readMoving,
       { token, after },
     );
-    if (page.rows.length > 0) await callShard(target, indexClass.fill, { token, rows: page.rows });
+    if (page.entries.length > 0)
+      await callShard(target, indexClass.fill, { token, entries: page.entries });
     after = page.after;
   } while (after !== undefined);
 }
@@ -119,7 +120,8 @@ async function copyChanges(
       indexClass.readChanged,
       { token, after },
     );
-    if (page.rows.length > 0) await callShard(target, indexClass.fill, { token, rows: page.rows });
+    if (page.entries.length > 0)
+      await callShard(target, indexClass.fill, { token, entries: page.entries });
     after = page.lastChange;
     if (page.remaining <= backlog) return after;
     // Without this check, a steady stream of writes could keep the split running forever.

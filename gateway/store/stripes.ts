@@ -11,7 +11,7 @@ import {
   type Segment,
   STRIPE_BYTES,
   type Stripes,
-} from "../../client/class/bucket-index/index-rows.ts";
+} from "../../client/class/bucket-index/index-values.ts";
 import { type ByteRange, splitRange } from "../../client/striping.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";

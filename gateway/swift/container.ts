@@ -1,7 +1,7 @@
 /** Creates, configures, lists and deletes containers. A container is a bucket. */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-rows.ts";
+import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { decodeUri } from "../../client/s3/protocol/uri.ts";
 import { encode } from "../../cluster/wire/codec.ts";

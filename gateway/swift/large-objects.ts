@@ -7,7 +7,7 @@
  */
 import { createHash } from "node:crypto";
 import { buffer } from "node:stream/consumers";
-import type { IndexedVersion } from "../../client/class/bucket-index/index-rows.ts";
+import type { IndexedVersion } from "../../client/class/bucket-index/index-values.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import type { SwiftCall } from "./call.ts";
 import { listEntries } from "./listing.ts";

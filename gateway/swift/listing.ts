@@ -12,7 +12,7 @@ import {
   type IndexedVersion,
   isExpired,
   MAX_PAGE_ITEMS,
-} from "../../client/class/bucket-index/index-rows.ts";
+} from "../../client/class/bucket-index/index-values.ts";
 import { formatIsoTime } from "../../client/s3/protocol/timestamp.ts";
 import { element, escapeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { compareBytes, trimTrailing, utf8 } from "../../cluster/base/bytes.ts";

@@ -1,6 +1,9 @@
 /** Authorized reads and writes of single objects, from which the handlers are composed. */
 import { createHash } from "node:crypto";
-import type { IndexedVersion, VersionExtras } from "../../client/class/bucket-index/index-rows.ts";
+import type {
+  IndexedVersion,
+  VersionExtras,
+} from "../../client/class/bucket-index/index-values.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";

@@ -14,7 +14,7 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import type { Transaction } from "../../cluster/zookeeper/client/transaction.ts";
+import type { MultiTransaction } from "../../cluster/zookeeper/client/transaction.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import {
@@ -202,7 +202,7 @@ export class UserStore {
     }
   }
 
-  #buildTransaction(journal: JournalNode, change: Change, token: number): Transaction {
+  #buildTransaction(journal: JournalNode, change: Change, token: number): MultiTransaction {
     const { before, after, hasTombstone } = change;
     const { client, seal, randomBytes } = this.#options;
     const user = assertDefined(after ?? before, "the changed user");

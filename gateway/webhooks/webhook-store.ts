@@ -29,9 +29,12 @@ import {
 
 const BACKLOGS_KEY = utf8("backlogs");
 /** Concurrent additions can exceed MAX_WEBHOOKS slightly. */
-const backlogsRow = versioned(1, map(str, backlogRecord, { max: 2 * MAX_WEBHOOKS }));
+const backlogsCodec = versioned(1, map(str, backlogRecord, { max: 2 * MAX_WEBHOOKS }));
 /** Sweeps run only if the omap has an entry. This one lets them discard a removed webhook's events. */
-export const NO_BACKLOGS: OmapEntry = { key: BACKLOGS_KEY, value: encode(backlogsRow, new Map()) };
+export const NO_BACKLOGS: OmapEntry = {
+  key: BACKLOGS_KEY,
+  value: encode(backlogsCodec, new Map()),
+};
 
 export interface WebhookState {
   readonly webhook: Webhook;
@@ -52,14 +55,14 @@ export class WebhookStore {
   }
 
   async get(name: string): Promise<WebhookState | undefined> {
-    return this.#decode(await this.#root.getRows(BACKLOGS_KEY, webhookKey(name)))[0];
+    return this.#decode(await this.#root.getOmapValues(BACKLOGS_KEY, webhookKey(name)))[0];
   }
 
   /** Returns the webhooks in name order, or undefined if the cluster has never had one. */
   async list(): Promise<readonly WebhookState[] | undefined> {
-    const rows: OmapEntry[] = [];
-    for await (const row of this.#root.listRows()) rows.push(row);
-    return rows.length === 0 ? undefined : this.#decode(rows);
+    const entries: OmapEntry[] = [];
+    for await (const entry of this.#root.listOmapEntries()) entries.push(entry);
+    return entries.length === 0 ? undefined : this.#decode(entries);
   }
 
   /** Returns undefined if the name is taken. Throws CONFIG_INVALID. */
@@ -77,51 +80,51 @@ export class WebhookStore {
   async replace(settings: WebhookSettings): Promise<Webhook | undefined> {
     checkWebhook(settings);
     for (;;) {
-      const [row] = await this.#root.getRows(webhookKey(settings.name));
-      if (row === undefined) return undefined;
-      const webhook = { ...settings, id: this.#unseal(row).id };
-      if (await this.#swap(webhook.name, row.value, webhook)) return webhook;
+      const [entry] = await this.#root.getOmapValues(webhookKey(settings.name));
+      if (entry === undefined) return undefined;
+      const webhook = { ...settings, id: this.#unseal(entry).id };
+      if (await this.#swap(webhook.name, entry.value, webhook)) return webhook;
     }
   }
 
   /** The gateways then discard the webhook's events. Returns false if it is missing. */
   async remove(name: string): Promise<boolean> {
     for (;;) {
-      const [row] = await this.#root.getRows(webhookKey(name));
-      if (row === undefined) return false;
+      const [entry] = await this.#root.getOmapValues(webhookKey(name));
+      if (entry === undefined) return false;
       await this.#root.write(
-        { type: "compareRow", key: BACKLOGS_KEY, value: undefined },
+        { type: "compareOmapValue", key: BACKLOGS_KEY, value: undefined },
         call(indexClass.setRowEvenIfFull, NO_BACKLOGS),
       );
-      if (await this.#swap(name, row.value, undefined)) return true;
+      if (await this.#swap(name, entry.value, undefined)) return true;
     }
   }
 
   /** Works on a full cluster too, where a stale backlog would otherwise block deletes. */
   async setBacklogs(byId: ReadonlyMap<string, Backlog>): Promise<void> {
-    const row = { key: BACKLOGS_KEY, value: encode(backlogsRow, byId) };
-    const [stored] = await this.#root.getRows(row.key);
-    if (stored !== undefined && equalBytes(stored.value, row.value)) return;
-    await this.#root.write(call(indexClass.setRowEvenIfFull, row));
+    const entry = { key: BACKLOGS_KEY, value: encode(backlogsCodec, byId) };
+    const [stored] = await this.#root.getOmapValues(entry.key);
+    if (stored !== undefined && equalBytes(stored.value, entry.value)) return;
+    await this.#root.write(call(indexClass.setRowEvenIfFull, entry));
   }
 
-  /** Compare-and-swap. Returns false if the stored row differs from `before`. */
+  /** Compare-and-swap. Returns false if the stored entry differs from `before`. */
   #swap(name: string, before: Uint8Array | undefined, after: Webhook | undefined) {
     const key = webhookKey(name);
     return this.#root.write(
-      { type: "compareRow", key, value: before },
+      { type: "compareOmapValue", key, value: before },
       after === undefined
-        ? { type: "removeRows", keys: [key] }
-        : { type: "setRows", rows: [{ key, value: this.#seal(key, after) }] },
+        ? { type: "removeOmapKeys", keys: [key] }
+        : { type: "setOmapValues", entries: [{ key, value: this.#seal(key, after) }] },
     );
   }
 
-  #decode(rows: readonly OmapEntry[]): WebhookState[] {
-    const stored = rows.find(({ key }) => equalBytes(key, BACKLOGS_KEY));
-    const backlogs = stored && decode(backlogsRow, stored.value);
-    return rows
-      .filter((row) => row !== stored)
-      .map((row) => this.#unseal(row))
+  #decode(entries: readonly OmapEntry[]): WebhookState[] {
+    const stored = entries.find(({ key }) => equalBytes(key, BACKLOGS_KEY));
+    const backlogs = stored && decode(backlogsCodec, stored.value);
+    return entries
+      .filter((entry) => entry !== stored)
+      .map((entry) => this.#unseal(entry))
       .map((webhook) => ({ webhook, backlog: backlogs?.get(webhook.id) }));
   }
 

@@ -6,7 +6,7 @@
  * a standalone monitor has, and the only one that a connect string names.
  */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import type { Escrow } from "../../cluster/auth/secrets.ts";
+import type { WrappedKey } from "../../cluster/auth/secrets.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
@@ -49,7 +49,7 @@ type BackupMessage = MessageOf<typeof backupRegistry>;
 export interface BackupServiceOptions {
   readonly store: KvStore;
   readonly keyring: Keyring;
-  readonly escrows: () => readonly Escrow[];
+  readonly wrappedKeys: () => readonly WrappedKey[];
   readonly clock: Clock;
   readonly log: Log;
   /** Ends the process. */
@@ -133,14 +133,14 @@ export class BackupService {
   }
 
   #begin(client: PeerName, minZxid: number): void {
-    const { store, keyring, escrows, clock } = this.#options;
+    const { store, keyring, wrappedKeys, clock } = this.#options;
     this.#end(client);
     if (this.#backups.size >= MAX_BACKUPS) {
       throw new ClusterError("OVERLOADED", `${MAX_BACKUPS} backups are already in progress`);
     }
     const checkpoint = new CheckpointReader(store, clock, minZxid);
     const info = { createdMs: Math.floor(clock.wallMs()), isRecovered: false };
-    const file = new ByteReader(encodeSnapshot(checkpoint, info, keyring, escrows()));
+    const file = new ByteReader(encodeSnapshot(checkpoint, info, keyring, wrappedKeys()));
     this.#backups.set(client, { checkpoint, file, nextIndex: 0, idleTimer: undefined });
   }
 

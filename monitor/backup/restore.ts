@@ -35,7 +35,7 @@ import {
   VERSION,
   type ZnodeId,
 } from "../tree/znode.ts";
-import type { Snapshot } from "./snapshot-file.ts";
+import type { TreeSnapshot } from "./snapshot-file.ts";
 
 /** Leader elections assumed to have happened after the snapshot. Each one begins a zxid epoch. */
 export const ZXID_EPOCH_MARGIN = 10_000;
@@ -59,7 +59,7 @@ export interface RestoredTree {
  * Raises the zxid above the snapshot's and above `knownZxid`, unless the snapshot is the result of
  * a recovery, which has already done so. Modifies the snapshot's tree.
  */
-export function restoreTree({ tree, isRecovered }: Snapshot, knownZxid = 0): RestoredTree {
+export function restoreTree({ tree, isRecovered }: TreeSnapshot, knownZxid = 0): RestoredTree {
   if (isRecovered) return extractZnodes(tree);
   const epoch = Math.max(tree.epoch, zxidEpoch(knownZxid)) + ZXID_EPOCH_MARGIN;
   if (epoch + ZXID_EPOCH_MARGIN > MAX_EPOCH) {

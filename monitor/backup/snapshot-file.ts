@@ -9,12 +9,12 @@
  * construction, so a reader detects frames that were reordered, removed or cut off. Frames do not
  * depend on the header.
  *
- * The header holds the data key, wrapped with a key derived from the cluster key, and the escrow of
- * each admin credential (invariant S4).
+ * The header holds the data key, wrapped with a key derived from the cluster key, and the wrapped
+ * key of each admin credential (invariant S4).
  */
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { type Escrow, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
+import { unwrapKey, type WrappedKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { concatBytes, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { KeyValue } from "../../cluster/kv/store.ts";
@@ -67,20 +67,20 @@ const snapshotInfo = versioned(
 );
 export type SnapshotInfo = TypeOf<typeof snapshotInfo>;
 
-export interface Snapshot extends SnapshotInfo {
+export interface TreeSnapshot extends SnapshotInfo {
   readonly tree: Tree;
 }
 
-/** Yields the bytes of a file that the cluster key, or the holder of an escrow, can decrypt. */
+/** Yields the bytes of a file that the cluster key, or the holder of a wrapped key, can decrypt. */
 export async function* encodeSnapshot(
   records: AsyncIterable<KeyValue> | Iterable<KeyValue>,
   info: SnapshotInfo,
   keyring: Keyring,
-  escrows: readonly Escrow[] = [],
+  adminKeys: readonly WrappedKey[] = [],
 ): AsyncGenerator<Uint8Array> {
   const dataKey = randomBytes(KEY_SIZE);
   const wrapped = wrapKey(keyring.secret("snapshots"), dataKey);
-  const wrappedKeys = [{ id: clusterKeyId(keyring), wrapped }, ...escrows];
+  const wrappedKeys = [{ id: clusterKeyId(keyring), wrapped }, ...adminKeys];
   yield concatBytes(MAGIC, encode(bytes, encode(header, wrappedKeys)));
   let index = 0;
   const encryptFrame = (plaintext: Uint8Array, isLast: boolean): Uint8Array => {
@@ -104,10 +104,10 @@ export async function* encodeSnapshot(
 }
 
 /**
- * Decrypts a snapshot file and verifies its tree. Unlocks the keyring if the file has an escrow for
- * it. Throws SNAPSHOT_INVALID.
+ * Decrypts a snapshot file and verifies its tree. Unlocks the keyring if the file has a wrapped key
+ * for it. Throws SNAPSHOT_INVALID.
  */
-export async function decodeSnapshot(source: ByteSource, keyring: Keyring): Promise<Snapshot> {
+export async function decodeSnapshot(source: ByteSource, keyring: Keyring): Promise<TreeSnapshot> {
   const input = new ByteReader(source);
   try {
     let info: SnapshotInfo | undefined;

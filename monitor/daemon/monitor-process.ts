@@ -60,7 +60,7 @@ import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-n
 import { SecurePortTlsPolicy } from "./secure-port.ts";
 import { ServerInfoCollector } from "./server-info.ts";
 import { addServerMetrics } from "./server-metrics.ts";
-import { followRevocations, readAdminEscrows } from "./stored-credentials.ts";
+import { followRevocations, readAdminWrappedKeys } from "./stored-credentials.ts";
 
 const ANY_HOST = "0.0.0.0";
 const STORE_CACHE_BYTES = 8 << 20;
@@ -355,8 +355,14 @@ async function serveBackups(
   { tree, ...source }: { store: KvStore; keyring: Keyring; tree: () => Tree },
   { config, log, shutdown, fail }: RunOptions,
 ): Promise<(stream: ByteStream) => void> {
-  const escrows = () => readAdminEscrows(tree(), config.cfg.chroot);
-  const backups = await BackupService.start({ ...source, escrows, clock: realClock, log, fail });
+  const wrappedKeys = () => readAdminWrappedKeys(tree(), config.cfg.chroot);
+  const backups = await BackupService.start({
+    ...source,
+    wrappedKeys,
+    clock: realClock,
+    log,
+    fail,
+  });
   shutdown.register({ name: "backups", phase: "stop accepting", close: () => backups.close() });
   return (stream) => backups.accept(stream);
 }

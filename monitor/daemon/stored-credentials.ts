@@ -1,14 +1,14 @@
 /**
- * Reads the revocation list and the escrows from the monitor's own tree. The monitor cannot use a
- * session for this: it must check the certificates of the connections that sessions run on.
+ * Reads the revocation list and the wrapped keys from the monitor's own tree. The monitor cannot
+ * use a session for this: it must check the certificates of the connections that sessions run on.
  */
 import { decodeRevocations, type Revocations } from "../../cluster/auth/revocations.ts";
-import type { Escrow } from "../../cluster/auth/secrets.ts";
+import type { WrappedKey } from "../../cluster/auth/secrets.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import {
   credentialRecord,
-  escrowsOf,
   MAX_ADMINS,
+  wrappedKeysOf,
 } from "../../cluster/coordination/credential-store.ts";
 import { CREDENTIALS_PATH } from "../../cluster/coordination/paths.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
@@ -41,13 +41,13 @@ function tryDecodeList(data: PackedBytes): Revocations | undefined {
   }
 }
 
-/** Returns the escrows that let the current admin credentials decrypt a snapshot. */
-export function readAdminEscrows({ znodes }: Tree, chroot: string): Escrow[] {
+/** Returns the wrapped keys that let the current admin credentials decrypt a snapshot. */
+export function readAdminWrappedKeys({ znodes }: Tree, chroot: string): WrappedKey[] {
   const parent = znodes.find(chroot + CREDENTIALS_PATH);
   if (parent === undefined) return [];
   return [...znodes.children(parent)]
     .flatMap((id) => tryDecode(credentialRecord, unpackBytes(znodes.data(id)) ?? EMPTY_BYTES) ?? [])
     .filter(({ role }) => role === "admin")
-    .flatMap(escrowsOf)
+    .flatMap(wrappedKeysOf)
     .slice(0, MAX_ADMINS);
 }

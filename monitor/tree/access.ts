@@ -5,12 +5,12 @@ import { ERRORS, type ErrorCode } from "../../cluster/zookeeper/protocol/errors.
 import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
 import { aclSize, fixupAcl, isAllowed, OPEN_ACL_ID } from "./acl.ts";
 import type { Identity } from "./batch.ts";
-import type { Transaction } from "./mutation.ts";
+import type { TreeTransaction } from "./mutation.ts";
 import type { SessionId } from "./session-table.ts";
 import type { Tree } from "./state.ts";
 import { ACL, type ZnodeId } from "./znode.ts";
 
-export interface WriteContext extends Transaction {
+export interface WriteContext extends TreeTransaction {
   readonly session: SessionId;
   readonly identities: readonly Identity[];
   /** Remaining budget, in bytes, for the ACLs that this request assigns (see `aclBudget`). */

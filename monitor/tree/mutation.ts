@@ -55,7 +55,7 @@ import {
 } from "./znode.ts";
 
 /** State shared by all changes made under one zxid. */
-export interface Transaction {
+export interface TreeTransaction {
   readonly zxid: number;
   readonly wallMs: number;
   /** Index of the current operation within a multi. */
@@ -72,7 +72,7 @@ export interface NewZnode {
   readonly owner: number;
 }
 
-export function createZnode(tree: Tree, transaction: Transaction, node: NewZnode): ZnodeId {
+export function createZnode(tree: Tree, transaction: TreeTransaction, node: NewZnode): ZnodeId {
   const { znodes } = tree;
   const { zxid, wallMs, opIndex, triggers } = transaction;
   const { parent } = node;
@@ -118,7 +118,7 @@ export function addZnode(tree: Tree, { path, parent, data, acl, owner }: NewZnod
   return id;
 }
 
-export function deleteZnode(tree: Tree, { zxid, triggers }: Transaction, id: ZnodeId): void {
+export function deleteZnode(tree: Tree, { zxid, triggers }: TreeTransaction, id: ZnodeId): void {
   const { znodes, undo } = tree;
   const path = znodes.pathOf(id);
   const parent = znodes.int(id, PARENT);
@@ -151,7 +151,7 @@ export interface DataChange {
 
 export function changeData(
   tree: Tree,
-  { zxid, wallMs, triggers }: Transaction,
+  { zxid, wallMs, triggers }: TreeTransaction,
   id: ZnodeId,
   { data, version }: DataChange,
 ): void {
@@ -290,7 +290,7 @@ export function listEphemerals({ znodes }: Tree, session: Session): ZnodeId[] {
 }
 
 /** Deletes a session and its ephemeral znodes, which never have children. */
-export function endSession(tree: Tree, transaction: Transaction, session: Session): void {
+export function endSession(tree: Tree, transaction: TreeTransaction, session: Session): void {
   for (const id of listEphemerals(tree, session)) deleteZnode(tree, transaction, id);
   tree.sessions.remove(session);
 }

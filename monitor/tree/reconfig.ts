@@ -7,7 +7,7 @@ import { utf8 } from "../../cluster/base/bytes.ts";
 import { checked, encode, i32, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { ERRORS } from "../../cluster/zookeeper/protocol/errors.ts";
 import { getDataResponse } from "../../cluster/zookeeper/protocol/records.ts";
-import { changeData, type Transaction } from "./mutation.ts";
+import { changeData, type TreeTransaction } from "./mutation.ts";
 import { statOf } from "./read.ts";
 import type { Tree } from "./state.ts";
 import { SYSTEM_PATHS } from "./system-nodes.ts";
@@ -24,7 +24,7 @@ export type ReconfigResult = TypeOf<typeof reconfigResult>;
 
 export function applyReconfig(
   tree: Tree,
-  transaction: Transaction,
+  transaction: TreeTransaction,
   { error, config }: ReconfigResult,
 ): Pick<ReconfigResult, "error"> & { readonly response?: Uint8Array } {
   if (error !== ERRORS.OK) return { error };

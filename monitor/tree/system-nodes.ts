@@ -6,7 +6,13 @@
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { type Acl, OPEN_ACL, READ_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
-import { addZnode, afterChange, changeData, recountUsage, type Transaction } from "./mutation.ts";
+import {
+  addZnode,
+  afterChange,
+  changeData,
+  recountUsage,
+  type TreeTransaction,
+} from "./mutation.ts";
 import { QUOTA_ROOT, walkSubtree } from "./path-quota.ts";
 import type { TreeSettings } from "./settings.ts";
 import type { Tree } from "./state.ts";
@@ -50,7 +56,11 @@ export function addSystemNodes(tree: Tree): void {
  * Replaces the settings and updates /zookeeper/config as a starting ZooKeeper server does: with
  * version -1, and with the configuration version (0 if never reconfigured) as the zxid.
  */
-export function applySettings(tree: Tree, transaction: Transaction, settings: TreeSettings): void {
+export function applySettings(
+  tree: Tree,
+  transaction: TreeTransaction,
+  settings: TreeSettings,
+): void {
   // Copy, so that the decoded view does not keep the whole batch alive.
   const config = Uint8Array.from(settings.config);
   const wasCounting = tree.settings.pathQuotas !== undefined;

@@ -18,7 +18,13 @@ import {
 } from "./access.ts";
 import { aclCost } from "./acl.ts";
 import type { EntryOf } from "./batch.ts";
-import { changeAcl, changeData, createZnode, deleteZnode, type Transaction } from "./mutation.ts";
+import {
+  changeAcl,
+  changeData,
+  createZnode,
+  deleteZnode,
+  type TreeTransaction,
+} from "./mutation.ts";
 import { exceedsPathQuota, validateQuotaZnode } from "./path-quota.ts";
 import { allowedShare, exceedsQuota, ZNODE_OVERHEAD } from "./quota.ts";
 import type { Tree } from "./state.ts";
@@ -180,7 +186,7 @@ export function applyDelete(
 
 export function applyReap(
   tree: Tree,
-  transaction: Transaction,
+  transaction: TreeTransaction,
   { path, kind }: EntryOf<"reap">,
 ): ErrorCode {
   const id = tree.znodes.find(path);

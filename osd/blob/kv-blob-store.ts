@@ -4,7 +4,7 @@
  * ones and write amplification stays near 2 (invariant R3).
  */
 import { writeU53BE } from "../../cluster/base/bytes.ts";
-import { type LevelStore, TABLE_ROW_OVERHEAD_BYTES } from "../../cluster/kv/level-store.ts";
+import { type LevelStore, TABLE_RECORD_OVERHEAD_BYTES } from "../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, CompactableBlobStore, NumberedBlob } from "./blob-store.ts";
 
@@ -71,7 +71,7 @@ export class LevelBlobStore extends KvBlobStore implements CompactableBlobStore 
     let bytes = 0;
     const range = { gte: blobKey(first), lt: blobKey(end) };
     for await (const [key, value] of this.database.iterate(range)) {
-      bytes += key.byteLength + value.byteLength + TABLE_ROW_OVERHEAD_BYTES;
+      bytes += key.byteLength + value.byteLength + TABLE_RECORD_OVERHEAD_BYTES;
     }
     return bytes;
   }

@@ -28,9 +28,9 @@ const DURABLE = { durable: true };
 
 export const logPosition = versioned(1, record({ segment: u53, offset: u53 }));
 export type LogPosition = TypeOf<typeof logPosition>;
-const locationRow = versioned(1, record({ segment: u53, offset: u53, length: u32 }));
-export type BlobLocation = TypeOf<typeof locationRow>;
-const usageRow = versioned(1, record({ liveBytes: u53 }));
+const locationRecord = versioned(1, record({ segment: u53, offset: u53, length: u32 }));
+export type BlobLocation = TypeOf<typeof locationRecord>;
+const usageRecord = versioned(1, record({ liveBytes: u53 }));
 
 /** A blob's new location, or undefined to delete the blob. */
 export type LocationChange = readonly [number: number, location: BlobLocation | undefined];
@@ -45,17 +45,18 @@ export class SegmentIndex {
 
   static async open(store: ChecksummedStore): Promise<SegmentIndex> {
     const index = new SegmentIndex(store);
-    for await (const [key, row] of store.iterateLenient({ gte: USAGE })) {
+    for await (const [key, record] of store.iterateLenient({ gte: USAGE })) {
       // A segment with a corrupt record looks empty, so the cleaner rewrites it.
-      if (row !== undefined) index.#liveBytes.set(numberOf(key), decode(usageRow, row).liveBytes);
+      if (record !== undefined)
+        index.#liveBytes.set(numberOf(key), decode(usageRecord, record).liveBytes);
     }
     return index;
   }
 
   /** Without a checkpoint, replay covers every segment. Deleted blobs then return as orphans. */
   async readCheckpoint(): Promise<LogPosition> {
-    const row = await this.#store.get(CHECKPOINT_KEY).catch(ignoreCorruption);
-    return row instanceof Uint8Array ? decode(logPosition, row) : { segment: 0, offset: 0 };
+    const record = await this.#store.get(CHECKPOINT_KEY).catch(ignoreCorruption);
+    return record instanceof Uint8Array ? decode(logPosition, record) : { segment: 0, offset: 0 };
   }
 
   /** False if the segment's usage record is missing or corrupt. */
@@ -85,7 +86,7 @@ export class SegmentIndex {
       await add(put(memberKey(segment, number), EMPTY_BYTES));
     }
     for (const [segment, liveBytes] of this.#liveBytes) {
-      await add(put(keyOf(USAGE, segment), encode(usageRow, { liveBytes })));
+      await add(put(keyOf(USAGE, segment), encode(usageRecord, { liveBytes })));
     }
     await this.#store.batch(writes, DURABLE);
   }
@@ -101,8 +102,8 @@ export class SegmentIndex {
   async locate(number: number): Promise<BlobLocation | undefined> {
     const key = keyOf(LOCATIONS, number);
     const { getNow } = this.#store;
-    const row = getNow === undefined ? await this.#store.get(key) : getNow(key);
-    return row && decode(locationRow, row);
+    const record = getNow === undefined ? await this.#store.get(key) : getNow(key);
+    return record && decode(locationRecord, record);
   }
 
   list({ first, end }: BlobRange): AsyncIterable<number> {
@@ -134,13 +135,13 @@ export class SegmentIndex {
         addUsage(old.segment, -old.length);
       }
       if (location !== undefined) {
-        writes.push(put(keyOf(LOCATIONS, number), encode(locationRow, location)));
+        writes.push(put(keyOf(LOCATIONS, number), encode(locationRecord, location)));
         writes.push(put(memberKey(location.segment, number), EMPTY_BYTES));
         addUsage(location.segment, location.length);
       } else if (old !== undefined) writes.push(remove(keyOf(LOCATIONS, number)));
     }
     for (const [segment, liveBytes] of usage) {
-      writes.push(put(keyOf(USAGE, segment), encode(usageRow, { liveBytes })));
+      writes.push(put(keyOf(USAGE, segment), encode(usageRecord, { liveBytes })));
     }
     if (checkpoint !== undefined) writes.push(put(CHECKPOINT_KEY, encode(logPosition, checkpoint)));
     if (writes.length > 0) await this.#store.batch(writes, DURABLE);
@@ -161,8 +162,8 @@ export class SegmentIndex {
   /** Tolerates corrupt records, because repairing an object deletes its blobs. */
   async #locateMany(numbers: readonly number[]): Promise<(BlobLocation | "corrupt" | undefined)[]> {
     try {
-      const rows = await this.#store.getMany(numbers.map((number) => keyOf(LOCATIONS, number)));
-      return rows.map((row) => row && decode(locationRow, row));
+      const records = await this.#store.getMany(numbers.map((number) => keyOf(LOCATIONS, number)));
+      return records.map((record) => record && decode(locationRecord, record));
     } catch (error) {
       ignoreCorruption(error);
       return Promise.all(numbers.map((number) => this.locate(number).catch(ignoreCorruption)));
@@ -172,8 +173,8 @@ export class SegmentIndex {
   /** Skips corrupt records, whose keys may be wrong too. */
   async *#scanLocations(): AsyncIterable<[number, BlobLocation]> {
     const range = { gte: LOCATIONS, lt: CHECKPOINT_KEY };
-    for await (const [key, row] of this.#store.iterateLenient(range)) {
-      if (row !== undefined) yield [numberOf(key), decode(locationRow, row)];
+    for await (const [key, record] of this.#store.iterateLenient(range)) {
+      if (record !== undefined) yield [numberOf(key), decode(locationRecord, record)];
     }
   }
 

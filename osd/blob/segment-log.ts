@@ -9,7 +9,7 @@
  * so only the last group of a segment can be torn. Padding counts as payload. It lets a large group
  * end at a block boundary, so that it can be written with direct I/O.
  */
-import { appendChecksum, verifyChecksum } from "../../cluster/kv/row-checksum.ts";
+import { appendChecksum, verifyChecksum } from "../../cluster/kv/record-checksum.ts";
 import { decode, encode, list, record, u32, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { NumberedBlob } from "./blob-store.ts";

@@ -43,18 +43,18 @@ export interface MethodContext {
   readonly time: ClusterTime;
 
   readonly attributes: ReadonlyMap<string, Uint8Array>;
-  /** Sets an xattr. As in `setRow`, an undefined value removes it. */
+  /** Sets an xattr. As in `setOmapValue`, an undefined value removes it. */
   setAttribute(name: string, value: Uint8Array | undefined): void;
 
   /** Looks up one omap value. Returns a promise only if it has to be read from disk. */
-  getRow(key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined>;
+  getOmapValue(key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined>;
   /** Looks up omap values, one per key. Cheaper than separate lookups. */
-  getRows(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]>;
+  getOmapValues(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]>;
   /** Reads omap entries in [from, until). Stops at a size limit, but not before the first entry. */
   getRange(
     range: Omit<OmapQuery, "maxBytes">,
-  ): Promise<{ readonly rows: readonly OmapEntry[]; readonly isComplete: boolean }>;
-  setRow(key: Uint8Array, value: Uint8Array | undefined): void;
+  ): Promise<{ readonly entries: readonly OmapEntry[]; readonly isComplete: boolean }>;
+  setOmapValue(key: Uint8Array, value: Uint8Array | undefined): void;
   removeRange(range: Pick<OmapQuery, "from" | "until">): void;
   /**
    * States the total size of the omap's keys and values after this method, for statistics. Without

@@ -6,7 +6,7 @@ import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { outdatedDataError, predatesBaseline } from "../../cluster/map/features.ts";
-import { headRow } from "../store/head-row.ts";
+import { headRecord } from "../store/head-record.ts";
 import { callerRange, kindRange, stripCallerPrefix } from "../store/meta-keys.ts";
 import { createScratchCopy } from "../store/offline-store.ts";
 import { storeDirectory } from "./data-directory.ts";
@@ -36,7 +36,7 @@ export async function requireBaseline(directory: string): Promise<void> {
 async function isOutdated(database: KvStore): Promise<boolean> {
   const meta = await openChecksummedStore(database, { name: "the metadata", remedy: "" });
   const { map } = await loadMap({
-    async *scanRows(range) {
+    async *scanRecords(range) {
       for await (const [key, value] of meta.iterateLenient(callerRange(range)))
         yield [stripCallerPrefix(key), value];
     },
@@ -44,7 +44,7 @@ async function isOutdated(database: KvStore): Promise<boolean> {
   if (map !== undefined && predatesBaseline(map)) return true;
   // Upgrades enabled the features but did not rewrite objects.
   for await (const [, head] of meta.iterateLenient(kindRange("o"))) {
-    if (head?.[0] !== undefined && head[0] < headRow.version) return true;
+    if (head?.[0] !== undefined && head[0] < headRecord.version) return true;
   }
   return false;
 }

@@ -13,14 +13,14 @@ import type { Write } from "../../cluster/kv/store.ts";
 import { applyRecord, type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
 import { UnknownFeatureError } from "../../cluster/map/features.ts";
 import {
-  incrementalRow,
-  MAX_ROW_COUNT,
-  mapFromRows,
-  mapRows,
+  incrementalEntry,
+  MAX_ENTRY_COUNT,
+  mapEntries,
+  mapFromEntries,
 } from "../../cluster/map/incremental.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { Row } from "../../cluster/map/section.ts";
+import type { MapEntry } from "../../cluster/map/section.ts";
 import { decode, encode, list, record, u64 } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -38,7 +38,11 @@ const INCREMENTAL_PREFIX = Uint8Array.of(TAG, 1);
 
 const checkpoint = versioned(
   1,
-  record({ epoch: epochCodec, digest: u64, rows: list(incrementalRow, { max: MAX_ROW_COUNT }) }),
+  record({
+    epoch: epochCodec,
+    digest: u64,
+    entries: list(incrementalEntry, { max: MAX_ENTRY_COUNT }),
+  }),
 );
 
 export class MapStore {
@@ -74,13 +78,13 @@ export class MapStore {
  * the OSD would discard its PGs as obsolete.
  */
 export async function loadMap(
-  store: Pick<ObjectStore, "scanRows">,
+  store: Pick<ObjectStore, "scanRecords">,
 ): Promise<{ readonly map: OsdMap | undefined; readonly mapStore: MapStore }> {
   let map: OsdMap | undefined;
   let checkpointEpoch = 0;
   const epochs: number[] = [];
   try {
-    for await (const [key, value] of store.scanRows(ALL_KEYS)) {
+    for await (const [key, value] of store.scanRecords(ALL_KEYS)) {
       if (key[1] === CHECKPOINT_KEY[1]) {
         if (value === undefined) throw corruptMapError("its checkpoint is unreadable");
         map = decodeCheckpoint(value);
@@ -106,7 +110,7 @@ export async function loadMap(
 /** Returns the stored incrementals that follow the last corrupt one, oldest first. */
 export async function loadIncrementals(store: ObjectStore): Promise<EpochRecord[]> {
   const records: EpochRecord[] = [];
-  for await (const [, value] of store.scanRows({ ...ALL_KEYS, gte: INCREMENTAL_PREFIX })) {
+  for await (const [, value] of store.scanRecords({ ...ALL_KEYS, gte: INCREMENTAL_PREFIX })) {
     if (value === undefined) records.length = 0;
     else records.push(decode(epochRecord, Uint8Array.from(value)));
   }
@@ -119,13 +123,17 @@ function corruptMapError(problem: string): ClusterError {
 }
 
 export function encodeCheckpoint(map: OsdMap): Uint8Array {
-  const rows = Array.from(mapRows(map), ({ section, key, value }) => ({ section, key, value }));
-  return encode(checkpoint, { epoch: map.epoch, digest: map.digest, rows });
+  const entries = Array.from(mapEntries(map), ({ section, key, value }) => ({
+    section,
+    key,
+    value,
+  }));
+  return encode(checkpoint, { epoch: map.epoch, digest: map.digest, entries });
 }
 
 export function decodeCheckpoint(value: Uint8Array): OsdMap {
-  const { epoch, digest, rows } = decode(checkpoint, Uint8Array.from(value));
-  const map = mapFromRows(epoch, rows as readonly Row[]);
+  const { epoch, digest, entries } = decode(checkpoint, Uint8Array.from(value));
+  const map = mapFromEntries(epoch, entries as readonly MapEntry[]);
   if (map.digest === digest) return map;
   throw new CodecError("BAD_CHECKSUM", `digest mismatch in the checkpoint of epoch ${epoch}`, 0);
 }

@@ -13,7 +13,7 @@ import type { Config } from "../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
 import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { startKeyringUpkeep } from "../../cluster/coordination/credential-upkeep.ts";
+import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { advertiseMetrics } from "../../cluster/coordination/metrics-targets.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
@@ -93,7 +93,7 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
   client.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
   const cluster = await waitForCluster(client, { log, shutdown, clock });
-  await startKeyringUpkeep(client, options);
+  await startCredentialRenewal(client, options);
   const recoveries = await readRecoveries(client);
   const claimed = await disk.claim(cluster.id);
   const store = await disk.open(claimed, log);

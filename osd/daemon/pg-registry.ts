@@ -126,10 +126,10 @@ export class PgRegistry {
     const isUp = isUpIn(map);
     if (!isUp) for (const pg of this.#pgs.values()) pg.endInterval();
     else if (!wasUp) for (const pg of this.#pgs.values()) this.#pendingStarts.set(pg, map.epoch);
-    const rows = mapStore.writesFor(map, before.epoch === 0 ? undefined : record);
+    const records = mapStore.writesFor(map, before.epoch === 0 ? undefined : record);
     this.#persisting = this.#persisting
       .then(() => Promise.all(pgWrites))
-      .then(() => host.store.commit({ sequencer: "map", rows }))
+      .then(() => host.store.commit({ sequencer: "map", records }))
       .then(
         () => this.#startIntervals(map.epoch),
         (error: unknown) => host.fail(error),

@@ -33,7 +33,7 @@ export class RepairHistory {
 
   static async load(store: ObjectStore, clock: Clock): Promise<RepairHistory> {
     const repairs = new RepairHistory(store, clock);
-    for await (const [, value] of store.scanRows({ gte: KEY, lte: KEY })) {
+    for await (const [, value] of store.scanRecords({ gte: KEY, lte: KEY })) {
       if (value === undefined) repairs.#isCorrupt = true;
       else repairs.#history = decode(historyCodec, value);
     }
@@ -55,8 +55,8 @@ export class RepairHistory {
     return this.#isCorrupt || this.#history.fileRepairCount !== this.#store.fileRepairCount;
   }
 
-  /** Durably counts repairs. `rows` are committed in the same transaction. */
-  add(count: number, rows: readonly Write[] = []): Promise<void> {
+  /** Durably counts repairs. `records` are committed in the same transaction. */
+  add(count: number, records: readonly Write[] = []): Promise<void> {
     const { fileRepairCount } = this.#store;
     this.#isCorrupt = false;
     this.#history = {
@@ -64,7 +64,7 @@ export class RepairHistory {
       lastRepairWallMs: this.#clock.wallMs(),
       fileRepairCount,
     };
-    const row = { type: "put", key: KEY, value: encode(historyCodec, this.#history) } as const;
-    return this.#store.commit({ sequencer: "repairs", rows: [...rows, row] });
+    const record = { type: "put", key: KEY, value: encode(historyCodec, this.#history) } as const;
+    return this.#store.commit({ sequencer: "repairs", records: [...records, record] });
   }
 }

@@ -18,7 +18,7 @@ export interface MethodCall {
   readonly isMutation: boolean;
 }
 
-export class DraftContext implements MethodContext {
+export class DraftMethodContext implements MethodContext {
   readonly client: PeerName;
   readonly time: ClusterTime;
   readonly #isMutation: boolean;
@@ -51,19 +51,19 @@ export class DraftContext implements MethodContext {
     if (this.#beginChange(value !== undefined)) this.#draft.setAttributes([[name, value]]);
   }
 
-  getRow(key: Uint8Array): ReturnType<MethodContext["getRow"]> {
-    return this.#draft.omap.getRow(key);
+  getOmapValue(key: Uint8Array): ReturnType<MethodContext["getOmapValue"]> {
+    return this.#draft.omap.getOmapValue(key);
   }
 
-  getRows(keys: readonly Uint8Array[]): ReturnType<MethodContext["getRows"]> {
-    return this.#draft.omap.getRows(keys);
+  getOmapValues(keys: readonly Uint8Array[]): ReturnType<MethodContext["getOmapValues"]> {
+    return this.#draft.omap.getOmapValues(keys);
   }
 
   getRange(range: OmapQuery): ReturnType<MethodContext["getRange"]> {
     return this.#draft.omap.getRange(range);
   }
 
-  setRow(key: Uint8Array, value: Uint8Array | undefined): void {
+  setOmapValue(key: Uint8Array, value: Uint8Array | undefined): void {
     if (this.#beginChange(value !== undefined)) this.#draft.omap.set(key, value);
   }
 

@@ -196,13 +196,13 @@ export class ObjectDraft {
     if (!this.#exists) return REMOVAL;
     const resetsObject = this.#isReset;
     const { keepBytes, size, writes, payload } = this.data.finish();
-    const { removedRanges, rows, omapBytes } = this.omap.finish();
+    const { removedRanges, omapEntries, omapBytes } = this.omap.finish();
     const attributes = this.#attributeChanges();
     const needsFullRecovery =
       resetsObject ||
       this.data.isChanged ||
       removedRanges.length > 0 ||
-      rows.length > MAX_LOGGED_OMAP_KEYS;
+      omapEntries.length > MAX_LOGGED_OMAP_KEYS;
     return {
       change: {
         exists: true,
@@ -212,11 +212,11 @@ export class ObjectDraft {
         writes,
         attributes,
         removedRanges,
-        rows,
+        omapEntries,
         omapBytes,
       },
       payload,
-      changedOmapKeys: needsFullRecovery ? undefined : rows.map(({ key }) => key),
+      changedOmapKeys: needsFullRecovery ? undefined : omapEntries.map(({ key }) => key),
     };
   }
 

@@ -1,5 +1,5 @@
 /**
- * An object's omap while an operation is planned: the stored entries ("rows"), minus the removed
+ * An object's omap while an operation is planned: the stored entries, minus the removed
  * ranges, overlaid with the individual sets and removals. An `ObjectChange` is applied in the same
  * order.
  */
@@ -20,12 +20,12 @@ import {
   coversAllKeys,
   MAX_CHANGED_OMAP_ENTRIES,
   type ObjectChange,
-  type rowRange,
+  type omapRange,
 } from "../types/object-change.ts";
 import { checkLimit, fail } from "./step-failure.ts";
 
 /** Omap keys in [from, until). An undefined `until` is unbounded. */
-export type OmapRange = TypeOf<typeof rowRange>;
+export type OmapRange = TypeOf<typeof omapRange>;
 
 export function isEmptyRange({ from, until }: OmapRange): boolean {
   return until !== undefined && compareBytes(from, until) >= 0;
@@ -57,34 +57,34 @@ export function isInRanges(ranges: readonly OmapRange[], key: Uint8Array): boole
 }
 
 /** Maximum omap lookups per operation, including misses. */
-const MAX_READ_ROWS = MAX_CHANGED_OMAP_ENTRIES;
+const MAX_READ_ENTRIES = MAX_CHANGED_OMAP_ENTRIES;
 /** Maximum size of an omap change. It must fit in a replication message with its log entry. */
-const MAX_CHANGED_ROWS_SIZE = (MESSAGE_LIMITS.maxControlSize / 4) * 3;
+const MAX_CHANGED_ENTRIES_SIZE = (MESSAGE_LIMITS.maxControlSize / 4) * 3;
 /** A range read stops at this size, but always returns at least one entry. */
 export const MAX_RANGE_SIZE = MESSAGE_LIMITS.maxControlSize / 4;
 /** Omap entries per store read of a range. The store also stops at MAX_RANGE_SIZE. */
-const PAGE_ROWS = 1_024;
+const PAGE_ENTRIES = 1_024;
 /** Keys per store lookup. Lookups have no size limit, so the read limits are checked this often. */
 const LOOKUP_KEYS = 256;
 /** Keys per lookup when measuring replaced values. Each value can be MAX_OMAP_VALUE_SIZE. */
-const MEASURED_PAGE_ROWS = 16;
+const MEASURED_PAGE_ENTRIES = 16;
 /** Encoding overhead of an omap entry in a message. */
-const ROW_OVERHEAD = 9;
+const ENTRY_OVERHEAD = 9;
 /** Upper bound on the overhead of a delete in the store's batch. */
 const DELETE_OVERHEAD = 64;
 /** Maximum key bytes in range removals: enough for 10,000 multipart parts of the longest key. */
 const MAX_REMOVED_KEY_BYTES = 24 << 20;
 
-type OmapChange = ObjectChange["rows"][number];
-const NO_ROW: Pick<OmapChange, "value"> = { value: undefined };
+type OmapChange = ObjectChange["omapEntries"][number];
+const NO_ENTRY: Pick<OmapChange, "value"> = { value: undefined };
 
 export interface OmapPage {
-  readonly rows: readonly OmapEntry[];
+  readonly entries: readonly OmapEntry[];
   /** False if the range has more entries. */
   readonly isComplete: boolean;
 }
 
-export type OmapReader = Pick<ObjectStore, "getRow" | "getRows" | "getRange">;
+export type OmapReader = Pick<ObjectStore, "getOmapValue" | "getOmapValues" | "getRange">;
 
 export class OmapDraft {
   readonly #object: OpenObject;
@@ -92,7 +92,7 @@ export class OmapDraft {
   /** The object is new or was removed, so stored entries are ignored. */
   #isReset: boolean;
   #removedRanges: readonly OmapRange[] = [];
-  #changedRows = new OrderedMap<OmapChange>();
+  #changedEntries = new OrderedMap<OmapChange>();
   #readCount = 0;
   #readSize = 0;
   #changedSize = 0;
@@ -109,51 +109,52 @@ export class OmapDraft {
   }
 
   /** Looks up one value, without a promise unless the store has to wait for its disk. */
-  getRow(key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
+  getOmapValue(key: Uint8Array): Uint8Array | undefined | Promise<Uint8Array | undefined> {
     checkKey(key);
     const drafted = this.#lookUpDraft(key);
     if (drafted !== undefined) return drafted.value;
-    const stored = this.#store.getRow(this.#object, key);
+    const stored = this.#store.getOmapValue(this.#object, key);
     if (!(stored instanceof Promise)) return this.#countRead(stored);
     return stored.then((value) => this.#countRead(value), this.#onStoreError);
   }
 
   /** Returns one value per key, undefined for a missing key. */
-  async getRows(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> {
+  async getOmapValues(keys: readonly Uint8Array[]): Promise<readonly (Uint8Array | undefined)[]> {
     for (const key of keys) checkKey(key);
     const drafted = keys.map((key) => this.#lookUpDraft(key));
     const unchanged = keys.filter((_, index) => drafted[index] === undefined);
     const stored: (Uint8Array | undefined)[] = [];
     while (stored.length < unchanged.length) {
       const page = unchanged.slice(stored.length, stored.length + LOOKUP_KEYS);
-      const values = await this.#store.getRows(this.#object, page).catch(this.#onStoreError);
+      const values = await this.#store.getOmapValues(this.#object, page).catch(this.#onStoreError);
       for (const value of values) this.#countRead(value);
       stored.push(...values);
     }
     let next = 0;
-    return drafted.map((row) => (row === undefined ? stored[next++] : row.value));
+    return drafted.map((entry) => (entry === undefined ? stored[next++] : entry.value));
   }
 
-  async getRange({ from, until, limit: maxRows, keysOnly }: OmapQuery): Promise<OmapPage> {
+  async getRange({ from, until, limit: maxEntries, keysOnly }: OmapQuery): Promise<OmapPage> {
     checkRange({ from, until });
-    const rows: OmapEntry[] = [];
+    const entries: OmapEntry[] = [];
     let size = 0;
     let at: Uint8Array | undefined = from;
     while (at !== undefined && !isEmptyRange({ from: at, until })) {
       // Read one extra entry to detect the end of the range, and one more per uncommitted change,
       // because each may delete a stored entry.
-      const neededRows = maxRows - rows.length + 1 + this.#changedRows.size;
-      const limit = Math.min(neededRows, PAGE_ROWS);
+      const neededEntries = maxEntries - entries.length + 1 + this.#changedEntries.size;
+      const limit = Math.min(neededEntries, PAGE_ENTRIES);
       const page = await this.#readPage({ from: at, until, limit, keysOnly });
-      for (const row of page.rows) {
-        size += omapEntrySize(row);
-        const isFull = rows.length === maxRows || (size > MAX_RANGE_SIZE && rows.length > 0);
-        if (isFull) return { rows, isComplete: false };
-        rows.push(row);
+      for (const entry of page.entries) {
+        size += omapEntrySize(entry);
+        const isFull =
+          entries.length === maxEntries || (size > MAX_RANGE_SIZE && entries.length > 0);
+        if (isFull) return { entries, isComplete: false };
+        entries.push(entry);
       }
       at = page.end;
     }
-    return { rows, isComplete: true };
+    return { entries, isComplete: true };
   }
 
   set(key: Uint8Array, value: Uint8Array | undefined): void {
@@ -161,10 +162,10 @@ export class OmapDraft {
     if (value !== undefined)
       checkLimit("omap value too large", value.byteLength, MAX_OMAP_VALUE_SIZE);
     this.#countChange(omapEntrySize({ key, value: value ?? EMPTY_BYTES }));
-    this.#changedRows.set(key, { key, value });
+    this.#changedEntries.set(key, { key, value });
     checkLimit(
       "omap change too large",
-      this.#changedRows.size,
+      this.#changedEntries.size,
       MAX_CHANGED_OMAP_ENTRIES,
       "omap entries",
     );
@@ -174,9 +175,9 @@ export class OmapDraft {
     checkRange(range);
     if (isEmptyRange(range)) return;
     const { from, until } = range;
-    this.#countChange(from.byteLength + (until?.byteLength ?? 0) + ROW_OVERHEAD);
+    this.#countChange(from.byteLength + (until?.byteLength ?? 0) + ENTRY_OVERHEAD);
     const within = until === undefined ? { gte: from } : { gte: from, lt: until };
-    for (const [key] of this.#changedRows.entries(within)) this.#changedRows.delete(key);
+    for (const [key] of this.#changedEntries.entries(within)) this.#changedEntries.delete(key);
     if (this.#isReset) return;
     this.#removedRanges = addRange(this.#removedRanges, range);
     checkLimit("omap removal too large", this.#removedRanges.length, MAX_OPERATION_STEPS, "ranges");
@@ -197,11 +198,11 @@ export class OmapDraft {
     for (const { from, until } of this.#removedRanges) {
       let at = coversAllKeys({ from, until }) ? undefined : from;
       while (at !== undefined) {
-        const range = { from: at, until, limit: PAGE_ROWS, keysOnly: true };
+        const range = { from: at, until, limit: PAGE_ENTRIES, keysOnly: true };
         const page = await this.#store.getRange(this.#object, range);
         for (const { key } of page) size += key.byteLength + DELETE_OVERHEAD;
         checkLimit("omap removal too large", size, MAX_REMOVED_KEY_BYTES);
-        const last = page.length < PAGE_ROWS ? undefined : page.at(-1);
+        const last = page.length < PAGE_ENTRIES ? undefined : page.at(-1);
         at = last && successorOf(last.key);
       }
     }
@@ -214,7 +215,7 @@ export class OmapDraft {
 
   /** Whether `finish` needs `measureReplaced` to compute the omap's size. */
   get needsMeasuring(): boolean {
-    const isChanged = this.#changedRows.size > 0 || this.removesRanges;
+    const isChanged = this.#changedEntries.size > 0 || this.removesRanges;
     return isChanged && this.#declaredBytes === undefined && this.#keptBytes > 0;
   }
 
@@ -229,12 +230,12 @@ export class OmapDraft {
       return;
     }
     for (const range of ranges) this.#keptBytes -= await this.#measureRange(range);
-    const keys = this.#changedRows
+    const keys = this.#changedEntries
       .values()
       .flatMap(({ key }) => (isInRanges(ranges, key) ? [] : [key]));
-    for (let start = 0; start < keys.length; start += MEASURED_PAGE_ROWS) {
-      const page = keys.slice(start, start + MEASURED_PAGE_ROWS);
-      const values = await this.#store.getRows(this.#object, page);
+    for (let start = 0; start < keys.length; start += MEASURED_PAGE_ENTRIES) {
+      const page = keys.slice(start, start + MEASURED_PAGE_ENTRIES);
+      const values = await this.#store.getOmapValues(this.#object, page);
       this.#keptBytes -= sumOmapBytes(page.map((key, index) => ({ key, value: values[index] })));
     }
   }
@@ -243,22 +244,23 @@ export class OmapDraft {
   clear(): void {
     this.#isReset = true;
     this.#removedRanges = [];
-    this.#changedRows = new OrderedMap();
+    this.#changedEntries = new OrderedMap();
     this.#keptBytes = 0;
     this.#declaredBytes = undefined;
   }
 
-  finish(): Pick<ObjectChange, "removedRanges" | "rows" | "omapBytes"> {
-    const rows = this.#changedRows.values();
+  finish(): Pick<ObjectChange, "removedRanges" | "omapEntries" | "omapBytes"> {
+    const omapEntries = this.#changedEntries.values();
     // `#keptBytes` is negative after removing entries that predate the counting of omap sizes.
-    const omapBytes = this.#declaredBytes ?? Math.max(0, this.#keptBytes) + sumOmapBytes(rows);
-    return { removedRanges: this.#removedRanges, rows, omapBytes };
+    const omapBytes =
+      this.#declaredBytes ?? Math.max(0, this.#keptBytes) + sumOmapBytes(omapEntries);
+    return { removedRanges: this.#removedRanges, omapEntries, omapBytes };
   }
 
   async #measureRange({ from: start, until }: OmapRange): Promise<number> {
     let bytes = 0;
     for (let from = start; ; ) {
-      const query = { from, until, limit: PAGE_ROWS, maxBytes: MAX_RANGE_SIZE };
+      const query = { from, until, limit: PAGE_ENTRIES, maxBytes: MAX_RANGE_SIZE };
       const page = await this.#store.getRange(this.#object, query);
       const last = page.at(-1);
       if (last === undefined) return bytes;
@@ -269,16 +271,16 @@ export class OmapDraft {
 
   /** Returns the draft's value for a key, or undefined if the stored value applies. */
   #lookUpDraft(key: Uint8Array): Pick<OmapChange, "value"> | undefined {
-    const changed = this.#changedRows.size === 0 ? undefined : this.#changedRows.get(key);
+    const changed = this.#changedEntries.size === 0 ? undefined : this.#changedEntries.get(key);
     if (changed !== undefined) return changed;
-    return this.#isReset || isInRanges(this.#removedRanges, key) ? NO_ROW : undefined;
+    return this.#isReset || isInRanges(this.#removedRanges, key) ? NO_ENTRY : undefined;
   }
 
   /**
    * Reads the next page of a range. `end` is where to continue, or undefined after the last page.
    */
   async #readPage({ from, until, limit, keysOnly }: OmapQuery): Promise<{
-    readonly rows: readonly OmapEntry[];
+    readonly entries: readonly OmapEntry[];
     readonly end: Uint8Array | undefined;
   }> {
     const removed = this.#isReset ? { from } : findRangeAtOrAfter(this.#removedRanges, from);
@@ -299,16 +301,16 @@ export class OmapDraft {
       if (last !== undefined && hasMore) end = successorOf(last.key);
     }
     if (compareEnds(end, until) >= 0) end = undefined;
-    return { rows: this.#mergeChanges(stored, { from, until: end ?? until }), end };
+    return { entries: this.#mergeChanges(stored, { from, until: end ?? until }), end };
   }
 
   #mergeChanges(stored: readonly OmapEntry[], { from, until }: OmapRange): readonly OmapEntry[] {
-    if (this.#changedRows.size === 0) return stored;
+    if (this.#changedEntries.size === 0) return stored;
     const within = until === undefined ? { gte: from } : { gte: from, lt: until };
-    const changed = Array.from(this.#changedRows.entries(within), ([, row]) => row);
+    const changed = Array.from(this.#changedEntries.entries(within), ([, entry]) => entry);
     if (changed.length === 0) return stored;
-    return [...stored.filter(({ key }) => this.#changedRows.get(key) === undefined), ...changed]
-      .filter((row): row is OmapEntry => row.value !== undefined)
+    return [...stored.filter(({ key }) => this.#changedEntries.get(key) === undefined), ...changed]
+      .filter((entry): entry is OmapEntry => entry.value !== undefined)
       .sort((left, right) => compareBytes(left.key, right.key));
   }
 
@@ -321,35 +323,35 @@ export class OmapDraft {
   #countRead(value: Uint8Array | undefined): Uint8Array | undefined {
     this.#readCount += 1;
     this.#readSize += value?.byteLength ?? 0;
-    checkLimit("omap read too large", this.#readCount, MAX_READ_ROWS, "omap entries");
+    checkLimit("omap read too large", this.#readCount, MAX_READ_ENTRIES, "omap entries");
     checkLimit("omap read too large", this.#readSize, MAX_OPERATION_BYTES);
     return value;
   }
 
   #countChange(size: number): void {
     this.#changedSize += size;
-    checkLimit("omap change too large", this.#changedSize, MAX_CHANGED_ROWS_SIZE);
+    checkLimit("omap change too large", this.#changedSize, MAX_CHANGED_ENTRIES_SIZE);
   }
 }
 
 export function omapEntrySize({ key, value }: OmapEntry): number {
-  return key.byteLength + value.byteLength + ROW_OVERHEAD;
+  return key.byteLength + value.byteLength + ENTRY_OVERHEAD;
 }
 
 /** The size of the keys and values. A removal has no size. */
-function sumOmapBytes(rows: readonly OmapChange[]): number {
+function sumOmapBytes(entries: readonly OmapChange[]): number {
   let bytes = 0;
-  for (const { key, value } of rows) {
+  for (const { key, value } of entries) {
     if (value !== undefined) bytes += key.byteLength + value.byteLength;
   }
   return bytes;
 }
 
 /** Returns the index at which the cumulative size first exceeds MAX_RANGE_SIZE, or -1. */
-function findOverflowIndex(rows: readonly OmapEntry[]): number {
+function findOverflowIndex(entries: readonly OmapEntry[]): number {
   let size = 0;
-  return rows.findIndex((row) => {
-    size += omapEntrySize(row);
+  return entries.findIndex((entry) => {
+    size += omapEntrySize(entry);
     return size > MAX_RANGE_SIZE;
   });
 }

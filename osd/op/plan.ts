@@ -26,7 +26,7 @@ import { MESSAGE_LIMITS } from "../../cluster/net/transport.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import type { ClassRegistry, ClusterTime, Method } from "../class/object-class.ts";
 import type { ObjectStore, OpenObject } from "../store/object-store.ts";
-import { DraftContext } from "./method-context.ts";
+import { DraftMethodContext } from "./method-context.ts";
 import { attributesSize, type DraftedChange, ObjectDraft } from "./object-draft.ts";
 import { type OmapReader, omapEntrySize } from "./omap-draft.ts";
 import { checkLimit, fail, StepFailure } from "./step-failure.ts";
@@ -194,7 +194,7 @@ async function callMethod(
   const method = findMethod(step, classes);
   const name = `${step.class}.${step.method}`;
   if (method === undefined) return fail("NO_CLASS", `unknown class method ${JSON.stringify(name)}`);
-  const context = new DraftContext(draft, { client, time, isMutation: method.isMutation });
+  const context = new DraftMethodContext(draft, { client, time, isMutation: method.isMutation });
   try {
     const output = await method.run(context, step.input);
     draft.omap.throwIfStoreFailed();
@@ -224,8 +224,8 @@ export function resultSize(result: StepResult): number {
   switch (result.type) {
     case "output":
       return result.output.byteLength;
-    case "rows":
-      return result.rows.reduce((size, row) => size + omapEntrySize(row), 0);
+    case "entries":
+      return result.entries.reduce((size, entry) => size + omapEntrySize(entry), 0);
     case "attributes":
       return attributesSize(result.attributes);
     default:

@@ -1,6 +1,6 @@
 /**
- * The handlers of an operation's steps (Ceph's OSDOps). "Rows" are omap entries. Data reads and
- * class calls need the store or the class registry and are handled in plan.ts.
+ * The handlers of an operation's steps (Ceph's OSDOps). Data reads and class calls need the store
+ * or the class registry and are handled in plan.ts.
  */
 
 import { decodeUtf8Lossy, equalBytes } from "../../cluster/base/bytes.ts";
@@ -82,7 +82,7 @@ export const CONDITION_HANDLERS: StepHandlers<
   | "assertVersion"
   | "assertMinSize"
   | "compareAttribute"
-  | "compareRow",
+  | "compareOmapValue",
   void | Promise<void>
 > = {
   assertExists: requireExists,
@@ -100,8 +100,8 @@ export const CONDITION_HANDLERS: StepHandlers<
   compareAttribute({ attributes }, { name, value }) {
     requireEqual(`xattr ${JSON.stringify(name)}`, attributes.get(name), value);
   },
-  async compareRow({ omap: rows }, { key, value }) {
-    const [found] = await rows.getRows([key]);
+  async compareOmapValue({ omap: entries }, { key, value }) {
+    const [found] = await entries.getOmapValues([key]);
     const printed = decodeUtf8Lossy(key.subarray(0, MAX_PRINTED_KEY_SIZE));
     requireEqual(`omap key ${JSON.stringify(printed)}`, found, value);
   },
@@ -128,7 +128,7 @@ function requireEqual(
 
 /** Steps that read metadata or omap entries. They see the effects of earlier steps. */
 export const READ_HANDLERS: StepHandlers<
-  "stat" | "getAttributes" | "getRows" | "getRange",
+  "stat" | "getAttributes" | "getOmapValues" | "getRange",
   StepResult | Promise<StepResult>
 > = {
   stat(draft) {
@@ -139,20 +139,20 @@ export const READ_HANDLERS: StepHandlers<
     requireExists(draft);
     return { type: "attributes", attributes: draft.attributes };
   },
-  async getRows(draft, { keys }) {
+  async getOmapValues(draft, { keys }) {
     requireExists(draft);
     checkLimit("step too large", keys.length, MAX_OMAP_ENTRIES, "omap entries");
-    const values = await draft.omap.getRows(keys);
-    const rows: OmapEntry[] = [];
+    const values = await draft.omap.getOmapValues(keys);
+    const entries: OmapEntry[] = [];
     for (const [index, value] of values.entries()) {
-      if (value !== undefined) rows.push({ key: keys[index] as Uint8Array, value });
+      if (value !== undefined) entries.push({ key: keys[index] as Uint8Array, value });
     }
-    return { type: "rows", rows, isComplete: true };
+    return { type: "entries", entries, isComplete: true };
   },
-  async getRange(draft, { from, until, limit: maxRows }) {
+  async getRange(draft, { from, until, limit: maxEntries }) {
     requireExists(draft);
-    const range = { from, until, limit: Math.min(maxRows, MAX_OMAP_ENTRIES) };
-    return { type: "rows", ...(await draft.omap.getRange(range)) };
+    const range = { from, until, limit: Math.min(maxEntries, MAX_OMAP_ENTRIES) };
+    return { type: "entries", ...(await draft.omap.getRange(range)) };
   },
 };
 
@@ -166,8 +166,8 @@ type ChangeType =
   | "remove"
   | "setAttributes"
   | "removeAttributes"
-  | "setRows"
-  | "removeRows"
+  | "setOmapValues"
+  | "removeOmapKeys"
   | "removeRange";
 
 /** Steps that add something create a missing object. Steps that remove something require it. */
@@ -211,12 +211,12 @@ export const CHANGE_HANDLERS: StepHandlers<ChangeType, void, [payload: PayloadRe
     requireExists(draft);
     draft.setAttributes(names.map((name) => [name, undefined]));
   },
-  setRows(draft, { rows }) {
-    checkLimit("step too large", rows.length, MAX_OMAP_ENTRIES, "omap entries");
+  setOmapValues(draft, { entries }) {
+    checkLimit("step too large", entries.length, MAX_OMAP_ENTRIES, "omap entries");
     draft.create();
-    for (const { key, value } of rows) draft.omap.set(key, value);
+    for (const { key, value } of entries) draft.omap.set(key, value);
   },
-  removeRows(draft, { keys }) {
+  removeOmapKeys(draft, { keys }) {
     requireExists(draft);
     checkLimit("step too large", keys.length, MAX_OMAP_ENTRIES, "omap entries");
     for (const key of keys) draft.omap.set(key, undefined);

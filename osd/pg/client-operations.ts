@@ -463,7 +463,7 @@ class RunningOperation {
     const { map } = host;
     const blocked = checkBlocklist(map, this.#request.client);
     if (blocked !== undefined) return blocked;
-    const setsOmapValues = change.rows.some(({ value }) => value !== undefined);
+    const setsOmapValues = change.omapEntries.some(({ value }) => value !== undefined);
     // A write beside or over existing data may fill a hole, and takes a new extent in any case.
     const addsExtent = change.keepBytes > 0 && change.writes.length > 0;
     const isGrowing = change.exists && (change.size > size || setsOmapValues || addsExtent);

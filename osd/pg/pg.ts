@@ -155,14 +155,14 @@ export class Pg {
   #saveInterval(
     changes: Parameters<LocalPg["updateInfo"]>[0],
     old: PgMapping | undefined,
-    rows: readonly Write[] = [],
+    records: readonly Write[] = [],
   ): Promise<void> {
     const info = this.local.updateInfo({ ...changes, pgNum: this.#storedPgNum(old) });
     const pgNum = this.#mapping?.pgNum;
-    if (!this.#splitsAt(pgNum, old)) return this.#writer.write([...rows, info]);
+    if (!this.#splitsAt(pgNum, old)) return this.#writer.write([...records, info]);
     assert(!this.#writer.hasQueued, "a PG must not split while it has queued transactions");
     const split = this.local.split(pgNum, this.#host.clock.nowMs());
-    const durable = this.#writer.write([...rows, ...split.rows]);
+    const durable = this.#writer.write([...records, ...split.records]);
     for (const local of split.children) {
       const mapping = pgMappingOf(this.#host.map, local.pg);
       const child = new Pg(this.#host, local, {
@@ -227,14 +227,18 @@ export class Pg {
     this.endInterval();
     const old = this.#mapping;
     this.#mapping = pgMappingOf(map, this.local.pg);
-    const rows = this.local.reset(EMPTY_STATE);
-    if (this.hasLostLog) rows.push(this.local.updateDamage({ lostLog: undefined }));
-    return this.#saveInterval({ sameIntervalSince: UNKNOWN_EPOCH, pastIntervals: [] }, old, rows);
+    const records = this.local.reset(EMPTY_STATE);
+    if (this.hasLostLog) records.push(this.local.updateDamage({ lostLog: undefined }));
+    return this.#saveInterval(
+      { sameIntervalSince: UNKNOWN_EPOCH, pastIntervals: [] },
+      old,
+      records,
+    );
   }
 
   /** Persists a newly created PG. */
   save(): Promise<void> {
-    return this.#writer.write([this.local.infoRow()]);
+    return this.#writer.write([this.local.infoWrite()]);
   }
 
   /** Whether `since` identifies the current interval and that interval has started on this OSD. */
@@ -441,10 +445,10 @@ async function removePg({ host, local, writer, interval }: PgContext): Promise<v
     await writer.remove(objects, []);
     from = successorOf(last.position);
   }
-  const rows = [];
-  for await (const [key] of host.store.scanRows(new PgKeys(local.pg).range)) {
-    rows.push({ type: "delete", key: Uint8Array.from(key) } as const);
+  const records = [];
+  for await (const [key] of host.store.scanRecords(new PgKeys(local.pg).range)) {
+    records.push({ type: "delete", key: Uint8Array.from(key) } as const);
   }
   interval.throwIfEnded();
-  await writer.write(rows);
+  await writer.write(records);
 }

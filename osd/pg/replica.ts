@@ -89,8 +89,8 @@ export class Replica {
       // Rewind to the primary's log tail and fetch its entire log, which is needed to detect
       // retried requests after backfill (invariant O4).
       const { logTail: version, counts } = info;
-      const rows = local.reset({ version, lastBackfill: NOTHING_BACKFILLED, counts });
-      await this.#writer.write(rows);
+      const records = local.reset({ version, lastBackfill: NOTHING_BACKFILLED, counts });
+      await this.#writer.write(records);
       this.#interval.throwIfEnded();
     }
     if (!isSameVersion(local.log.head, info.lastUpdate)) {
@@ -143,26 +143,26 @@ export class Replica {
       writes.every((write) => write.entry.object === entry.object),
       "the writes of a batch must be to one object",
     );
-    const rows = writes.map((write) => local.append(write.entry, nowMs));
+    const records = writes.map((write) => local.append(write.entry, nowMs));
     const { number } = local.log.head;
-    rows.push(...local.trimTo(trimTo, nowMs));
+    records.push(...local.trimTo(trimTo, nowMs));
     const { object: name, hash } = entry;
     const wasMissing = local.missing.has(name);
-    if (entry.isRemoval) rows.push(...local.clearMissing(name));
+    if (entry.isRemoval) records.push(...local.clearMissing(name));
     const isMissing =
       local.isBackfilled(entry) && (change === undefined || local.missing.has(name));
-    if (isMissing) rows.push(...writes.map((write) => local.addMissing(write.entry)));
+    if (isMissing) records.push(...writes.map((write) => local.addMissing(write.entry)));
     const isChanged = change !== undefined && !isMissing;
     let isCorrupt = false;
     this.#writer
       .apply(
         isChanged ? [{ pool: local.pg.pool, hash, name }] : [],
         ([object]) => {
-          if (!isChanged) return { rows };
+          if (!isChanged) return { records };
           // The log or a majority has confirmed `prior`, so a copy that differs is wrong (O10).
           isCorrupt ||= !isSameVersion(object?.head?.version ?? VERSION_ZERO, entry.prior);
           if (isCorrupt && !entry.isRemoval && !change.resetsObject) {
-            return { rows: [...rows, ...this.#markCorrupt(entry)] };
+            return { records: [...records, ...this.#markCorrupt(entry)] };
           }
           const changes = writes.map((write) => ({
             object: object as OpenObject,
@@ -175,7 +175,7 @@ export class Replica {
             if (!local.owns(entry)) return;
             this.#writer.write(this.#markCorrupt(entry)).catch(() => {}); // PgWriter has reported the failure.
           };
-          return { changes, rows, onCorrupt: onCorruptData };
+          return { changes, records, onCorrupt: onCorruptData };
         },
         {
           isNew: entry.prior.number === 0,
@@ -226,9 +226,9 @@ export class Replica {
       await this.#writer.flush();
       return { type: "done" };
     }
-    const rows = missing.map((object) => this.#local.markMissing(object, object.need));
-    rows.push(this.#local.updateInfo({ lastBackfill: to }));
-    await this.#writer.remove(removed, rows);
+    const records = missing.map((object) => this.#local.markMissing(object, object.need));
+    records.push(this.#local.updateInfo({ lastBackfill: to }));
+    await this.#writer.remove(removed, records);
     return { type: "done" };
   }
 

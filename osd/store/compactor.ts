@@ -15,7 +15,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import {
   END_KEY,
   type LevelStore,
-  TABLE_ROW_OVERHEAD_BYTES,
+  TABLE_RECORD_OVERHEAD_BYTES,
 } from "../../cluster/kv/level-store.ts";
 import type { CompactableBlobStore } from "../blob/blob-store.ts";
 import type { SegmentBlobStore, SegmentUsage } from "../blob/segment-blob-store.ts";
@@ -85,7 +85,7 @@ export class Compactor {
   readonly ledger: GarbageLedger;
   readonly #target: CompactionTarget;
   readonly #allocator: IdAllocator;
-  #rowsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
+  #recordsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
   #metaBytes = 0;
   #metaRecordCount = 0;
   #wasUrgent = false;
@@ -114,7 +114,7 @@ export class Compactor {
     const { ledger } = this;
     if ((options.isUrgent && !this.#wasUrgent) || (await this.#hasAwaitedSpace())) {
       ledger.markAllDue();
-      this.#rowsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
+      this.#recordsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
       this.#awaitedFreeBytes = undefined;
     }
     this.#wasUrgent = options.isUrgent;
@@ -217,12 +217,12 @@ export class Compactor {
 
   async #reclaimMeta(options: ReclaimOptions): Promise<void> {
     const { meta, witness } = this.#target;
-    const writeCount = meta.rowsWritten - this.#rowsWrittenAtLastScan;
+    const writeCount = meta.recordsWritten - this.#recordsWrittenAtLastScan;
     if (!options.isUrgent && writeCount < META_WRITES_PER_RECORD * this.#metaRecordCount) return;
     // Each write makes at most one record obsolete, and large values are not in this database.
     const estimate = writeCount * MAX_INLINE_VALUE_BYTES;
     if (estimate < garbageThreshold(Math.max(this.#metaBytes, WINDOW_BYTES), options)) return;
-    this.#rowsWrittenAtLastScan = meta.rowsWritten;
+    this.#recordsWrittenAtLastScan = meta.recordsWritten;
     this.#metaRecordCount = 0;
     await meta.flush();
     const totalBytes = await meta.tableBytes();
@@ -288,7 +288,7 @@ async function measureMetaWindow(meta: LevelStore, from: Uint8Array): Promise<Me
   for await (const [key, value] of meta.iterate({ gte: from, lt: END_KEY })) {
     if (liveBytes >= WINDOW_BYTES) return { to: key, liveBytes, recordCount, anchors };
     if (liveBytes >= anchors.length * (WINDOW_BYTES / ANCHORS_PER_WINDOW)) anchors.push(key);
-    liveBytes += key.byteLength + value.byteLength + TABLE_ROW_OVERHEAD_BYTES;
+    liveBytes += key.byteLength + value.byteLength + TABLE_RECORD_OVERHEAD_BYTES;
     recordCount += 1;
   }
   return { to: END_KEY, liveBytes, recordCount, anchors };

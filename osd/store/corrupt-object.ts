@@ -3,7 +3,7 @@
  * works on the store of a stopped OSD. The daemon does not use it.
  */
 import { openWitnessedStore } from "../../cluster/kv/witnessed-store.ts";
-import { decodeHead } from "./head-row.ts";
+import { decodeHead } from "./head-record.ts";
 import type { ObjectStoreOptions } from "./kv-object-store.ts";
 import { objectKey } from "./meta-keys.ts";
 import type { ObjectKey } from "./object-store.ts";
@@ -25,8 +25,8 @@ export async function corruptObject(
   const meta = await openWitnessedStore(stores.meta, stores.witness, STORE_OPTIONS);
   // Replay first, or the next start would restore the extent from the journal.
   await recoverJournal(stores.journal, { meta, blobs });
-  const row = await meta.get(objectKey(key.pool, positionOf(key)));
-  const data = row && decodeHead(row).data;
+  const record = await meta.get(objectKey(key.pool, positionOf(key)));
+  const data = record && decodeHead(record).data;
   if (data === undefined || "inline" in data) return false;
   // The last extent of a chunk is never hidden by an overlay, so a deep scrub reads it.
   const slice = data.extentMap.flat().at(-1);

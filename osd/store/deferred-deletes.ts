@@ -14,7 +14,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import type { ReadTracker } from "../blob/read-tracker.ts";
 import type { GarbageLedger } from "./garbage-ledger.ts";
-import { NO_OMAP, type StoredHead } from "./head-row.ts";
+import { NO_OMAP, type StoredHead } from "./head-record.ts";
 import { kindRange, numberedKey } from "./meta-keys.ts";
 import { listExtents } from "./object-data.ts";
 import { findReplacedExtents } from "./omap-values.ts";
@@ -36,7 +36,7 @@ const SWEEP_AFTER_EXTENTS = 512;
 const SWEEP_AFTER_LISTS = 1024;
 /** A compaction backlog postpones a sweep until this many extents or delete lists are pending. */
 const MAX_POSTPONED_DELETES = 65_536;
-const ROWS_PER_BATCH = 1000;
+const RECORDS_PER_BATCH = 1000;
 const OMAP_DELETE_CONCURRENCY = 64;
 const DURABLE = { durable: true };
 
@@ -143,7 +143,7 @@ export class DeferredDeletes {
     while (!this.#isClosed) {
       const writes: Write[] = [];
       // Corrupt omap entries must be deleted too.
-      const page = this.#meta.iterateLenient({ gte, lt, limit: ROWS_PER_BATCH });
+      const page = this.#meta.iterateLenient({ gte, lt, limit: RECORDS_PER_BATCH });
       for await (const [key] of page) writes.push(deleteKey(key));
       const extents = await findReplacedExtents(this.#meta, writes);
       // Delete extents before the omap entries that reference them, or a crash in between would
@@ -151,15 +151,15 @@ export class DeferredDeletes {
       if (extents.length > 0) await this.#removeExtents(extents);
       if (writes.length > 0) await this.#meta.batch(writes, DURABLE);
       const last = writes.at(-1);
-      if (last === undefined || writes.length < ROWS_PER_BATCH) return;
+      if (last === undefined || writes.length < RECORDS_PER_BATCH) return;
       // Resume at the last deleted key. Starting over would scan all earlier tombstones again.
       gte = last.key;
     }
   }
 }
 
-export function decodeDeleteList(row: Uint8Array): DeleteList {
-  return decode(deleteList, row);
+export function decodeDeleteList(record: Uint8Array): DeleteList {
+  return decode(deleteList, record);
 }
 
 /** Lists what is freed when an object with this head is removed. */

@@ -13,7 +13,7 @@ import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import {
   ChecksummedStore,
-  type LenientRow,
+  type LenientRecord,
   openChecksummedStore,
   verifyBatchMarkers,
 } from "../../cluster/kv/checksummed-store.ts";
@@ -22,7 +22,7 @@ import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import { type DeleteList, decodeDeleteList, listReferences } from "./deferred-deletes.ts";
 import { ExtentStore } from "./extent-store.ts";
-import { decodeHead, NO_OMAP, type StoredHead } from "./head-row.ts";
+import { decodeHead, NO_OMAP, type StoredHead } from "./head-record.ts";
 import { readAllocatorState } from "./id-allocator.ts";
 import type { JournalFile } from "./journal-file.ts";
 import { kindRange, numberedKey, poolOfKey, positionOfKey, stripOmapPrefix } from "./meta-keys.ts";
@@ -83,7 +83,7 @@ export class NumberRuns {
 /** Stop reporting an object's corrupt omap entries after this many problems. */
 const MAX_PROBLEMS_PER_OBJECT = 1000;
 const MAX_PRINTED_KEY_SIZE = 200;
-const ROWS_PER_BATCH = 1000;
+const RECORDS_PER_BATCH = 1000;
 /**
  * Repairs are not synced. Losing one is harmless, and a durable batch would need the store's
  * current batch number (batch-markers.ts), which fsck does not load.
@@ -92,8 +92,8 @@ const NOT_DURABLE = { durable: false };
 const STORE_OPTIONS = { name: "the object store", remedy: "scrub its PGs" };
 
 export interface Finding {
-  /** The corrupt item's kind: "row" is a metadata record, and "unnamed" is orphaned data. */
-  readonly kind: "store" | "object" | "row" | "unnamed";
+  /** The corrupt item's kind: "record" is a metadata record, and "unnamed" is orphaned data. */
+  readonly kind: "store" | "object" | "record" | "unnamed";
   /** Human-readable description. */
   readonly text: string;
   readonly isRepaired: boolean;
@@ -188,33 +188,33 @@ class StoreChecker {
   }
 
   async *checkDeleteLists(): AsyncGenerator<Finding> {
-    for await (const [key, row] of this.#meta.iterateLenient(kindRange("l"))) {
-      if (row === undefined) {
+    for await (const [key, record] of this.#meta.iterateLenient(kindRange("l"))) {
+      if (record === undefined) {
         this.#canRepair = false;
-        yield createFinding("row", `deferred-delete list ${formatKey(key)} is corrupt`);
+        yield createFinding("record", `deferred-delete list ${formatKey(key)} is corrupt`);
         continue;
       }
-      await this.#markReferenced(decodeDeleteList(row));
+      await this.#markReferenced(decodeDeleteList(record));
     }
   }
 
   /** Temporary objects are not verified: an earlier start may have begun to delete them. */
   async *checkTemporaryObjects(): AsyncGenerator<Finding> {
-    for await (const [, row] of this.#meta.iterateLenient(kindRange("t"))) {
-      if (row === undefined) {
+    for await (const [, record] of this.#meta.iterateLenient(kindRange("t"))) {
+      if (record === undefined) {
         this.#canRepair = false;
         yield createFinding("object", "the head of a temporary object is corrupt");
         continue;
       }
-      await this.#markReferenced(listReferences(decodeHead(row)));
+      await this.#markReferenced(listReferences(decodeHead(record)));
     }
   }
 
   async *checkObjects(): AsyncGenerator<Finding> {
-    for await (const [key, row] of this.#meta.iterateLenient(kindRange("o"))) {
-      if (row === undefined) this.#canRepair = false;
+    for await (const [key, record] of this.#meta.iterateLenient(kindRange("o"))) {
+      if (record === undefined) this.#canRepair = false;
       const problems =
-        row === undefined ? ["head is corrupt"] : await this.#checkObject(decodeHead(row));
+        record === undefined ? ["head is corrupt"] : await this.#checkObject(decodeHead(record));
       if (problems.length > 0)
         yield createFinding("object", `${describeObject(key)}: ${problems.join("; ")}`);
       this.#objects += 1;
@@ -223,9 +223,9 @@ class StoreChecker {
   }
 
   async *checkPgMetadata(): AsyncGenerator<Finding> {
-    for await (const [key, row] of this.#meta.iterateLenient(kindRange("c"))) {
-      if (row === undefined)
-        yield createFinding("row", `PG metadata row ${formatKey(key)} is corrupt`);
+    for await (const [key, record] of this.#meta.iterateLenient(kindRange("c"))) {
+      if (record === undefined)
+        yield createFinding("record", `PG metadata record ${formatKey(key)} is corrupt`);
     }
   }
 
@@ -254,8 +254,8 @@ class StoreChecker {
     let count = 0;
     let gte = kindRange("r").gte;
     const countUntil = async (lt: Uint8Array): Promise<void> => {
-      count += await this.#collectOrphans(this.#meta.iterateLenient({ gte, lt }), (rows) => {
-        const writes = rows.map(([key]): Write => ({ type: "delete", key }));
+      count += await this.#collectOrphans(this.#meta.iterateLenient({ gte, lt }), (records) => {
+        const writes = records.map(([key]): Write => ({ type: "delete", key }));
         return this.#meta.batch(writes, NOT_DURABLE);
       });
     };
@@ -287,7 +287,7 @@ class StoreChecker {
     for await (const orphan of orphans) {
       count += 1;
       batch.push(orphan);
-      if (batch.length === ROWS_PER_BATCH) await flush();
+      if (batch.length === RECORDS_PER_BATCH) await flush();
     }
     await flush();
     return count;
@@ -328,7 +328,7 @@ class StoreChecker {
     return problems;
   }
 
-  #scanOmap(omap: number): AsyncIterable<LenientRow> {
+  #scanOmap(omap: number): AsyncIterable<LenientRecord> {
     return this.#meta.iterateLenient({
       gte: numberedKey("r", omap),
       lt: numberedKey("r", omap + 1),

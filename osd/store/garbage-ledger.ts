@@ -18,8 +18,8 @@ import { EXTENT_BYTES } from "./object-data.ts";
 export const SEGMENT_EXTENTS = 128;
 const DURABLE = { durable: true };
 
-const garbageRow = versioned(1, record({ bytes: u53 }));
-const auditRow = versioned(1, record({ end: u53 }));
+const garbageRecord = versioned(1, record({ bytes: u53 }));
+const auditRecord = versioned(1, record({ end: u53 }));
 
 export type LedgerEntry = readonly [firstExtent: number, bytes: number];
 
@@ -41,14 +41,14 @@ export class GarbageLedger {
     { nextExtent, orphans }: Pick<IdAllocator, "nextExtent" | "orphans">,
   ): Promise<GarbageLedger> {
     const ledger = new GarbageLedger(meta);
-    for await (const [key, row] of meta.iterateLenient(kindRange("g"))) {
-      const bytes = row ? decode(garbageRow, row).bytes : SEGMENT_EXTENTS * EXTENT_BYTES;
+    for await (const [key, record] of meta.iterateLenient(kindRange("g"))) {
+      const bytes = record ? decode(garbageRecord, record).bytes : SEGMENT_EXTENTS * EXTENT_BYTES;
       ledger.#add(numberOfKey(key), bytes);
     }
     ledger.markAllDue();
     ledger.#auditEnd = nextExtent;
-    for await (const [, row] of meta.iterateLenient({ gte: AUDIT_KEY, lte: AUDIT_KEY })) {
-      if (row !== undefined) ledger.#auditEnd = decode(auditRow, row).end;
+    for await (const [, record] of meta.iterateLenient({ gte: AUDIT_KEY, lte: AUDIT_KEY })) {
+      if (record !== undefined) ledger.#auditEnd = decode(auditRecord, record).end;
     }
     for (const { first, end } of orphans) {
       await ledger.recordDeleted(Array.from({ length: end - first }, (_, index) => first + index));
@@ -68,7 +68,7 @@ export class GarbageLedger {
   async setAuditEnd(end: number): Promise<void> {
     this.#auditEnd = end;
     await this.#meta.batch(
-      [{ type: "put", key: AUDIT_KEY, value: encode(auditRow, { end }) }],
+      [{ type: "put", key: AUDIT_KEY, value: encode(auditRecord, { end }) }],
       DURABLE,
     );
   }
@@ -120,6 +120,6 @@ export class GarbageLedger {
     }
     // Copied, because the key is a slice of Node's buffer pool and would pin all of it.
     this.#entries.set(Uint8Array.from(key), bytes);
-    return { type: "put", key, value: encode(garbageRow, { bytes }) };
+    return { type: "put", key, value: encode(garbageRecord, { bytes }) };
   }
 }

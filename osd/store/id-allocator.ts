@@ -77,10 +77,10 @@ export class IdAllocator {
     const state = await readAllocatorState(meta);
     const { lowWaterMark } = state;
     const covered: ExtentRange[] = [];
-    for await (const [key, row] of meta.iterateLenient(kindRange("n"))) {
+    for await (const [key, record] of meta.iterateLenient(kindRange("n"))) {
       const first = numberOfKey(key);
       // A damaged record covers as much as it could have, which at worst leaks orphans.
-      const end = row ? decode(appliedRange, row).end : first + MAX_UNAPPLIED_EXTENTS;
+      const end = record ? decode(appliedRange, record).end : first + MAX_UNAPPLIED_EXTENTS;
       covered.push({ first, end });
     }
     const appliedEnd = Math.max(lowWaterMark, ...covered.map(({ end }) => end));
@@ -140,9 +140,9 @@ export class IdAllocator {
     const [lowWaterMark = this.#nextExtent] = this.#unapplied;
     const isAboveLowWaterMark = ({ first }: ExtentRange): boolean => first >= lowWaterMark;
     const added = ranges.filter(isAboveLowWaterMark);
-    const rows = added.map(putAppliedRange);
+    const records = added.map(putAppliedRange);
     if (lowWaterMark > this.#lowWaterMark && this.#appliedAhead.length > 0) {
-      rows.push(
+      records.push(
         ...this.#appliedAhead.filter(({ first }) => first < lowWaterMark).map(deleteAppliedRange),
       );
       this.#appliedAhead = this.#appliedAhead.filter(isAboveLowWaterMark);
@@ -150,14 +150,16 @@ export class IdAllocator {
     this.#lowWaterMark = lowWaterMark;
     this.#appliedAhead.push(...added);
     const [nextId, journalId, bypassCount] = [this.#nextId, this.#journalId, this.#bypassCount];
-    rows.push(putAllocatorState({ nextId, lowWaterMark, journalId, appliedSequence, bypassCount }));
-    return rows;
+    records.push(
+      putAllocatorState({ nextId, lowWaterMark, journalId, appliedSequence, bypassCount }),
+    );
+    return records;
   }
 }
 
 export async function readAllocatorState(meta: KvStore): Promise<AllocatorState> {
-  const row = await meta.get(ALLOCATOR_KEY);
-  return row === undefined ? INITIAL_STATE : decode(allocatorState, row);
+  const record = await meta.get(ALLOCATOR_KEY);
+  return record === undefined ? INITIAL_STATE : decode(allocatorState, record);
 }
 
 const INITIAL_STATE = {

@@ -26,7 +26,7 @@ import { type CompactionTarget, Compactor } from "./compactor.ts";
 import { DeferredDeletes, listReferences } from "./deferred-deletes.ts";
 import { ExtentStore } from "./extent-store.ts";
 import { GarbageLedger } from "./garbage-ledger.ts";
-import { decodeHead, NO_OMAP } from "./head-row.ts";
+import { decodeHead, NO_OMAP } from "./head-record.ts";
 import { IdAllocator } from "./id-allocator.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalFile } from "./journal-file.ts";
@@ -151,9 +151,9 @@ export class KvObjectStore implements ObjectStore {
     this.#values = new OmapValues(this.#extents, cacheBytes / 2);
     this.#allocator = allocator;
     this.#space = options.space;
-    const read = (rowKey: Uint8Array) => this.#guardedRead(() => meta.get(rowKey));
-    const rows = { read, readNow: meta.getNow };
-    this.#objects = new OpenObjects(rows, cacheBytes);
+    const read = (recordKey: Uint8Array) => this.#guardedRead(() => meta.get(recordKey));
+    const records = { read, readNow: meta.getNow };
+    this.#objects = new OpenObjects(records, cacheBytes);
     const fail = (error: unknown): unknown => this.#fail(error);
     this.#compactor = compactor;
     const ledger = compactor?.ledger;
@@ -184,11 +184,11 @@ export class KvObjectStore implements ObjectStore {
   /** Starts to delete the previous process's temporary objects and pending delete lists. */
   async recover(): Promise<void> {
     await this.#deferredDeletes.load();
-    for await (const [key, row] of this.#meta.iterateLenient(kindRange("t"))) {
+    for await (const [key, record] of this.#meta.iterateLenient(kindRange("t"))) {
       // The data of a temporary object with a corrupt head is leaked until fsck finds it.
       this.#deferredDeletes.add(
         key,
-        row ? listReferences(decodeHead(row)) : { extents: [], omaps: [] },
+        record ? listReferences(decodeHead(record)) : { extents: [], omaps: [] },
       );
     }
     void this.#deferredDeletes.sweep();
@@ -213,7 +213,7 @@ export class KvObjectStore implements ObjectStore {
     const object = new StoredObject({
       key,
       id: "",
-      rowKey: numberedKey("t", this.#allocator.allocateId()),
+      recordKey: numberedKey("t", this.#allocator.allocateId()),
       onReleased: (released) => this.#discard(released),
     });
     object.open();
@@ -247,14 +247,14 @@ export class KvObjectStore implements ObjectStore {
     return this.#guardedRead(() => this.#extents.readRange(extentMap, offset, end, bypassCache));
   }
 
-  getRow(object: OpenObject, key: Uint8Array): ReturnType<ObjectStore["getRow"]> {
+  getOmapValue(object: OpenObject, key: Uint8Array): ReturnType<ObjectStore["getOmapValue"]> {
     const reason = this.#unusableReason();
     if (reason !== undefined) return Promise.reject(reason.error);
     const { head } = asStored(object);
     if (head === undefined || head.omap === NO_OMAP) return undefined;
-    const row = this.#omaps.getRowNow(head.omap, key);
-    if (row === undefined) return this.getRows(object, [key]).then(([value]) => value);
-    const stored = row.value;
+    const record = this.#omaps.getOmapValueNow(head.omap, key);
+    if (record === undefined) return this.getOmapValues(object, [key]).then(([value]) => value);
+    const stored = record.value;
     if (stored === undefined) return undefined;
     return (
       this.#values.resolveNow(stored) ??
@@ -264,7 +264,7 @@ export class KvObjectStore implements ObjectStore {
     );
   }
 
-  async getRows(
+  async getOmapValues(
     object: OpenObject,
     keys: readonly Uint8Array[],
   ): Promise<readonly (Uint8Array | undefined)[]> {
@@ -272,9 +272,9 @@ export class KvObjectStore implements ObjectStore {
     const { head } = asStored(object);
     if (head === undefined || head.omap === NO_OMAP) return keys.map(() => undefined);
     return this.#guardedRead(async () => {
-      const rows = await this.#omaps.getRows(head.omap, keys);
+      const records = await this.#omaps.getOmapValues(head.omap, keys);
       const read = (extent: Extent) => this.#values.readCached(extent);
-      return Promise.all(rows.map((stored) => stored && this.#resolveValue(stored, read)));
+      return Promise.all(records.map((stored) => stored && this.#resolveValue(stored, read)));
     });
   }
 
@@ -283,9 +283,9 @@ export class KvObjectStore implements ObjectStore {
     const { head } = asStored(object);
     if (head === undefined || head.omap === NO_OMAP || range.limit === 0) return [];
     return this.#guardedRead(async () => {
-      const rows = await this.#omaps.getRange(head.omap, range);
-      if (range.keysOnly) return rows.map(({ key }) => ({ key, value: EMPTY_BYTES }));
-      return await this.#resolveEntries(rows, range.maxBytes ?? Number.POSITIVE_INFINITY);
+      const records = await this.#omaps.getRange(head.omap, range);
+      if (range.keysOnly) return records.map(({ key }) => ({ key, value: EMPTY_BYTES }));
+      return await this.#resolveEntries(records, range.maxBytes ?? Number.POSITIVE_INFINITY);
     });
   }
 
@@ -304,14 +304,14 @@ export class KvObjectStore implements ObjectStore {
   commit(transaction: Transaction): Promise<void> {
     const reason = this.#unusableReason();
     if (reason !== undefined) return Promise.reject(reason.error);
-    const { changes = [], moves = [], rows = [] } = transaction;
+    const { changes = [], moves = [], records = [] } = transaction;
     const context = this.#createContext(transaction.sequencer);
     for (const { object, change, payload } of changes) {
       if (change.exists) context.change(asStored(object), change, payload);
       else context.remove(asStored(object));
     }
     for (const { from, to } of moves) context.move(asStored(from), asStored(to));
-    for (const row of rows) context.writeRow(row);
+    for (const record of records) context.writeRecord(record);
     return this.#sequencers.submit(context, transaction.onCorrupt);
   }
 
@@ -323,16 +323,16 @@ export class KvObjectStore implements ObjectStore {
       lt: until === undefined ? objectKey(poolId(pool + 1), EMPTY_BYTES) : objectKey(pool, until),
     };
     const listed: ListedObject[] = [];
-    for await (const [rowKey, row] of this.#meta.iterateLenient({ ...range, limit })) {
-      const position = positionOfKey(rowKey);
+    for await (const [recordKey, record] of this.#meta.iterateLenient({ ...range, limit })) {
+      const position = positionOfKey(recordKey);
       const key = { pool, ...decodePosition(position) };
-      const { version, size, omapBytes, omap } = row ? decodeHead(row) : CORRUPT_LISTING;
+      const { version, size, omapBytes, omap } = record ? decodeHead(record) : CORRUPT_LISTING;
       listed.push({ key, position, version, size, omapBytes, hasOmap: omap !== NO_OMAP });
     }
     return listed;
   }
 
-  async *scanRows(range: KeyRange): ReturnType<ObjectStore["scanRows"]> {
+  async *scanRecords(range: KeyRange): ReturnType<ObjectStore["scanRecords"]> {
     this.#requireUsable();
     await this.#wal.flush();
     for await (const [key, value] of this.#meta.iterateLenient(callerRange(range))) {

@@ -2,13 +2,13 @@
  * Key layout of the metadata database. Numbers are big-endian, so keys sort numerically. No key
  * starts with a zero byte, which the checksummed store would have to escape.
  *
- *   "c" | caller's key         PG and OSD metadata (`Transaction.rows`)
+ *   "c" | caller's key         PG and OSD metadata (`Transaction.records`)
  *   "g" | u64 first extent     deleted bytes that await compaction: garbage-ledger.ts
  *   "h"                        progress of the one-time audit: garbage-ledger.ts
  *   "l" | u64 ID               delete list: deferred-deletes.ts
  *   "m"                        allocator state: id-allocator.ts
  *   "n" | u64 first extent     extent range of an applied transaction: id-allocator.ts
- *   "o" | u64 pool | position  object head: head-row.ts
+ *   "o" | u64 pool | position  object head: head-record.ts
  *   "r" | u64 omap ID | key    omap entry
  *   "t" | u64 ID               head of a temporary object
  */
@@ -38,11 +38,11 @@ export function numberOfKey(key: Uint8Array): number {
 }
 
 export function omapKey(omapId: number, key: Uint8Array): Uint8Array {
-  const rowKey = transientBytes(OBJECT_PREFIX_SIZE + key.byteLength);
-  rowKey[0] = 0x72; // "r"
-  writeU53BE(rowKey, 1, omapId);
-  rowKey.set(key, OBJECT_PREFIX_SIZE);
-  return rowKey;
+  const recordKey = transientBytes(OBJECT_PREFIX_SIZE + key.byteLength);
+  recordKey[0] = 0x72; // "r"
+  writeU53BE(recordKey, 1, omapId);
+  recordKey.set(key, OBJECT_PREFIX_SIZE);
+  return recordKey;
 }
 
 export function isOmapKey(key: Uint8Array): boolean {

@@ -12,7 +12,7 @@
 
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import type { LenientRow } from "../../cluster/kv/checksummed-store.ts";
+import type { LenientRecord } from "../../cluster/kv/checksummed-store.ts";
 import type { KeyRange, Write } from "../../cluster/kv/store.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
@@ -60,9 +60,10 @@ export interface Transaction {
   /** Renames the temporary object `from` to `to`, replacing any existing object. */
   readonly moves?: readonly { readonly from: OpenObject; readonly to: OpenObject }[];
   /**
-   * Key-value writes that belong to no object, such as the PG log. Read them back with `scanRows`.
+   * Key-value writes that belong to no object, such as the PG log. Read them back with
+   * `scanRecords`.
    */
-  readonly rows?: readonly Write[];
+  readonly records?: readonly Write[];
   /**
    * Called before the commit if a write merges a chunk and finds an old extent corrupt. The merged
    * extent is then corrupt too, and the object needs repair.
@@ -163,16 +164,21 @@ export interface ObjectStore {
    * Looks up omap values, including uncommitted changes. Returns one value per key, undefined for a
    * missing key. Rejects with STORE_CORRUPT if an entry is corrupt.
    */
-  getRows(
+  getOmapValues(
     object: OpenObject,
     keys: readonly Uint8Array[],
   ): Promise<readonly (Uint8Array | undefined)[]>;
-  /** Like `getRows` for one key, but returns a promise only if the read has to wait or fails. */
-  getRow(
+  /**
+   * Like `getOmapValues` for one key, but returns a promise only if the read has to wait or fails.
+   */
+  getOmapValue(
     object: OpenObject,
     key: Uint8Array,
   ): Uint8Array | undefined | Promise<Uint8Array | undefined>;
-  /** Like `getRows`, but returns the first `limit` omap entries in [from, until), in key order. */
+  /**
+   * Like `getOmapValues`, but returns the first `limit` omap entries in [from, until), in key
+   * order.
+   */
   getRange(object: OpenObject, range: OmapQuery): Promise<readonly OmapEntry[]>;
 
   /**
@@ -185,8 +191,8 @@ export interface ObjectStore {
 
   /** Lists objects in position order. Uncommitted changes may be missing. */
   list(range: ObjectRange): Promise<readonly ListedObject[]>;
-  /** Scans the committed `Transaction.rows`. The value of a corrupt record is undefined. */
-  scanRows(range: KeyRange): AsyncIterableIterator<LenientRow>;
+  /** Scans the committed `Transaction.records`. The value of a corrupt record is undefined. */
+  scanRecords(range: KeyRange): AsyncIterableIterator<LenientRecord>;
 
   /**
    * Reports the space of the underlying disk, including what other programs use. Rejects if the

@@ -1,5 +1,5 @@
 /**
- * Reads omap entries ("rows") by overlaying unapplied changes on the metadata database. Each read
+ * Reads omap entries by overlaying unapplied changes on the metadata database. Each read
  * is a consistent snapshot, because it captures the pending changes and the database state
  * synchronously when it is called.
  */
@@ -11,7 +11,7 @@ import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { numberedKey, omapKey, stripOmapPrefix } from "./meta-keys.ts";
 import type { OmapQuery } from "./object-store.ts";
 
-export interface PendingRow {
+export interface PendingEntry {
   /** Undefined for a delete. */
   readonly value: Uint8Array | undefined;
   readonly transaction: number;
@@ -21,18 +21,18 @@ export type OmapRange = Pick<OmapQuery, "from" | "until">;
 
 export interface PendingView {
   /** Pending changes in key order. */
-  readonly rows: Iterator<readonly [key: Uint8Array, row: PendingRow]>;
+  readonly entries: Iterator<readonly [key: Uint8Array, entry: PendingEntry]>;
   /** Whether a pending range delete covers the stored entry with this key. */
   hides(key: Uint8Array): boolean;
 }
 
 /** Changes to one omap that have been submitted but not yet applied to the database. */
 export class PendingOmap {
-  readonly #rows = new OrderedMap<PendingRow>();
+  readonly #entries = new OrderedMap<PendingEntry>();
   readonly #removed: (OmapRange & { readonly transaction: number })[] = [];
 
   get isEmpty(): boolean {
-    return this.#rows.size === 0 && this.#removed.length === 0;
+    return this.#entries.size === 0 && this.#removed.length === 0;
   }
 
   get hidesRanges(): boolean {
@@ -41,15 +41,15 @@ export class PendingOmap {
 
   /** Changes must be recorded in transaction order. */
   set(key: Uint8Array, value: Uint8Array | undefined, transaction: number): void {
-    this.#rows.set(key, { value, transaction });
+    this.#entries.set(key, { value, transaction });
   }
 
   /** Records a range delete. Returns the keys of the pending entries that it removes. */
   removeRange(range: OmapRange, transaction: number): Uint8Array[] {
     const { from, until } = range;
-    const found = this.#rows.entries({ gte: from, ...(until !== undefined && { lt: until }) });
+    const found = this.#entries.entries({ gte: from, ...(until !== undefined && { lt: until }) });
     const keys = Array.from(found, ([key]) => key);
-    for (const key of keys) this.#rows.set(key, { value: undefined, transaction });
+    for (const key of keys) this.#entries.set(key, { value: undefined, transaction });
     this.#removed.push({ ...range, transaction });
     return keys;
   }
@@ -57,7 +57,7 @@ export class PendingOmap {
   /** Drops the changes of a transaction that has been applied. */
   dropApplied(keys: readonly Uint8Array[], transaction: number): void {
     for (const key of keys) {
-      if (this.#rows.get(key)?.transaction === transaction) this.#rows.delete(key);
+      if (this.#entries.get(key)?.transaction === transaction) this.#entries.delete(key);
     }
     while ((this.#removed[0]?.transaction ?? Number.POSITIVE_INFINITY) <= transaction) {
       this.#removed.shift();
@@ -65,8 +65,8 @@ export class PendingOmap {
   }
 
   /** Returns undefined if the key has no pending change. */
-  get(key: Uint8Array): Pick<PendingRow, "value"> | undefined {
-    return this.#rows.get(key) ?? (isInAnyRange(key, this.#removed) ? HIDDEN : undefined);
+  get(key: Uint8Array): Pick<PendingEntry, "value"> | undefined {
+    return this.#entries.get(key) ?? (isInAnyRange(key, this.#removed) ? HIDDEN : undefined);
   }
 
   /** Returns a snapshot that later changes do not affect. */
@@ -74,7 +74,7 @@ export class PendingOmap {
     const { from, until } = range;
     const removed = [...this.#removed];
     return {
-      rows: this.#rows.entries({ gte: from, ...(until !== undefined && { lt: until }) }),
+      entries: this.#entries.entries({ gte: from, ...(until !== undefined && { lt: until }) }),
       hides: (key) => isInAnyRange(key, removed),
     };
   }
@@ -103,37 +103,37 @@ export class OmapStore {
   }
 
   /** Returns undefined if the database has no synchronous reads or the read fails. */
-  getRowNow(omapId: number, key: Uint8Array): Pick<PendingRow, "value"> | undefined {
+  getOmapValueNow(omapId: number, key: Uint8Array): Pick<PendingEntry, "value"> | undefined {
     const pending = this.pending.get(omapId)?.get(key);
     if (pending !== undefined || this.#getNow === undefined) return pending;
     try {
       return { value: this.#getNow(omapKey(omapId, key)) };
     } catch {
-      return undefined; // The caller falls back to `getRows`, which reports the error.
+      return undefined; // The caller falls back to `getOmapValues`, which reports the error.
     }
   }
 
-  async getRows(
+  async getOmapValues(
     omapId: number,
     keys: readonly Uint8Array[],
   ): Promise<readonly (Uint8Array | undefined)[]> {
     const pending = this.pending.get(omapId);
     if (pending === undefined) return this.#readStored(omapId, keys);
-    const rows = keys.map((key) => pending.get(key));
-    const unchanged = keys.filter((_, index) => rows[index] === undefined);
+    const entries = keys.map((key) => pending.get(key));
+    const unchanged = keys.filter((_, index) => entries[index] === undefined);
     const next = (await this.#readStored(omapId, unchanged)).values();
-    return rows.map((row) => (row === undefined ? next.next().value : row.value));
+    return entries.map((entry) => (entry === undefined ? next.next().value : entry.value));
   }
 
   #readStored(
     omapId: number,
     keys: readonly Uint8Array[],
   ): Promise<(Uint8Array | undefined)[]> | (Uint8Array | undefined)[] {
-    const rowKeys = keys.map((key) => omapKey(omapId, key));
+    const recordKeys = keys.map((key) => omapKey(omapId, key));
     const getNow = this.#getNow;
     // A few keys of an active object are usually cached or absent, so read them synchronously.
-    if (getNow !== undefined && keys.length <= MAX_SYNC_READ_KEYS) return rowKeys.map(getNow);
-    return this.#meta.getMany(rowKeys);
+    if (getNow !== undefined && keys.length <= MAX_SYNC_READ_KEYS) return recordKeys.map(getNow);
+    return this.#meta.getMany(recordKeys);
   }
 
   async getRange(omapId: number, range: OmapQuery): Promise<readonly OmapEntry[]> {
@@ -184,17 +184,17 @@ async function readVisible(
   return found;
 }
 
-type PendingChange = readonly [key: Uint8Array, row: Pick<PendingRow, "value">];
+type PendingChange = readonly [key: Uint8Array, entry: Pick<PendingEntry, "value">];
 
 /**
  * Collects the pending changes that can affect the first `limit` entries. Each delete among them
  * requires one more entry to be read from disk.
  */
-function collectChanges({ rows }: PendingView, limit: number) {
+function collectChanges({ entries }: PendingView, limit: number) {
   const changes: PendingChange[] = [];
   let removedCount = 0;
   while (changes.length - removedCount < limit) {
-    const next = rows.next();
+    const next = entries.next();
     if (next.done) break;
     changes.push(next.value);
     if (next.value[1].value === undefined) removedCount += 1;
@@ -214,13 +214,13 @@ function mergeChanges(
     if (value !== undefined) found.push({ key, value });
     at += 1;
   };
-  for (const row of stored) {
+  for (const entry of stored) {
     let order = -1;
     for (let next = changes[at]; next !== undefined && order < 0; next = changes[at]) {
-      order = compareBytes(next[0], row.key);
+      order = compareBytes(next[0], entry.key);
       if (order <= 0) take(next);
     }
-    if (order !== 0) found.push(row);
+    if (order !== 0) found.push(entry);
     if (found.length >= limit) return found.slice(0, limit);
   }
   for (const change of changes.slice(at)) take(change);

@@ -6,7 +6,7 @@
  */
 
 import { assert } from "../../cluster/base/assert.ts";
-import { decodeHead, type StoredHead } from "./head-row.ts";
+import { decodeHead, type StoredHead } from "./head-record.ts";
 import { objectKey } from "./meta-keys.ts";
 import type { Chunk } from "./object-data.ts";
 import type { ObjectKey, OpenObject } from "./object-store.ts";
@@ -100,7 +100,7 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
   older: StoredObject | undefined;
   newer: StoredObject | undefined;
   idleBytes = 0;
-  #rowKey: Uint8Array | undefined;
+  #recordKey: Uint8Array | undefined;
   readonly #onReleased: (object: StoredObject) => void;
   #openCount = 0;
   /** Changes that are not yet applied, and the subset that is not yet durable. */
@@ -111,20 +111,20 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
     readonly key: ObjectKey;
     readonly id: string;
     /** Overrides the key of the head in the metadata database. Used for temporary objects. */
-    readonly rowKey?: Uint8Array;
+    readonly recordKey?: Uint8Array;
     /** Called when the object is closed and has no unapplied changes. */
     readonly onReleased: (object: StoredObject) => void;
   }) {
     this.key = options.key;
     this.id = options.id;
-    this.#rowKey = options.rowKey;
+    this.#recordKey = options.recordKey;
     this.#onReleased = options.onReleased;
   }
 
   /** The database key of the head. Returns the same instance while the object is in use. */
-  get rowKey(): Uint8Array {
-    this.#rowKey ??= objectKey(this.key.pool, positionOf(this.key));
-    return this.#rowKey;
+  get recordKey(): Uint8Array {
+    this.#recordKey ??= objectKey(this.key.pool, positionOf(this.key));
+    return this.#recordKey;
   }
 
   get head(): StoredHead | undefined {
@@ -182,7 +182,7 @@ export class StoredObject implements OpenObject, Cached<StoredObject> {
 
   /** Copies data that is a small slice of a network message, so that the cache does not pin it. */
   detach(): void {
-    this.#rowKey = undefined;
+    this.#recordKey = undefined;
     if (this.storedHead === undefined) return;
     const { data, attributes } = this.storedHead;
     if ([...attributes.values()].some(isSlice)) {
@@ -217,9 +217,9 @@ function extentMapBytes(extentMap: readonly Chunk[]): number {
 
 /** Reads encoded heads. Both functions throw on corruption. */
 export interface HeadReader {
-  read(rowKey: Uint8Array): Promise<Uint8Array | undefined>;
+  read(recordKey: Uint8Array): Promise<Uint8Array | undefined>;
   /** Undefined if the metadata database has no synchronous reads. */
-  readonly readNow: ((rowKey: Uint8Array) => Uint8Array | undefined) | undefined;
+  readonly readNow: ((recordKey: Uint8Array) => Uint8Array | undefined) | undefined;
 }
 
 export class OpenObjects {
@@ -287,8 +287,8 @@ export class OpenObjects {
    */
   #tryLoadNow(object: StoredObject): boolean {
     try {
-      const row = this.#heads.readNow?.(object.rowKey);
-      if (row !== undefined) object.storedHead = decodeHead(row);
+      const record = this.#heads.readNow?.(object.recordKey);
+      if (record !== undefined) object.storedHead = decodeHead(record);
       return true;
     } catch {
       return false; // The caller falls back to `open`, which reports the error.
@@ -297,8 +297,8 @@ export class OpenObjects {
 
   async #load(object: StoredObject): Promise<StoredObject> {
     try {
-      const row = await this.#heads.read(object.rowKey);
-      if (!object.isLoaded && row !== undefined) object.storedHead = decodeHead(row);
+      const record = await this.#heads.read(object.recordKey);
+      if (!object.isLoaded && record !== undefined) object.storedHead = decodeHead(record);
     } catch (error) {
       if (object.isLoaded) return object;
       // Do not cache the failure.

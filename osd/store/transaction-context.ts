@@ -8,7 +8,7 @@ import type { Write } from "../../cluster/kv/store.ts";
 import { MAX_OPERATION_BYTES } from "../../cluster/message/osd-op.ts";
 import { coversAllKeys, type ObjectChange } from "../types/object-change.ts";
 import { type DeferredDeletes, type DeleteList, putDeleteList } from "./deferred-deletes.ts";
-import { encodeHead, NO_OMAP, type StoredHead } from "./head-row.ts";
+import { encodeHead, NO_OMAP, type StoredHead } from "./head-record.ts";
 import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
 import { callerKey, numberedKey, omapKey } from "./meta-keys.ts";
 import {
@@ -25,11 +25,11 @@ import type { StoredObject } from "./open-objects.ts";
 /** Estimated memory overheads, for throttling. */
 const TRANSACTION_BYTES = 2048;
 const HEAD_BYTES = 256;
-const ROW_BYTES = 64;
+const RECORD_BYTES = 64;
 
 interface ChangedOmap {
   readonly omapId: number;
-  readonly rows: PendingOmap;
+  readonly entries: PendingOmap;
   readonly keys: readonly Uint8Array[];
 }
 
@@ -56,7 +56,7 @@ export class TransactionContext {
   readonly #objects: StoredObject[] = [];
   readonly #changedOmaps: ChangedOmap[] = [];
   readonly #writes: Write[] = [];
-  /** The final head of each changed object, by `StoredObject.rowKey`. */
+  /** The final head of each changed object, by `StoredObject.recordKey`. */
   readonly #heads = new Map<Uint8Array, StoredHead | undefined>();
   readonly #freedExtents: number[] = [];
   readonly #freedOmaps: number[] = [];
@@ -87,7 +87,7 @@ export class TransactionContext {
     const base = resetsObject ? undefined : object.storedHead;
     if (resetsObject) this.#freeContents(object);
     object.storedHead = this.#applyChange(base, change, payload);
-    this.#heads.set(object.rowKey, object.storedHead);
+    this.#heads.set(object.recordKey, object.storedHead);
     this.bytes += HEAD_BYTES + payload.byteLength;
   }
 
@@ -95,7 +95,7 @@ export class TransactionContext {
     this.#touch(object);
     this.#freeContents(object);
     object.storedHead = undefined;
-    this.#heads.set(object.rowKey, undefined);
+    this.#heads.set(object.recordKey, undefined);
   }
 
   /** Renames `from` to `to`. Only the head moves: extents and omap entries are keyed by ID. */
@@ -107,14 +107,14 @@ export class TransactionContext {
     this.#freeContents(to);
     to.storedHead = head;
     from.storedHead = undefined;
-    this.#heads.set(from.rowKey, undefined).set(to.rowKey, head);
+    this.#heads.set(from.recordKey, undefined).set(to.recordKey, head);
     this.bytes += HEAD_BYTES;
   }
 
-  writeRow(row: Write): void {
-    const key = callerKey(row.key);
+  writeRecord(record: Write): void {
+    const key = callerKey(record.key);
     this.#write(
-      row.type === "put" ? { type: "put", key, value: row.value } : { type: "delete", key },
+      record.type === "put" ? { type: "put", key, value: record.value } : { type: "delete", key },
     );
   }
 
@@ -156,9 +156,9 @@ export class TransactionContext {
    */
   onApplied(deferredDeletes: Pick<DeferredDeletes, "add">): void {
     this.onDurable();
-    for (const { omapId, rows, keys } of this.#changedOmaps) {
-      rows.dropApplied(keys, this.#number);
-      if (rows.isEmpty) this.#pending.delete(omapId);
+    for (const { omapId, entries, keys } of this.#changedOmaps) {
+      entries.dropApplied(keys, this.#number);
+      if (entries.isEmpty) this.#pending.delete(omapId);
     }
     for (const extent of this.#valueExtents) this.#values.dropApplied(extent);
     if (this.#deleteListKey !== undefined)
@@ -212,13 +212,13 @@ export class TransactionContext {
   }
 
   /** Applies the omap changes and returns the object's omap ID afterwards. */
-  #applyOmapChange(old: number, { removedRanges, rows }: ObjectChange): number {
+  #applyOmapChange(old: number, { removedRanges, omapEntries }: ObjectChange): number {
     // To clear an omap, allocate a new ID and leave the old entries to the deferred deletes.
     const isCleared = old !== NO_OMAP && removedRanges.some(coversAllKeys);
     if (isCleared) this.#freedOmaps.push(old);
     const base = isCleared ? NO_OMAP : old;
     const ranges = base === NO_OMAP ? [] : removedRanges;
-    if (rows.length === 0 && ranges.length === 0) return base;
+    if (omapEntries.length === 0 && ranges.length === 0) return base;
     const omapId = base === NO_OMAP ? this.#allocator.allocateId() : base;
     const pending = this.#pending.get(omapId) ?? new PendingOmap();
     this.#pending.set(omapId, pending);
@@ -233,15 +233,15 @@ export class TransactionContext {
         this.#write({ type: "delete", key: omapKey(omapId, key) });
       }
     }
-    for (const { key, value } of rows) {
+    for (const { key, value } of omapEntries) {
       keys.push(key);
       const stored = value && this.#encodeValue(value);
       pending.set(key, stored, this.#number);
-      const rowKey = omapKey(omapId, key);
-      if (stored === undefined) this.#write({ type: "delete", key: rowKey });
-      else this.#write({ type: "put", key: rowKey, value: stored });
+      const recordKey = omapKey(omapId, key);
+      if (stored === undefined) this.#write({ type: "delete", key: recordKey });
+      else this.#write({ type: "put", key: recordKey, value: stored });
     }
-    this.#changedOmaps.push({ omapId, rows: pending, keys });
+    this.#changedOmaps.push({ omapId, entries: pending, keys });
     return omapId;
   }
 
@@ -259,7 +259,7 @@ export class TransactionContext {
 
   #write(write: Write): void {
     this.#writes.push(write);
-    this.bytes += ROW_BYTES + write.key.byteLength;
+    this.bytes += RECORD_BYTES + write.key.byteLength;
     if (write.type === "put") this.bytes += write.value.byteLength;
   }
 }

@@ -39,7 +39,7 @@ const APPLY_AFTER_TRANSACTIONS = 128;
 const APPLY_AFTER_BYTES = 1 << 20;
 /** Upper bounds on the encoding overhead of a journal entry and of each write in it. */
 const ENTRY_OVERHEAD = 32;
-const ROW_OVERHEAD = 16;
+const RECORD_OVERHEAD = 16;
 
 export const entryBody = versioned(
   1,
@@ -297,10 +297,10 @@ export async function recoverJournal(file: JournalFile, target: ReplayTarget): P
 }
 
 function maxEncodedSize({ writes, heads, extents }: PreparedTransaction): number {
-  let size = ROW_OVERHEAD;
+  let size = RECORD_OVERHEAD;
   for (const write of writes) size += writeSize(write);
   for (const write of heads) size += writeSize(write);
-  for (const extent of extents) size += ROW_OVERHEAD + requireBytes(extent).byteLength;
+  for (const extent of extents) size += RECORD_OVERHEAD + requireBytes(extent).byteLength;
   return size;
 }
 

@@ -7,7 +7,7 @@
  * 1. Truncate the data to `keepBytes`, apply `writes`, and set the size. Gaps read as zeros.
  * 2. Set or remove `attributes`.
  * 3. Remove the omap ranges in `removedRanges`.
- * 4. Set or remove the omap entries in `rows`.
+ * 4. Set or remove the `omapEntries`.
  */
 import { objectVersion } from "../../cluster/message/object-version.ts";
 import {
@@ -29,9 +29,9 @@ import {
 /** Maximum omap entries per change, including those that class methods set. */
 export const MAX_CHANGED_OMAP_ENTRIES = 4 * MAX_OMAP_ENTRIES;
 
-export const rowRange = record({ from: bytes, until: optional(bytes) });
+export const omapRange = record({ from: bytes, until: optional(bytes) });
 
-export function coversAllKeys({ from, until }: TypeOf<typeof rowRange>): boolean {
+export function coversAllKeys({ from, until }: TypeOf<typeof omapRange>): boolean {
   return from.byteLength === 0 && until === undefined;
 }
 
@@ -47,8 +47,10 @@ export const objectChange = record({
   writes: list(record({ offset: u53, length: u53 }), { max: MAX_OPERATION_STEPS }),
   /** An undefined value removes the attribute. */
   attributes: list(record({ name: str, value: optional(bytes) }), { max: 2 * MAX_ATTRIBUTES }),
-  removedRanges: list(rowRange, { max: MAX_OPERATION_STEPS }),
-  rows: list(record({ key: bytes, value: optional(bytes) }), { max: MAX_CHANGED_OMAP_ENTRIES }),
+  removedRanges: list(omapRange, { max: MAX_OPERATION_STEPS }),
+  omapEntries: list(record({ key: bytes, value: optional(bytes) }), {
+    max: MAX_CHANGED_OMAP_ENTRIES,
+  }),
   /** The size of the omap's keys and values afterwards. Used only for statistics. */
   omapBytes: u53,
 });
@@ -63,6 +65,6 @@ export const EMPTY_CHANGE: Omit<ObjectChange, "version"> = {
   writes: [],
   attributes: [],
   removedRanges: [],
-  rows: [],
+  omapEntries: [],
   omapBytes: 0,
 };

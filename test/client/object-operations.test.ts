@@ -120,13 +120,13 @@ describe("operation limits", () => {
     fc.record({ type: fc.constant("stat" as const) }),
     fc.record({ type: fc.constant("write" as const), offset: fc.nat(), length: fc.nat() }),
     fc.record({ type: fc.constant("compareAttribute" as const), name, value: bytes }),
-    fc.record({ type: fc.constant("compareRow" as const), key: bytes, value: bytes }),
-    fc.record({ type: fc.constant("getRows" as const), keys: fc.array(bytes) }),
+    fc.record({ type: fc.constant("compareOmapValue" as const), key: bytes, value: bytes }),
+    fc.record({ type: fc.constant("getOmapValues" as const), keys: fc.array(bytes) }),
     fc.record({ type: fc.constant("removeRange" as const), from: bytes, until: bytes }),
     fc.record({ type: fc.constant("removeAttributes" as const), names: fc.array(name) }),
     fc.record({
-      type: fc.constant("setRows" as const),
-      rows: fc.array(fc.record({ key: bytes, value: bytes })),
+      type: fc.constant("setOmapValues" as const),
+      entries: fc.array(fc.record({ key: bytes, value: bytes })),
     }),
     fc.record({
       type: fc.constant("setAttributes" as const),
@@ -181,9 +181,12 @@ describe("operation limits", () => {
     const names = Array.from({ length: MAX_ATTRIBUTES + 1 }, (_, index) => `${index}`);
 
     test.each<[string, ObjectStep]>([
-      ["10001 omap entries", { type: "getRows", keys }],
-      ["10001 omap entries", { type: "removeRows", keys }],
-      ["10001 omap entries", { type: "setRows", rows: keys.map((key) => ({ key, value: EMPTY })) }],
+      ["10001 omap entries", { type: "getOmapValues", keys }],
+      ["10001 omap entries", { type: "removeOmapKeys", keys }],
+      [
+        "10001 omap entries",
+        { type: "setOmapValues", entries: keys.map((key) => ({ key, value: EMPTY })) },
+      ],
       ["257 xattrs", { type: "removeAttributes", names }],
       [
         "257 xattrs",

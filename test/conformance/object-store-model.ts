@@ -18,19 +18,19 @@ export interface ModelObject {
   readonly version: number;
   readonly bytes: Uint8Array;
   readonly attributes: ReadonlyMap<string, string>;
-  readonly rows: ReadonlyMap<string, string>;
+  readonly omapEntries: ReadonlyMap<string, string>;
 }
 export type StoreModel = ReadonlyMap<string, ModelObject>;
 
 const NAMES = ["a", "b", "c"];
-const ROW_KEYS = ["", "a", "aa", "b", "c", "d"];
+const ENTRY_KEYS = ["", "a", "aa", "b", "c", "d"];
 const SIZE_LIMITS = [10, 10_000, 20_000, 300_000];
 
 const EMPTY_OBJECT: ModelObject = {
   version: 0,
   bytes: EMPTY_BYTES,
   attributes: new Map(),
-  rows: new Map(),
+  omapEntries: new Map(),
 };
 
 /** A literal implementation of the semantics in object-change.ts. */
@@ -50,15 +50,15 @@ function applyToModel(
   }
   const attributes = new Map(old.attributes);
   for (const { name, value } of change.attributes) setOrDelete(attributes, name, value);
-  const rows = new Map(old.rows);
+  const omapEntries = new Map(old.omapEntries);
   for (const { from, until } of change.removedRanges) {
-    for (const key of old.rows.keys()) {
+    for (const key of old.omapEntries.keys()) {
       if (key >= decodeUtf8(from) && (until === undefined || key < decodeUtf8(until)))
-        rows.delete(key);
+        omapEntries.delete(key);
     }
   }
-  for (const { key, value } of change.rows) setOrDelete(rows, decodeUtf8(key), value);
-  return { version: change.version.number, bytes, attributes, rows };
+  for (const { key, value } of change.omapEntries) setOrDelete(omapEntries, decodeUtf8(key), value);
+  return { version: change.version.number, bytes, attributes, omapEntries };
 }
 
 function setOrDelete(map: Map<string, string>, key: string, value: Uint8Array | undefined): void {
@@ -95,7 +95,7 @@ export class RandomWorkload {
     const model = new Map(this.model);
     const name = randomPick(prng, NAMES);
     const object = await store.open(this.keyOf(name));
-    const rows = [
+    const records = [
       { type: "put", key: utf8(this.name), value: utf8(`${this.models.length}`) } as const,
     ];
     const changes: Change[] = [];
@@ -104,19 +104,19 @@ export class RandomWorkload {
     if (temporary?.model !== undefined && randomChance(prng, 0.4)) {
       model.set(name, temporary.model);
       const moves = [{ from: temporary.object, to: object }];
-      durable = store.commit({ sequencer: this.name, moves, rows });
+      durable = store.commit({ sequencer: this.name, moves, records });
       temporary.object.close();
       this.#temporary = undefined;
     } else if (randomChance(prng, 0.2)) {
       const target = temporary ?? { object: store.openTemporary(object.key), model: undefined };
       this.#temporary = target;
       target.model = this.#change(target.object, target.model, changes);
-      durable = store.commit({ sequencer: this.name, changes, rows });
+      durable = store.commit({ sequencer: this.name, changes, records });
     } else {
       const changed = this.#change(object, model.get(name), changes);
       if (changed === undefined) model.delete(name);
       else model.set(name, changed);
-      durable = store.commit({ sequencer: this.name, changes, rows });
+      durable = store.commit({ sequencer: this.name, changes, records });
     }
     object.close();
     this.models.push(model);
@@ -176,13 +176,13 @@ function randomChange(
         name,
         value: maybeValue(prng),
       })),
-      removedRanges: randomSubset(prng, ROW_KEYS, 0.1).map((from) => ({
+      removedRanges: randomSubset(prng, ENTRY_KEYS, 0.1).map((from) => ({
         from: utf8(from),
-        until: randomChance(prng, 0.5) ? utf8(randomPick(prng, ROW_KEYS)) : undefined,
+        until: randomChance(prng, 0.5) ? utf8(randomPick(prng, ENTRY_KEYS)) : undefined,
       })),
-      rows: randomSubset(prng, ROW_KEYS, 0.3).map((key) => ({
+      omapEntries: randomSubset(prng, ENTRY_KEYS, 0.3).map((key) => ({
         key: utf8(key),
-        value: maybeRowValue(prng),
+        value: maybeEntryValue(prng),
       })),
     },
     payload: payloadOf(total, seed),
@@ -205,7 +205,7 @@ function maybeValue(prng: Prng): Uint8Array | undefined {
 }
 
 /** Some values are large enough to be stored in an extent. */
-function maybeRowValue(prng: Prng): Uint8Array | undefined {
+function maybeEntryValue(prng: Prng): Uint8Array | undefined {
   const value = maybeValue(prng);
   const isLarge = value !== undefined && randomChance(prng, 0.3);
   return isLarge ? concatBytes(value, new Uint8Array(randomInt(prng, 20_000)).fill(120)) : value;
@@ -218,7 +218,7 @@ async function readObject(
 ): Promise<ModelObject | undefined> {
   const { head } = object;
   if (head === undefined) return undefined;
-  const [bytes, rows] = await Promise.all([
+  const [bytes, entries] = await Promise.all([
     store.read(object, 0, head.size),
     store.getRange(object, { from: EMPTY_BYTES, limit: 1000 }),
   ]);
@@ -227,7 +227,7 @@ async function readObject(
     version: head.version.number,
     bytes,
     attributes: new Map(Array.from(head.attributes, ([name, value]) => [name, decodeUtf8(value)])),
-    rows: new Map(rows.map(({ key, value }) => [decodeUtf8(key), decodeUtf8(value)])),
+    omapEntries: new Map(entries.map(({ key, value }) => [decodeUtf8(key), decodeUtf8(value)])),
   };
 }
 
@@ -253,7 +253,7 @@ export async function findDifference(
 
 function summary(object: ModelObject | undefined): string {
   if (object === undefined) return "nothing";
-  const { version, bytes, attributes, rows } = object;
+  const { version, bytes, attributes, omapEntries } = object;
   const sorted = (map: ReadonlyMap<string, string>) => JSON.stringify([...map].toSorted());
-  return `version ${version}, ${bytes.byteLength} bytes, ${sorted(attributes)}, ${sorted(rows)}`;
+  return `version ${version}, ${bytes.byteLength} bytes, ${sorted(attributes)}, ${sorted(omapEntries)}`;
 }

@@ -41,7 +41,7 @@ export function changeOf(
     writes: [],
     attributes: [],
     removedRanges: [],
-    rows: [],
+    omapEntries: [],
     ...change,
   };
 }
@@ -68,7 +68,7 @@ export function objectStoreSuite(name: string, factory: () => Promise<ObjectStor
   };
   describe(name, () => {
     describe("data", () => data(check));
-    describe("xattrs and omap", () => attributesAndRows(check));
+    describe("xattrs and omap", () => attributesAndEntries(check));
     describe("temporary objects", () => temporaryObjects(check));
     describe("listings and non-object keys", () => listings(check));
     describe("closing", () => closing(check));
@@ -81,7 +81,7 @@ function data(check: DefineTest): void {
     const object = await store.open(keyOf("a"));
     expect(object.head).toBeUndefined();
     expect(await store.read(object, 0, 100)).toEqual(EMPTY_BYTES);
-    expect(await store.getRows(object, [utf8("row")])).toEqual([undefined]);
+    expect(await store.getOmapValues(object, [utf8("row")])).toEqual([undefined]);
     expect(await store.getRange(object, { from: EMPTY_BYTES, limit: 10 })).toEqual([]);
   });
 
@@ -183,16 +183,16 @@ function data(check: DefineTest): void {
 
   check("openForReplace discards the old contents", async (store) => {
     const object = await store.open(keyOf("a"));
-    await writeFull(store, object, patternOf(100, 1), { rows: [rowOf("x", "1")] });
+    await writeFull(store, object, patternOf(100, 1), { omapEntries: [entryOf("x", "1")] });
     const replacement = store.openForReplace(keyOf("a"));
     expect(replacement.head).toBeUndefined();
     await commitChange(store, replacement, changeOf(2, { size: 5 }));
     expectBytes(await store.read(replacement, 0, 10), new Uint8Array(5));
-    expect(await rowTexts(store, replacement)).toEqual([]);
+    expect(await entryTexts(store, replacement)).toEqual([]);
   });
 }
 
-function attributesAndRows(check: DefineTest): void {
+function attributesAndEntries(check: DefineTest): void {
   check("xattrs can be set and removed", async (store) => {
     const object = await store.open(keyOf("a"));
     const setXattrs = async (version: number, values: Record<string, Uint8Array | undefined>) => {
@@ -209,58 +209,60 @@ function attributesAndRows(check: DefineTest): void {
 
   check("omap sets, removals and range removals are visible immediately", async (store) => {
     const object = await store.open(keyOf("a"));
-    const rows = ["a", "b", "c", "d", "e"].map((key) => rowOf(key, "1"));
-    const first = changeRows(store, object, { rows });
-    expect(await rowTexts(store, object)).toEqual(["a=1", "b=1", "c=1", "d=1", "e=1"]);
+    const omapEntries = ["a", "b", "c", "d", "e"].map((key) => entryOf(key, "1"));
+    const first = changeEntries(store, object, { omapEntries });
+    expect(await entryTexts(store, object)).toEqual(["a=1", "b=1", "c=1", "d=1", "e=1"]);
     await first;
-    const second = changeRows(store, object, {
+    const second = changeEntries(store, object, {
       removedRanges: [{ from: utf8("b"), until: utf8("d") }],
-      rows: [rowOf("c", "2"), { key: utf8("e"), value: undefined }],
+      omapEntries: [entryOf("c", "2"), { key: utf8("e"), value: undefined }],
     });
-    expect(await rowTexts(store, object)).toEqual(["a=1", "c=2", "d=1"]);
-    expect(await store.getRows(object, ["c", "b", "a"].map(utf8))).toEqual([
+    expect(await entryTexts(store, object)).toEqual(["a=1", "c=2", "d=1"]);
+    expect(await store.getOmapValues(object, ["c", "b", "a"].map(utf8))).toEqual([
       utf8("2"),
       undefined,
       utf8("1"),
     ]);
     await second;
-    expect(await rowTexts(store, object)).toEqual(["a=1", "c=2", "d=1"]);
-    expect(await rowTexts(store, object, { from: "b", until: "d", limit: 5 })).toEqual(["c=2"]);
-    expect(await rowTexts(store, object, { from: "b", limit: 1 })).toEqual(["c=2"]);
-    await changeRows(store, object, { removedRanges: [{ from: EMPTY_BYTES }] });
-    expect(await rowTexts(store, object)).toEqual([]);
+    expect(await entryTexts(store, object)).toEqual(["a=1", "c=2", "d=1"]);
+    expect(await entryTexts(store, object, { from: "b", until: "d", limit: 5 })).toEqual(["c=2"]);
+    expect(await entryTexts(store, object, { from: "b", limit: 1 })).toEqual(["c=2"]);
+    await changeEntries(store, object, { removedRanges: [{ from: EMPTY_BYTES }] });
+    expect(await entryTexts(store, object)).toEqual([]);
   });
 
-  check("getRow returns the current value, synchronously if it is pending", async (store) => {
+  check("getOmapValue returns the current value, synchronously if it is pending", async (store) => {
     const object = await store.open(keyOf("a"));
     const key = utf8("row");
-    expect(store.getRow(object, key)).toBeUndefined();
+    expect(store.getOmapValue(object, key)).toBeUndefined();
     for (const value of [utf8("1"), patternOf(5_000, 1), EMPTY_BYTES, undefined]) {
       const expected = value && toHex(value);
       const hexOf = (found: unknown) => (found instanceof Uint8Array ? toHex(found) : found);
-      const durable = changeRows(store, object, { rows: [{ key, value }] });
-      expect(hexOf(store.getRow(object, key))).toBe(expected);
+      const durable = changeEntries(store, object, { omapEntries: [{ key, value }] });
+      expect(hexOf(store.getOmapValue(object, key))).toBe(expected);
       await durable;
       // Listing applies the journal, and the first read fills the value cache.
       await store.list({ pool: poolId(1), limit: 1 });
       for (const _ of ["uncached", "cached"]) {
-        expect(hexOf(await store.getRow(object, key))).toBe(expected);
+        expect(hexOf(await store.getOmapValue(object, key))).toBe(expected);
       }
     }
-    await changeRows(store, object, { rows: [rowOf("row", "2")] });
+    await changeEntries(store, object, { omapEntries: [entryOf("row", "2")] });
     await store.list({ pool: poolId(1), limit: 1 });
-    const removed = changeRows(store, object, { removedRanges: [{ from: key }] });
-    expect(store.getRow(object, key)).toBeUndefined();
+    const removed = changeEntries(store, object, { removedRanges: [{ from: key }] });
+    expect(store.getOmapValue(object, key)).toBeUndefined();
     await removed;
   });
 
   check("the omaps of different objects are separate", async (store) => {
     const objects = await Promise.all(["a", "b", "c"].map((name) => store.open(keyOf(name))));
     for (const object of objects) {
-      await changeRows(store, object, { rows: [rowOf(object.key.name, "1"), rowOf("", "0")] });
+      await changeEntries(store, object, {
+        omapEntries: [entryOf(object.key.name, "1"), entryOf("", "0")],
+      });
     }
     for (const object of objects) {
-      expect(await rowTexts(store, object)).toEqual(["=0", `${object.key.name}=1`]);
+      expect(await entryTexts(store, object)).toEqual(["=0", `${object.key.name}=1`]);
     }
   });
 }
@@ -268,7 +270,7 @@ function attributesAndRows(check: DefineTest): void {
 function temporaryObjects(check: DefineTest): void {
   check("a move replaces an object with a temporary one", async (store) => {
     const to = await store.open(keyOf("a"));
-    await writeFull(store, to, patternOf(300_000, 1), { rows: [rowOf("old", "1")] });
+    await writeFull(store, to, patternOf(300_000, 1), { omapEntries: [entryOf("old", "1")] });
     const from = store.openTemporary(keyOf("a"));
     expect(from.head).toBeUndefined();
     const expected = patternOf(600_000, 2);
@@ -276,7 +278,11 @@ function temporaryObjects(check: DefineTest): void {
     const partialWrites = [
       write(store, from, half, { offset: 0, keepBytes: 0, size: 250_000 }),
       write(store, from, rest, { offset: 250_000, keepBytes: 250_000, size: 600_000 }),
-      changeRows(store, from, { rows: [rowOf("new", "2")], keepBytes: 600_000, size: 600_000 }),
+      changeEntries(store, from, {
+        omapEntries: [entryOf("new", "2")],
+        keepBytes: 600_000,
+        size: 600_000,
+      }),
     ];
     expect(to.head?.size).toBe(300_000);
     const moved = store.commit({ sequencer: SEQUENCER, moves: [{ from, to }] });
@@ -284,7 +290,7 @@ function temporaryObjects(check: DefineTest): void {
     for (const durable of [undefined, moved]) {
       await durable;
       expectBytes(await store.read(to, 0, 600_000), expected);
-      expect(await rowTexts(store, to)).toEqual(["new=2"]);
+      expect(await entryTexts(store, to)).toEqual(["new=2"]);
     }
     await Promise.all(partialWrites);
     from.close();
@@ -329,11 +335,11 @@ function listings(check: DefineTest): void {
 
   check("non-object keys are scanned in order within bounds", async (store) => {
     const put = (key: string): Write => ({ type: "put", key: utf8(key), value: utf8(`of ${key}`) });
-    await store.commit({ sequencer: SEQUENCER, rows: ["b", "", "a", "c", "\u0000"].map(put) });
-    await store.commit({ sequencer: SEQUENCER, rows: [{ type: "delete", key: utf8("b") }] });
-    const scan = async (range: Parameters<ObjectStore["scanRows"]>[0]): Promise<string[]> => {
+    await store.commit({ sequencer: SEQUENCER, records: ["b", "", "a", "c", "\u0000"].map(put) });
+    await store.commit({ sequencer: SEQUENCER, records: [{ type: "delete", key: utf8("b") }] });
+    const scan = async (range: Parameters<ObjectStore["scanRecords"]>[0]): Promise<string[]> => {
       const found: string[] = [];
-      for await (const [key, value] of store.scanRows(range)) {
+      for await (const [key, value] of store.scanRecords(range)) {
         expect(value && decodeUtf8(value)).toBe(`of ${decodeUtf8(key)}`);
         found.push(decodeUtf8(key));
       }
@@ -348,10 +354,10 @@ function listings(check: DefineTest): void {
 function closing(check: DefineTest): void {
   check("submitted transactions survive close and reopening", async (store, harness) => {
     if (!harness.persistent) return;
-    const rows = [rowOf("x", "1")];
+    const omapEntries = [entryOf("x", "1")];
     for (const size of SIZES) {
       const object = await store.open(keyOf(`size ${size}`));
-      void writeFull(store, object, patternOf(size, size), { rows });
+      void writeFull(store, object, patternOf(size, size), { omapEntries });
       object.close();
     }
     await store.close();
@@ -360,7 +366,7 @@ function closing(check: DefineTest): void {
       const object = await reopened.open(keyOf(`size ${size}`));
       expect(object.head).toMatchObject({ size, version: { epoch: 1, number: 1 } });
       expectBytes(await reopened.read(object, 0, size), patternOf(size, size));
-      expect(await rowTexts(reopened, object)).toEqual(["x=1"]);
+      expect(await entryTexts(reopened, object)).toEqual(["x=1"]);
     }
   });
 
@@ -370,8 +376,8 @@ function closing(check: DefineTest): void {
     const closed = { code: "STORE_CLOSED" };
     await expect(store.open(keyOf("a"))).rejects.toMatchObject(closed);
     await expect(store.read(object, 0, 1)).rejects.toMatchObject(closed);
-    await expect(store.getRows(object, [])).rejects.toMatchObject(closed);
-    await expect(store.getRow(object, EMPTY_BYTES)).rejects.toMatchObject(closed);
+    await expect(store.getOmapValues(object, [])).rejects.toMatchObject(closed);
+    await expect(store.getOmapValue(object, EMPTY_BYTES)).rejects.toMatchObject(closed);
     await expect(store.commit({ sequencer: SEQUENCER })).rejects.toMatchObject(closed);
     await expect(store.list({ pool: poolId(1), limit: 1 })).rejects.toMatchObject(closed);
     await store.close();
@@ -438,7 +444,7 @@ export function write(
   return commitChange(store, object, changeOf(2, { keepBytes, size, writes }), payload);
 }
 
-function changeRows(
+function changeEntries(
   store: ObjectStore,
   object: OpenObject,
   change: Partial<ObjectChange>,
@@ -446,18 +452,18 @@ function changeRows(
   return commitChange(store, object, changeOf(3, { size: 0, ...change }));
 }
 
-function rowOf(key: string, value: string): { key: Uint8Array; value: Uint8Array } {
+function entryOf(key: string, value: string): { key: Uint8Array; value: Uint8Array } {
   return { key: utf8(key), value: utf8(value) };
 }
 
-async function rowTexts(
+async function entryTexts(
   store: ObjectStore,
   object: OpenObject,
   { from = "", until, limit = 100 }: { from?: string; until?: string; limit?: number } = {},
 ): Promise<string[]> {
   const range = { from: utf8(from), until: until === undefined ? undefined : utf8(until), limit };
-  const rows = await store.getRange(object, range);
-  return rows.map(({ key, value }) => `${decodeUtf8(key)}=${decodeUtf8(value)}`);
+  const entries = await store.getRange(object, range);
+  return entries.map(({ key, value }) => `${decodeUtf8(key)}=${decodeUtf8(value)}`);
 }
 
 /** Much faster than toEqual, which compares byte by byte. */

@@ -20,7 +20,7 @@ const DATA_SIZES = [100, 100, 6_000, 40_000];
 const VALUE_SIZES = [40, 40, 200, 1_500];
 const READ_ALL: readonly ObjectStep[] = [
   { type: "read", offset: 0, length: 1 << 20 },
-  { type: "getRows", keys: OMAP_KEYS.map(utf8) },
+  { type: "getOmapValues", keys: OMAP_KEYS.map(utf8) },
   { type: "getRange", from: EMPTY_BYTES, until: undefined, limit: 1_000 },
 ];
 
@@ -93,15 +93,15 @@ export class Workload {
     this.#model.set(object, content);
     const removed = randomPick(prng, OMAP_KEYS);
     content.omap.delete(removed);
-    const rows = OMAP_KEYS.filter(() => randomChance(prng, 0.2)).map((key) => {
+    const entries = OMAP_KEYS.filter(() => randomChance(prng, 0.2)).map((key) => {
       const value = randomBytes(prng, randomPick(prng, VALUE_SIZES));
       content.omap.set(key, value);
       return { key: utf8(key), value };
     });
     const steps: ObjectStep[] = [
       { type: "create", isExclusive: false },
-      { type: "removeRows", keys: [utf8(removed)] },
-      { type: "setRows", rows },
+      { type: "removeOmapKeys", keys: [utf8(removed)] },
+      { type: "setOmapValues", entries },
     ];
     if (randomChance(prng, 0.4)) return { steps, data: EMPTY_BYTES };
     const old = content.data;
@@ -118,9 +118,9 @@ export class Workload {
 
 function hasOmap(result: StepResult, { omap }: Content): boolean {
   return (
-    result.type === "rows" &&
-    result.rows.length === omap.size &&
-    result.rows.every(({ key, value }) =>
+    result.type === "entries" &&
+    result.entries.length === omap.size &&
+    result.entries.every(({ key, value }) =>
       equalBytes(value, omap.get(decodeUtf8Lossy(key)) ?? EMPTY_BYTES),
     )
   );

@@ -175,7 +175,7 @@ function catalogBackupFormat(): FileFormat {
       ]),
     async read(data) {
       const stored = { path: "/", header: key, version: 0, partitions: new Map([["0", data]]) };
-      for (const { value } of decodeBackup(stored)?.rows ?? []) hasAllVersions(key, value);
+      for (const { value } of decodeBackup(stored)?.entries ?? []) hasAllVersions(key, value);
     },
     isRejection: (error) => isClusterError(error),
   };
@@ -195,7 +195,7 @@ async function extractFormat(directory: string): Promise<FileFormat> {
   const manifest = { zxid, mapEpoch: epoch, partCount: 1, size: snapshot.length };
   const extract = encodeExtract({
     ...{ cluster: "c", osd: osdId(0), uuid: "u", recoveryZxid: 0, map, close: async () => {} },
-    incrementals: [{ ...authors, epoch, digest, rows: toIncremental(changes) }],
+    incrementals: [{ ...authors, epoch, digest, entries: toIncremental(changes) }],
     parts: [{ label: { id: 1, createdMs: 5, manifest }, index: 0, read: async () => snapshot }],
   });
   const original = await buffer(extract);

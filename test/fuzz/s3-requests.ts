@@ -1,6 +1,6 @@
 /** Valid S3 requests, which are the starting points of mutation. */
 import { createHmac } from "node:crypto";
-import { STRIPE_BYTES } from "../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../client/class/bucket-index/index-values.ts";
 import { type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
 import { OPERATIONS, type Operation } from "../../gateway/s3/protocol/route.ts";
 import { keyOf, type Signing, scopeOf, timestampOf } from "../gateway/s3/auth/signer.ts";

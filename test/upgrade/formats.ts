@@ -26,15 +26,15 @@ import { webhookRecord } from "../../gateway/webhooks/webhook.ts";
 import { batch } from "../../monitor/tree/batch.ts";
 import { metaRecord } from "../../monitor/tree/snapshot.ts";
 import {
-  deferredRow,
-  expiryRow,
-  entryRow as indexEntryRow,
-  noncurrentRow,
+  deferredCodec,
+  expiryCodec,
+  entryCodec as indexEntryCodec,
+  noncurrentCodec,
 } from "../../osd/class/bucket-index/key-versions.ts";
-import { uploadRow } from "../../osd/class/bucket-index/listings.ts";
-import { intentRow } from "../../osd/class/bucket-index/objects.ts";
-import { partRow } from "../../osd/class/bucket-index/uploads.ts";
-import { entryRow, infoRow } from "../../osd/pg/state/local-pg.ts";
+import { uploadCodec } from "../../osd/class/bucket-index/listings.ts";
+import { intentCodec } from "../../osd/class/bucket-index/objects.ts";
+import { partCodec } from "../../osd/class/bucket-index/uploads.ts";
+import { entryCodec, infoCodec } from "../../osd/pg/state/local-pg.ts";
 
 /** Each seed tries one variant of every union. */
 const MAX_VARIANT_ID = 99;
@@ -45,26 +45,26 @@ const RECORDS: Record<string, Codec<unknown>> = {
   checkpointHeader,
   controllerAddress,
   credentialRecord,
-  deferredRow,
-  entryRow,
+  deferredCodec,
+  entryCodec,
   epochNode,
   epochRecord,
-  expiryRow,
+  expiryCodec,
   fileSystemRecord,
   hostRecord,
-  indexEntryRow,
-  infoRow,
-  intentRow,
+  indexEntryCodec,
+  infoCodec,
+  intentCodec,
   jobReport,
   lockConfiguration,
   masterKeyRecord,
   metaRecord,
   nfsCandidate,
-  noncurrentRow,
+  noncurrentCodec,
   objectMetadata,
   osdInfo,
   ownedBucket,
-  partRow,
+  partCodec,
   poolInfo,
   poolScaling,
   poolSettings,
@@ -73,7 +73,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   tokenRecord,
   undoRecord,
   uploadMetadata,
-  uploadRow,
+  uploadCodec,
   userRecord,
   volumeRecord,
   webhookRecord,

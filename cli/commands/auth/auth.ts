@@ -166,13 +166,13 @@ async function list(flags: MapFlags): Promise<void> {
 
 async function rotate(name: string, flags: MapFlags & { out: string; grace?: number }) {
   const { out, grace: graceMs = DEFAULT_GRACE_MS } = flags;
-  const { entry, hasEscrow } = await withController(flags, async (context) => {
+  const { entry, hasWrappedKey } = await withController(flags, async (context) => {
     await requireReplaceable(name, out, context.session);
     return await runOperation(context, rotateCredential, { name, graceMs }, saveTo(out));
   });
   const until = `${formatTime(Date.now() + graceMs)} UTC`;
   await printIssued(flags, entry, [
-    `Copy the file over the old one${graceMs === 0 || hasEscrow ? " now" : ""}.\n`,
+    `Copy the file over the old one${graceMs === 0 || hasWrappedKey ? " now" : ""}.\n`,
     ...(graceMs > 0 ? [`Daemons accept the old key until ${until}.\n`] : []),
   ]);
 }

@@ -20,8 +20,8 @@ import {
   type Topology,
   WEIGHTS,
 } from "../../../bench/placement/topology.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
@@ -158,7 +158,11 @@ function loadCluster(flags: PlacementFlags): { cluster: Cluster; name: string } 
       const message = `too many OSDs: the benchmark supports at most ${MAX_DEVICES}`;
       throw new OperationError("INVALID", message);
     }
-    const sizes = [plural(racks, "rack"), plural(hosts, "host"), plural(osds, "OSD")];
+    const sizes = [
+      formatQuantity(racks, "rack"),
+      formatQuantity(hosts, "host"),
+      formatQuantity(osds, "OSD"),
+    ];
     const name = `${sizes.join(" x ")}, ${weights} weights`;
     return { name, cluster: createCluster(buildMap(flags), { ruleId: RULE_ID, replicas }) };
   }

@@ -4,9 +4,8 @@ import type { CheckSummary } from "../../../admin/check/check.ts";
 import { checkData, repairData } from "../../../admin/operations/check.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { formatSubject } from "../../../client/damage.ts";
-import { formatCount, sanitize, truncate } from "../../../cluster/base/format.ts";
+import { formatCount, formatQuantity, sanitize, truncate } from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { parsePg } from "../../args/parsers.ts";
 import {
@@ -82,7 +81,9 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
       repair ?? (await runOperation(context, checkData, { pg, fileSystem }, reporter));
     const notes = repair?.repaired.map((subject) => `Repaired ${formatSubject(subject)}.`) ?? [];
     if (pg)
-      notes.push(`Listed ${plural(summary.dependent, "dependent item")} of PG ${formatPgId(pg)}.`);
+      notes.push(
+        `Listed ${formatQuantity(summary.dependent, "dependent item")} of PG ${formatPgId(pg)}.`,
+      );
     printer.end(summary, [...notes, ...formatSummary(summary)]);
     throwUnlessIntact(flags, summary);
   });
@@ -91,7 +92,7 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
 function* formatSummary({ damaged, isComplete, lostPgs }: CheckSummary): Generator<string> {
   if (damaged === 0 && isComplete) yield "No damage found.";
   if (lostPgs.length === 0) return;
-  yield `${plural(lostPgs.length, "PG")} had been declared lost. A check cannot detect every object that reverted to an older version, or losses in the pools of other applications.`;
+  yield `${formatQuantity(lostPgs.length, "PG")} had been declared lost. A check cannot detect every object that reverted to an older version, or losses in the pools of other applications.`;
 }
 
 function throwUnlessIntact(
@@ -104,7 +105,7 @@ function throwUnlessIntact(
       "the repairs above cannot be undone, and interrupt the clients of the damaged volumes and file systems",
     );
   }
-  const found = `found ${plural(damaged, "damaged item")}`;
+  const found = `found ${formatQuantity(damaged, "damaged item")}`;
   if (!isComplete) {
     const hint = "Run kelp health --detail, and check again once all PGs are active.";
     throw errorWithHint("FAILED", `the check is incomplete; it ${found}`, hint);

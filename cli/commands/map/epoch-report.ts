@@ -1,8 +1,7 @@
 /** `kelp epochs info`: formats the map entries that one epoch changed. */
 
 import type { EntryReport, EntryValue, EpochReport } from "../../../admin/view/epochs.ts";
-import { formatTime, sanitize } from "../../../cluster/base/format.ts";
-import { plural } from "../../../cluster/base/plural.ts";
+import { formatQuantity, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { formatFields, type TableOptions } from "../../output/table.ts";
 
 /** Entries shown per kind without --all. Creating a pool adds one entry for each of its PGs. */
@@ -48,7 +47,7 @@ function describeUndo({ rows, isInverseKept }: EpochReport): string {
   const undoableCount = rows.filter(({ isIntent }) => isIntent).length;
   if (undoableCount === 0) return "none (no configuration changed)";
   if (!isInverseKept) return "no longer retained";
-  return `retained (${plural(undoableCount, "entry", "entries")})`;
+  return `retained (${formatQuantity(undoableCount, "entry", "entries")})`;
 }
 
 function formatEntry({ what, before, after, isIntent }: EntryReport): string[] {

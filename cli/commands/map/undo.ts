@@ -74,7 +74,7 @@ async function findLastChange(client: ZooKeeperClient, newest: Epoch): Promise<E
     const targets = causes.flatMap(({ what }) => parseUndoneEpoch(what) ?? []);
     for (const target of targets) undone.add(target);
     if (targets.length > 0) continue;
-    if (isReversible((await readUndo(client, candidate))?.undoRows ?? [])) return candidate;
+    if (isReversible((await readUndo(client, candidate))?.undoEntries ?? [])) return candidate;
   }
   const hint = "To revert an automatic change, find it with kelp epochs and run kelp undo EPOCH.";
   throw errorWithHint("REJECTED", "no recent command can be undone", hint);

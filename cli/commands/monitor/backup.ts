@@ -25,12 +25,12 @@ import { extractZnodes, restoreTree } from "../../../monitor/backup/restore.ts";
 import {
   decodeSnapshot,
   encodeSnapshot,
-  type Snapshot,
+  type TreeSnapshot,
 } from "../../../monitor/backup/snapshot-file.ts";
 import type { ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { readStoppedTree, restoreStore } from "../../../monitor/daemon/store-backup.ts";
-import { readAdminEscrows } from "../../../monitor/daemon/stored-credentials.ts";
+import { readAdminWrappedKeys } from "../../../monitor/daemon/stored-credentials.ts";
 import { lastZxid } from "../../../monitor/tree/state.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseSize } from "../../args/parsers.ts";
@@ -95,9 +95,9 @@ export function registerMonitorBackup(monitor: Command): void {
 
 async function backUp(flags: BackupFlags): Promise<void> {
   const { out, config } = flags;
-  const save = (file: ByteSource, keyring: Keyring): Promise<Snapshot> =>
+  const save = (file: ByteSource, keyring: Keyring): Promise<TreeSnapshot> =>
     writeOutputFile(out, file, (path) => readSnapshotFile(path, keyring));
-  let snapshot: Snapshot;
+  let snapshot: TreeSnapshot;
   if (config === undefined) {
     const location = resolveCluster(flags);
     const source = { ...location, keyring: await openKeyring(location.keyFile) };
@@ -108,11 +108,11 @@ async function backUp(flags: BackupFlags): Promise<void> {
     const cfg = await readZooCfg(config);
     const keyring = await openStoreKeyring(cfg, flags.keyFile);
     const stopped = await readStoppedTree(cfg);
-    const escrows = readAdminEscrows(stopped, cfg.chroot);
-    keyring.unlock(escrows);
+    const wrappedKeys = readAdminWrappedKeys(stopped, cfg.chroot);
+    keyring.unlock(wrappedKeys);
     const { records } = extractZnodes(stopped);
     const info = { createdMs: Date.now(), isRecovered: false };
-    snapshot = await save(encodeSnapshot(records, info, keyring, escrows), keyring);
+    snapshot = await save(encodeSnapshot(records, info, keyring, wrappedKeys), keyring);
   }
   const { tree, createdMs } = snapshot;
   const { size } = await stat(out);
@@ -189,7 +189,7 @@ async function openStoreKeyring(cfg: ZooCfg, keyFile = cfg.clusterKeyFile): Prom
   throw usageError("no cluster key specified: use --key-file PATH or set kelp.clusterKeyFile");
 }
 
-export async function readSnapshotFile(path: string, keyring: Keyring): Promise<Snapshot> {
+export async function readSnapshotFile(path: string, keyring: Keyring): Promise<TreeSnapshot> {
   const file = createReadStream(path);
   return await decodeSnapshot(file, keyring).catch((cause: unknown) => {
     if (!isSystemError(cause) && !isClusterError(cause, "SNAPSHOT_INVALID")) throw cause;

@@ -1,8 +1,7 @@
 /** The `kelp pg` subcommands that are sent to the PG's primary OSD: query, scrub and repair. */
 import type { Command } from "@commander-js/extra-typings";
 import { changeMap, checkPg, commandPg } from "../../../admin/operations/cluster.ts";
-import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { plural } from "../../../cluster/base/plural.ts";
+import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
 import { parsePg } from "../../args/parsers.ts";
@@ -169,7 +168,7 @@ export function registerPgPrimaryCommands(pg: Command): void {
         copies.every(({ state }) => state !== "there"),
       );
       const count = new Set([...unfound, ...corrupt.map(({ object }) => object)]).size;
-      const objects = isLogLost ? "any object" : plural(count, "unfound or corrupt object");
+      const objects = isLogLost ? "any object" : formatQuantity(count, "unfound or corrupt object");
       requireConfirmation(
         flags,
         `this permanently discards the latest writes to ${objects} ` +

@@ -1,6 +1,6 @@
 /** `kelp s3 lock` and `kelp s3 hold`: object lock on buckets and object versions. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
-import type { Retention } from "../../../client/class/bucket-index/index-rows.ts";
+import type { Retention } from "../../../client/class/bucket-index/index-values.ts";
 import { S3ClientError } from "../../../client/s3/client-error.ts";
 import { BYPASS_HEADERS } from "../../../client/s3/deletion.ts";
 import { parseTime } from "../../../client/s3/protocol/timestamp.ts";

@@ -1,6 +1,6 @@
 /** Recursive znode operations: listing, deleting and drawing a subtree. */
 
-import { plural } from "../../../cluster/base/plural.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
@@ -84,7 +84,7 @@ export async function* drawTree({ client, path, depth }: TreeOptions): AsyncGene
   const counts = { nodes: 1 };
   yield `${path}\n`;
   yield* drawBranches({ client, path, names: children, indent: "", counts }, depth ?? MAX_DEPTH);
-  yield `\n${plural(counts.nodes, "node")}\n`;
+  yield `\n${formatQuantity(counts.nodes, "node")}\n`;
 }
 
 interface Branch {

@@ -3,8 +3,8 @@
 import { readFileSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { ClientStatus } from "../../../cluster/zookeeper/client/status-feed.ts";
 import type { CreateMode, CreateOptions } from "../../../cluster/zookeeper/client/transaction.ts";
@@ -334,7 +334,7 @@ function registerDeleting(znode: Command): void {
         }
         requireConfirmation(flags, `this deletes ${path} and all its descendants`);
         const deleted = await deleteAll(client, path);
-        const text = `deleted ${plural(deleted, "node")}\n`;
+        const text = `deleted ${formatQuantity(deleted, "node")}\n`;
         print(flags.json ? formatJsonLine({ deleted }) : text);
       });
     });

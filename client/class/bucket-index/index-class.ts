@@ -3,8 +3,8 @@
  * object metadata and the data of small objects. It is sharded by key range; each shard is an
  * object in the index pool and commits a write in a single transaction.
  *
- * A row is an omap entry of a shard. An intent is the record of an upload whose stripes (data
- * objects) are not committed yet. A deferred delete is an entry in the GC queue.
+ * An intent is the record of an upload whose stripes (data objects) are not committed yet. A
+ * deferred delete is an entry in the GC queue.
  */
 
 import {
@@ -47,14 +47,14 @@ import {
   versionExtras,
   versionSummary,
   webhookRef,
-} from "./index-rows.ts";
+} from "./index-values.ts";
 
 const splitFields = { bucket: id, token: id } as const;
-/** A row that a split copies. `value` is undefined if the row was deleted. */
-const movedRow = record({ key: bytes, value: optional(bytes) });
+/** An entry that a split copies. `value` is undefined if the entry was deleted. */
+const movedEntry = record({ key: bytes, value: optional(bytes) });
 
 const pendingDelete = record({
-  row: bytes,
+  omapKey: bytes,
   stripes: list(stripes, { max: MAX_PARTS }),
   bytes: u53,
 });
@@ -63,8 +63,8 @@ const detachedFields = {
   version: indexedVersion,
   stored: optional(storedDetails),
 } as const;
-const rowKeys = list(bytes, { max: MAX_PAGE_ITEMS });
-/** Pages through rows at least `ageMs` old by the OSD's clock. `from` is the last `cursor`. */
+const omapKeys = list(bytes, { max: MAX_PAGE_ITEMS });
+/** Pages through entries at least `ageMs` old by the OSD's clock. `from` is the last `cursor`. */
 const agePageFields = { from: optional(bytes), limit: u32, ageMs: u53 } as const;
 
 /** The methods for shard splits and garbage collection. */
@@ -72,27 +72,27 @@ const maintenanceMethods = {
   // Splitting a shard: see osd/class/bucket-index/splitting.ts.
   /**
    * `triggerKey` is the key whose write made the shard too large. The moving range is frozen
-   * immediately if it has only a few rows.
+   * immediately if it has only a few entries.
    */
   beginSplit: mutation(
     { ...splitFields, target: id, triggerKey: str },
     { at: position, isFrozen: bool },
   ),
-  /** Returns a page of the rows that move to the new shard. */
+  /** Returns a page of the entries that move to the new shard. */
   readMoving: query(
     { ...splitFields, after: optional(bytes) },
     {
-      rows: list(record({ key: bytes, value: bytes }), { max: MAX_PAGE_ITEMS }),
+      entries: list(record({ key: bytes, value: bytes }), { max: MAX_PAGE_ITEMS }),
       after: optional(bytes),
     },
   ),
-  /** Returns a page of the rows changed during the split, after change number `after`. */
+  /** Returns a page of the entries changed during the split, after change number `after`. */
   readChanged: query(
     { ...splitFields, after: u32 },
-    { rows: list(movedRow, { max: MAX_PAGE_ITEMS }), lastChange: u32, remaining: u32 },
+    { entries: list(movedEntry, { max: MAX_PAGE_ITEMS }), lastChange: u32, remaining: u32 },
   ),
-  /** Writes copied rows to the new shard. Keys must be unique within one call. */
-  fill: mutation({ ...splitFields, rows: list(movedRow, { max: MAX_PAGE_ITEMS }) }, {}),
+  /** Writes copied entries to the new shard. Keys must be unique within one call. */
+  fill: mutation({ ...splitFields, entries: list(movedEntry, { max: MAX_PAGE_ITEMS }) }, {}),
   /** Blocks writes to the moving range. */
   freeze: mutation(splitFields, {}),
   /** Commits the split. `moved` is what the source subtracts from its counters. */
@@ -101,18 +101,18 @@ const maintenanceMethods = {
   openFilled: mutation({ ...splitFields, sequence: u53 }, {}),
   /** If this returns `isAborted`, the split can never commit and the new shard was never used. */
   abortSplit: mutation(splitFields, { isAborted: bool }),
-  /** Disables a detached shard or an unopened split target, but keeps its rows. */
+  /** Disables a detached shard or an unopened split target, but keeps its entries. */
   retire: cleanup({ bucket: id }, {}),
-  /** Deletes some of the rows that have moved to the new shard. */
+  /** Deletes some of the entries that have moved to the new shard. */
   trim: cleanup({ bucket: id }, { isDone: bool }),
 
   /** Lists old write intents, whose gateways may have crashed (invariant G4). */
   oldIntents: query(
     { bucket: id, ...agePageFields },
-    { intents: rowKeys, postdated: rowKeys, cursor: optional(bytes) },
+    { intents: omapKeys, postdated: omapKeys, cursor: optional(bytes) },
   ),
   /** Turns intents into deferred deletes. Their writes can no longer commit. */
-  abandon: cleanup({ bucket: id, intents: rowKeys }, {}),
+  abandon: cleanup({ bucket: id, intents: omapKeys }, {}),
   /** Aborts up to `limit` multipart uploads of a bucket that is being deleted. */
   abandonUploads: cleanup({ bucket: id, limit: u32 }, { isDone: bool }),
   /** Removes an empty shard of a deleted bucket. */
@@ -122,12 +122,12 @@ const maintenanceMethods = {
     { bucket: id, ...agePageFields },
     {
       deletes: list(pendingDelete, { max: MAX_PAGE_ITEMS }),
-      postdated: rowKeys,
+      postdated: omapKeys,
       cursor: optional(bytes),
     },
   ),
-  /** Sets the timestamps of `postdated` rows, which a fast clock has written, to the present. */
-  resetAges: cleanup({ bucket: id, kind: oneOf("intents", "deletes"), rows: rowKeys }, {}),
+  /** Sets the timestamps of `postdated` entries, which a fast clock has written, to the present. */
+  resetAges: cleanup({ bucket: id, kind: oneOf("intents", "deletes"), entries: omapKeys }, {}),
   /** Returns the time by which the OSDs measure ages (invariant G20). Works on any object. */
   clusterTime: query({}, { wallMs: u53, earliestMs: u53 }),
   /**
@@ -137,7 +137,7 @@ const maintenanceMethods = {
    */
   setRowEvenIfFull: cleanup({ key: bytes, value: bytes }, {}),
   /** Completes deferred deletes after their stripes have been removed. */
-  deleted: cleanup({ bucket: id, deletes: rowKeys }, {}),
+  deleted: cleanup({ bucket: id, deletes: omapKeys }, {}),
 } as const;
 
 const MAX_KEY_SIZE = 1_024;

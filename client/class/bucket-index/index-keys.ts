@@ -1,5 +1,5 @@
 /**
- * Omap key layout of a bucket index shard (invariant G2). Each omap entry is called a row. Its key
+ * Omap key layout of a bucket index shard (invariant G2). The key of each omap entry
  * is one letter for its kind, followed by a position:
  *
  *   e key                    entry: the current version
@@ -13,8 +13,9 @@
  *   x key, sequence          deferred delete: unreferenced stripes
  *   ~ sequence               change log of a split
  *
- * The S3 key is encoded as UTF-8 with 00 escaped as 00 FF, and terminated by 00 00. The rows of
- * different keys therefore never interleave, and a range of keys is one range of rows in each kind.
+ * The S3 key is encoded as UTF-8 with 00 escaped as 00 FF, and terminated by 00 00. The entries of
+ * different keys therefore never interleave, and a range of keys is one range of entries in each
+ * kind.
  */
 import {
   concatBytes,
@@ -27,13 +28,13 @@ import {
 } from "../../../cluster/base/bytes.ts";
 
 /** In sort order. */
-export const ROW_KINDS = ["d", "e", "i", "m", "n", "p", "t", "v", "x"] as const;
-export type RowKind = (typeof ROW_KINDS)[number];
+export const ENTRY_KINDS = ["d", "e", "i", "m", "n", "p", "t", "v", "x"] as const;
+export type EntryKind = (typeof ENTRY_KINDS)[number];
 
-/** Prefix of a split's change log. Sorts after all row kinds. */
+/** Prefix of a split's change log. Sorts after all entry kinds. */
 export const SPLIT_LOG_PREFIX = utf8("~");
 
-/** A row key without its kind. Positions sort like the S3 keys that they encode. */
+/** An omap key without its kind. Positions sort like the S3 keys that they encode. */
 export type IndexPosition = Uint8Array;
 
 const KEY_END = new Uint8Array(2);
@@ -41,7 +42,7 @@ const ZERO = 0;
 const ESCAPED = 0xff;
 const MAX_SEQUENCE = Number.MAX_SAFE_INTEGER;
 
-/** The position of a key's first row. */
+/** The position of a key's first entry. */
 export function positionOfKey(key: string): IndexPosition {
   if (key.includes("\0")) return concatBytes(positionOfPrefix(key), KEY_END);
   return Buffer.from(`${key}\0\0`);
@@ -58,7 +59,7 @@ export function positionAfterPrefix(prefix: string): IndexPosition | undefined {
   return prefixEnd(positionOfPrefix(prefix));
 }
 
-/** The position after all rows of a key. */
+/** The position after all entries of a key. */
 export function positionAfterKey(key: string): IndexPosition {
   // Increment the last byte of the terminator.
   const position = positionOfKey(key);
@@ -76,17 +77,21 @@ export function positionAfterUpload(key: string, upload: string): IndexPosition 
   return successorOf(concatBytes(positionOfKey(key), utf8(upload)));
 }
 
-/** Returns the key within whose rows a position lies, or undefined if it lies between two keys. */
+/** Returns the key within whose entries a position lies, or undefined if it lies between two keys. */
 export function keyContaining(position: IndexPosition): string | undefined {
-  const row = rowKey("e", position);
-  return suffixOfRow(row).byteLength > 0 ? keyOfRow(row) : undefined;
+  const entryKey = omapKey("e", position);
+  return suffixOfEntry(entryKey).byteLength > 0 ? objectKeyOf(entryKey) : undefined;
 }
 
-export function rowKey(kind: RowKind, position: IndexPosition, ...rest: Uint8Array[]): Uint8Array {
+export function omapKey(
+  kind: EntryKind,
+  position: IndexPosition,
+  ...rest: Uint8Array[]
+): Uint8Array {
   return prependByte(kind.charCodeAt(0), concatBytes(position, ...rest));
 }
 
-/** Row key suffix of a noncurrent version. Inverted, so that the newest sorts first. */
+/** Omap key suffix of a noncurrent version. Inverted, so that the newest sorts first. */
 export function noncurrentSuffix(sequence: number): Uint8Array {
   return sequenceSuffix(MAX_SEQUENCE - sequence);
 }
@@ -97,33 +102,33 @@ export function sequenceSuffix(sequence: number): Uint8Array {
   return bytes;
 }
 
-export function keyOfRow(row: Uint8Array): string {
-  return decodeUtf8(keyBytesOfRow(row));
+export function objectKeyOf(entryKey: Uint8Array): string {
+  return decodeUtf8(objectKeyBytesOf(entryKey));
 }
 
-/** Returns a row's S3 key as UTF-8. */
-export function keyBytesOfRow(row: Uint8Array): Uint8Array {
-  const end = endOfKey(row);
-  const bytes = row.subarray(1, end);
-  return row.indexOf(ZERO, 1) < end ? unescapeZeros(bytes) : bytes;
+/** Returns an entry's S3 key as UTF-8. */
+export function objectKeyBytesOf(entryKey: Uint8Array): Uint8Array {
+  const end = endOfKey(entryKey);
+  const bytes = entryKey.subarray(1, end);
+  return entryKey.indexOf(ZERO, 1) < end ? unescapeZeros(bytes) : bytes;
 }
 
-/** Returns the part of a row key that follows the S3 key. */
-export function suffixOfRow(row: Uint8Array): Uint8Array {
-  return row.subarray(endOfKey(row) + KEY_END.byteLength);
+/** Returns the part of an omap key that follows the S3 key. */
+export function suffixOfEntry(entryKey: Uint8Array): Uint8Array {
+  return entryKey.subarray(endOfKey(entryKey) + KEY_END.byteLength);
 }
 
-export function positionOfRow(row: Uint8Array): IndexPosition {
-  return row.subarray(1);
+export function positionOfEntry(entryKey: Uint8Array): IndexPosition {
+  return entryKey.subarray(1);
 }
 
-export const afterRow = successorOf;
+export const afterEntry = successorOf;
 
-function endOfKey(row: Uint8Array): number {
-  for (let at = row.indexOf(ZERO, 1); at >= 0; at = row.indexOf(ZERO, at + 2)) {
-    if (row[at + 1] === ZERO) return at;
+function endOfKey(entryKey: Uint8Array): number {
+  for (let at = entryKey.indexOf(ZERO, 1); at >= 0; at = entryKey.indexOf(ZERO, at + 2)) {
+    if (entryKey[at + 1] === ZERO) return at;
   }
-  return row.byteLength;
+  return entryKey.byteLength;
 }
 
 function escapeZeros(bytes: Uint8Array): Uint8Array {
@@ -136,11 +141,11 @@ function unescapeZeros(bytes: Uint8Array): Uint8Array {
   return bytes.filter((_, index) => index === 0 || bytes[index - 1] !== ZERO);
 }
 
-/** Returns the omap key range of the rows of one kind at positions in [from, until). */
+/** Returns the omap key range of the entries of one kind at positions in [from, until). */
 export function rangeOfKind(
-  kind: RowKind,
+  kind: EntryKind,
   { from, until }: { readonly from: IndexPosition; readonly until: IndexPosition | undefined },
 ): { readonly from: Uint8Array; readonly until: Uint8Array | undefined } {
-  const end = until === undefined ? prefixEnd(utf8(kind)) : rowKey(kind, until);
-  return { from: rowKey(kind, from), until: end };
+  const end = until === undefined ? prefixEnd(utf8(kind)) : omapKey(kind, until);
+  return { from: omapKey(kind, from), until: end };
 }

@@ -10,7 +10,7 @@
 import { list, record, str, type TypeOf, u53, union } from "../../../cluster/wire/codec.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
-import { MAX_PAGE_ITEMS, versionSummary } from "./index-rows.ts";
+import { MAX_PAGE_ITEMS, versionSummary } from "./index-values.ts";
 
 /** The reference codec, to which `encodeListedItems` and `decodeListedItems` are equivalent. */
 export const listedItems = list(

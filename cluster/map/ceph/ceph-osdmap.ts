@@ -32,7 +32,7 @@ import {
   u53,
 } from "../../wire/codec.ts";
 import { crc32c } from "../../wire/crc.ts";
-import { MAX_ROW_COUNT } from "../incremental.ts";
+import { MAX_ENTRY_COUNT } from "../incremental.ts";
 import { type Fullness, MAX_OSD_COUNT, NEW_OSD, type OsdInfo } from "../osd-info.ts";
 import type { MapFlag, OsdMap } from "../osd-map.ts";
 import { osdCount } from "../osd-map-placement.ts";
@@ -216,7 +216,7 @@ function byOsd<T>(value: Codec<T>): Codec<readonly T[]> {
 }
 
 function byPool<T>(value: Codec<T>): Codec<ReadonlyMap<number, T>> {
-  return map<number, T>(poolIdCodec, value, { max: MAX_ROW_COUNT });
+  return map<number, T>(poolIdCodec, value, { max: MAX_ENTRY_COUNT });
 }
 
 function byPg<T>(value: Codec<T>) {
@@ -226,7 +226,7 @@ function byPg<T>(value: Codec<T>) {
     seed: u32,
     preferred: fixed(i32, -1),
   };
-  return list(record({ ...pg, value }), { max: MAX_ROW_COUNT });
+  return list(record({ ...pg, value }), { max: MAX_ENTRY_COUNT });
 }
 
 const osdList = list(u32, { max: MAX_POOL_SIZE });

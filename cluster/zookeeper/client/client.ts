@@ -21,11 +21,11 @@ import { type Acl, OPEN_ACL } from "../protocol/acl.ts";
 import { errorFromCode, isZooKeeperError, ZooKeeperError } from "../protocol/errors.ts";
 import type { MultiOp, MultiResult } from "../protocol/multi-records.ts";
 import { validatePath } from "../protocol/path.ts";
-import type { ClientInfo } from "../protocol/records.ts";
 import {
   ADD_WATCH_MODES,
   type AddWatchMode,
   ANY_VERSION,
+  type ClientInfo,
   type EventType,
   type Stat,
   WATCHER_TYPES,
@@ -43,7 +43,7 @@ import {
   type SessionStatus,
 } from "./session-state.ts";
 import { StatusFeed, type StatusListener } from "./status-feed.ts";
-import { type CreateOptions, createOp, isSequential, Transaction } from "./transaction.ts";
+import { type CreateOptions, createOp, isSequential, MultiTransaction } from "./transaction.ts";
 import type { Watcher } from "./watch-table.ts";
 
 /** Converts a failed outcome to the error that the caller sees. */
@@ -329,8 +329,8 @@ export class ZooKeeperClient {
     throw errorFromCode(failed.err, details);
   }
 
-  transaction(): Transaction {
-    return new Transaction((ops) => this.multi(ops), this.aclFor);
+  transaction(): MultiTransaction {
+    return new MultiTransaction((ops) => this.multi(ops), this.aclFor);
   }
 
   /** Reads several znodes atomically. A failed read is returned as a result of type "error". */

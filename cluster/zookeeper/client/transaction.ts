@@ -15,7 +15,7 @@ export interface CreateOptions {
   readonly ttlMs?: number;
 }
 
-export class Transaction {
+export class MultiTransaction {
   readonly #commit: (ops: readonly MultiOp[]) => Promise<readonly MultiResult[]>;
   readonly #aclFor: (path: string) => readonly Acl[];
   readonly #ops: MultiOp[] = [];

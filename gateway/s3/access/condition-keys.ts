@@ -3,7 +3,7 @@
  * not apply, and possibly several for a multivalued key.
  */
 
-import type { ObjectLock } from "../../../client/class/bucket-index/index-rows.ts";
+import type { ObjectLock } from "../../../client/class/bucket-index/index-values.ts";
 import { DAY_MS, parseTime } from "../../../client/s3/protocol/timestamp.ts";
 import type { User } from "../../users/user.ts";
 import { readCopySource } from "../protocol/names.ts";

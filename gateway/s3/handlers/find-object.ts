@@ -1,6 +1,6 @@
 /** Looks up an object version and checks the requester's permission on it. */
 
-import type { IndexedVersion } from "../../../client/class/bucket-index/index-rows.ts";
+import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { VersionContent } from "../../service/object-service.ts";

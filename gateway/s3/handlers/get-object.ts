@@ -1,5 +1,5 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
-import type { Segment } from "../../../client/class/bucket-index/index-rows.ts";
+import type { Segment } from "../../../client/class/bucket-index/index-values.ts";
 import { responseHeadersFor } from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { formatHttpDate } from "../../../client/s3/protocol/timestamp.ts";

@@ -9,7 +9,7 @@ import {
   positionOfKey,
   positionOfPrefix,
 } from "../../../client/class/bucket-index/index-keys.ts";
-import type { IndexedVersion } from "../../../client/class/bucket-index/index-rows.ts";
+import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
 import { decodeListedItems } from "../../../client/class/bucket-index/listed-items.ts";
 import { CHECKSUM_ALGORITHMS } from "../../../client/s3/checksums.ts";
 import { CHECKSUM_TYPES } from "../../service/object-metadata.ts";

@@ -12,7 +12,7 @@ import {
   MAX_ID_SIZE,
   type StartedUpload,
   type UploadedPart,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import { startHash } from "../../../client/s3/checksums.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { MAX_XML_BYTES } from "../../../client/s3/protocol/xml-reader.ts";

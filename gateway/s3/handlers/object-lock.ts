@@ -1,6 +1,6 @@
 /** S3 Object Lock. The handlers check permissions; the index enforces locks (invariant G12). */
 import { indexClass, type LockChange } from "../../../client/class/bucket-index/index-class.ts";
-import type { ObjectLock } from "../../../client/class/bucket-index/index-rows.ts";
+import type { ObjectLock } from "../../../client/class/bucket-index/index-values.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { hasObjectLock } from "../../service/object-lock.ts";
 import type { Bucket } from "../../store/buckets.ts";

@@ -1,6 +1,6 @@
 /** PutObject, and the request headers that it shares with other ways to create an object. */
 
-import type { ObjectLock } from "../../../client/class/bucket-index/index-rows.ts";
+import type { ObjectLock } from "../../../client/class/bucket-index/index-values.ts";
 import { selectStoredHeaders } from "../../../client/s3/protocol/object-headers.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { NewVersion, WriteTarget } from "../../service/object-service.ts";

@@ -3,7 +3,7 @@
  * operations are all converted to a Cursor. Keys are ordered by their UTF-8 bytes.
  */
 
-import { MAX_PARTS } from "../../../client/class/bucket-index/index-rows.ts";
+import { MAX_PARTS } from "../../../client/class/bucket-index/index-values.ts";
 import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { checkKeySize } from "./names.ts";
 import type { Query } from "./request.ts";

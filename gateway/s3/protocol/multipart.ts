@@ -1,6 +1,6 @@
 /** Part numbers, and the XML of multipart uploads, copies and their checksums. */
 
-import { MAX_PARTS } from "../../../client/class/bucket-index/index-rows.ts";
+import { MAX_PARTS } from "../../../client/class/bucket-index/index-values.ts";
 import { CHECKSUM_ALGORITHMS, type ChecksumAlgorithm } from "../../../client/s3/checksums.ts";
 import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";

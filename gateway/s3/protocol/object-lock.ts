@@ -3,7 +3,7 @@ import {
   type ObjectLock,
   RETENTION_MODES,
   type Retention,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { formatIsoTime, parseTime } from "../../../client/s3/protocol/timestamp.ts";
 import {

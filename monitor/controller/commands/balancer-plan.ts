@@ -6,15 +6,14 @@
  */
 
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import { hasSameContent } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf, placementPoolOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
-import type { UpmapPair } from "../../../cluster/map/placement.ts";
-import { isOsd } from "../../../cluster/map/placement.ts";
+import { isOsd, type UpmapPair } from "../../../cluster/map/placement.ts";
 import { type Edit, edit } from "../edit/edit.ts";
 
 export function applyBalancerPlan(pending: OsdMap, baseMap: OsdMap, changes: UpmapChanges): Edit {
@@ -29,7 +28,10 @@ export function applyBalancerPlan(pending: OsdMap, baseMap: OsdMap, changes: Upm
   const full = removeFull.filter((pg) => isCurrent(pg, [])).map(toRemoval);
   const appliedCount = items.length + full.length;
   if (appliedCount === 0) {
-    return edit(pending, `balancer: discarded an outdated plan for ${plural(plannedCount, "PG")}`);
+    return edit(
+      pending,
+      `balancer: discarded an outdated plan for ${formatQuantity(plannedCount, "PG")}`,
+    );
   }
   const skipped = appliedCount < plannedCount ? ` (${plannedCount - appliedCount} outdated)` : "";
   const map: OsdMap = {
@@ -37,7 +39,7 @@ export function applyBalancerPlan(pending: OsdMap, baseMap: OsdMap, changes: Upm
     pgUpmap: full.length === 0 ? pending.pgUpmap : updatePgTable(pending.pgUpmap, full),
     pgUpmapItems: updatePgTable(pending.pgUpmapItems, items),
   };
-  return edit(map, `balancer: updated upmaps of ${plural(appliedCount, "PG")}${skipped}`);
+  return edit(map, `balancer: updated upmaps of ${formatQuantity(appliedCount, "PG")}${skipped}`);
 }
 
 /** Returns a test for whether the plan's inputs for a PG are equal in both maps. */

@@ -4,7 +4,7 @@ import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { DaemonBuild } from "../../../cluster/map/build.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgState } from "../../../cluster/map/pg-state.ts";
-import type { UndoRows } from "../../../cluster/map/undo.ts";
+import type { UndoEntries } from "../../../cluster/map/undo.ts";
 import type { Edit, Rejection } from "../edit/edit.ts";
 
 /** The last known status of a PG. */
@@ -51,7 +51,7 @@ export interface CommandContext {
   /**
    * Returns the map entries needed to undo an epoch, or undefined if they are no longer available.
    */
-  readonly findUndoRows: (epoch: Epoch) => UndoRows | undefined;
+  readonly findUndoEntries: (epoch: Epoch) => UndoEntries | undefined;
 }
 
 export type Json =

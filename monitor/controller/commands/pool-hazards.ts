@@ -3,8 +3,8 @@
  * after a command, so they cover every command that can have the effect, including undo.
  */
 
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -75,7 +75,7 @@ function checkPlacement(before: OsdMap, after: OsdMap, pool: PoolId): string | u
   for (let seed = 0; seed < sampled; seed++) {
     const count = countOsds(after, { pool, seed });
     if (count >= minSize || count >= countOsds(before, { pool, seed })) continue;
-    const osds = plural(count, "OSD");
+    const osds = formatQuantity(count, "OSD");
     return `pool "${name}" would have PGs mapped to ${osds} (min_size is ${minSize})`;
   }
   return undefined;

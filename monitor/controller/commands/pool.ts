@@ -5,8 +5,8 @@
  * may create an empty PG only if it is listed there (invariant C7).
  */
 
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { type PlacementPool, ruleIdOf } from "../../../cluster/map/pool.ts";
@@ -156,7 +156,7 @@ export function poolCreate(
     creating: new Map(pending.creating).set(id, pgs),
   };
   const hint = formatPgNumHint(pgNum);
-  const description = `created pool "${name}" with ${plural(pgNum, "PG")} and size ${size}`;
+  const description = `created pool "${name}" with ${formatQuantity(pgNum, "PG")} and size ${size}`;
   return {
     ...edit(map, hint === "" ? description : `${description} (${hint})`),
     reply: { pool: id, advice: hint },

@@ -2,7 +2,12 @@
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntries } from "../../../cluster/map/pg-table.ts";
-import { describeUndo, type UndoResult, type UndoRows, undo } from "../../../cluster/map/undo.ts";
+import {
+  describeUndo,
+  type UndoEntries,
+  type UndoResult,
+  undo,
+} from "../../../cluster/map/undo.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { edit, rejected } from "../edit/edit.ts";
@@ -12,7 +17,7 @@ import { formatList } from "./format.ts";
 export function undoEpoch(
   pending: OsdMap,
   { epoch }: CommandOf<"undo">,
-  { findUndoRows }: CommandContext,
+  { findUndoEntries }: CommandContext,
 ): CommandResult {
   if (epoch > pending.epoch) {
     return rejected(
@@ -20,17 +25,17 @@ export function undoEpoch(
       `epoch ${epoch} does not exist; the current epoch is ${pending.epoch}`,
     );
   }
-  const undoRows = findUndoRows(epoch);
-  if (undoRows === undefined) {
+  const undoEntries = findUndoEntries(epoch);
+  if (undoEntries === undefined) {
     return rejected(
       "NOT_FOUND",
       `undo information for epoch ${epoch} is no longer available; see "kelp epochs"`,
     );
   }
-  if (undoRows.length === 0) {
+  if (undoEntries.length === 0) {
     return edit(pending, `epoch ${epoch} changed nothing that can be undone`);
   }
-  const result = tryUndo(pending, undoRows);
+  const result = tryUndo(pending, undoEntries);
   const conflicts =
     result.type === "rejected" ? result.conflicts : findNewOversizedUpmaps(pending, result.map);
   if (result.type === "undone" && conflicts.length === 0) {
@@ -53,9 +58,9 @@ function* findOversizedUpmaps({ poolSettings, pgUpmap }: OsdMap): Generator<stri
   }
 }
 
-function tryUndo(pending: OsdMap, undoRows: UndoRows): UndoResult {
+function tryUndo(pending: OsdMap, undoEntries: UndoEntries): UndoResult {
   try {
-    return undo(pending, undoRows);
+    return undo(pending, undoEntries);
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
     const conflicts = [`it was written by a different version of Kelp (${error.message})`];

@@ -312,10 +312,10 @@ function publish(state: ControllerState, leader: LeaderState, nowMs: number): vo
   const { publication, completions } = startPublication(leader.pipeline, writer, nowMs);
   for (const { callId, response } of completions) sendResponse(state, callId, response);
   if (publication === undefined) return;
-  const { record, undoRows, map, logLines } = publication;
+  const { record, undoEntries, map, logLines } = publication;
   leader.requests.add(record.requests, record.epoch);
   leader.publishing = { logLines, wallMs };
-  state.out.push({ type: "publish", map, record, undoRows });
+  state.out.push({ type: "publish", map, record, undoEntries });
 }
 
 const DEFAULT_RULE = "replicated_rule";

@@ -6,7 +6,7 @@ import type { DaemonBuild } from "../../../cluster/map/build.ts";
 import type { EpochRecord, UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import type { Feature } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { UndoRows } from "../../../cluster/map/undo.ts";
+import type { UndoEntries } from "../../../cluster/map/undo.ts";
 import type { Impact } from "../../../cluster/message/command.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import type { JobAlert } from "../../../cluster/message/job-report.ts";
@@ -104,7 +104,7 @@ export type CoordinatorEffect =
       readonly type: "publish";
       readonly map: OsdMap;
       readonly record: EpochRecord;
-      readonly undoRows: UndoRows;
+      readonly undoEntries: UndoEntries;
     }
   /** Deletes the epochs older than `below`. */
   | { readonly type: "trim"; readonly below: Epoch }

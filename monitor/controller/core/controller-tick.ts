@@ -1,8 +1,7 @@
 /** Periodic work: mark-downs, mark-outs, probes, health, quotas, splits, balancing and trimming. */
 
-import type { PoolId } from "../../../cluster/base/ids.ts";
-import { epoch } from "../../../cluster/base/ids.ts";
-import { plural } from "../../../cluster/base/plural.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import { epoch, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { Tick } from "../../../cluster/runtime/core.ts";
 import { edit } from "../edit/edit.ts";
@@ -68,7 +67,7 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
     const makeEdit = (pending: OsdMap) =>
       edit(
         withQuotaFull(pending, quotaFlagChanges),
-        `updated the quota status of ${plural(quotaFlagChanges.length, "pool")}`,
+        `updated the quota status of ${formatQuantity(quotaFlagChanges.length, "pool")}`,
       );
     proposeEdit(state, leader, makeEdit, { author: state.name }, nowMs);
   }

@@ -140,7 +140,7 @@ function buildCommandContext(
     stats: { reports: () => listPgReports(leader, nowMs), remappedAt: leader.pgs.remappedAt },
     settings: state.settings,
     daemons: leader.upgrade.daemons,
-    findUndoRows: (epoch) => (epoch === undo?.epoch ? undo.undoRows : undefined),
+    findUndoEntries: (epoch) => (epoch === undo?.epoch ? undo.undoEntries : undefined),
   };
 }
 

@@ -11,7 +11,7 @@ import type { Epoch } from "../../../cluster/base/ids.ts";
 import { type EpochRecord, MAX_REQUESTS_PER_EPOCH } from "../../../cluster/map/epoch-record.ts";
 import { diffMaps, toIncremental } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { selectUndoRows, type UndoRows } from "../../../cluster/map/undo.ts";
+import { selectUndoEntries, type UndoEntries } from "../../../cluster/map/undo.ts";
 import type { Edit } from "../edit/edit.ts";
 import { formatChange } from "./log-text.ts";
 
@@ -60,7 +60,7 @@ export interface MapPipeline<Reply> {
 
 export interface Publication {
   readonly record: EpochRecord;
-  readonly undoRows: UndoRows;
+  readonly undoEntries: UndoEntries;
   readonly map: OsdMap;
   /** Lines for the cluster log, written after publishing. */
   readonly logLines: readonly string[];
@@ -173,11 +173,11 @@ export function startPublication<Reply>(
     controller: writer.controller,
     causes,
     requests,
-    rows: toIncremental(changes),
+    entries: toIncremental(changes),
     digest,
   };
   return {
-    publication: { record, undoRows: selectUndoRows(changes), map, logLines },
+    publication: { record, undoEntries: selectUndoEntries(changes), map, logLines },
     completions: [],
   };
 }

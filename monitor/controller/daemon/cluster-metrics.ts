@@ -18,7 +18,7 @@ import { gauge, type Metrics } from "../../../cluster/runtime/metrics.ts";
 import { HEALTH_CODES } from "../health/health-codes.ts";
 import type { RunningController } from "./controller-process.ts";
 
-export interface Snapshot {
+export interface MetricsSnapshot {
   readonly status: ClusterStatus;
   readonly osds: readonly OsdDfRow[];
   readonly pools: readonly PoolDfRow[];
@@ -34,7 +34,7 @@ export interface ClusterGauge {
   readonly help: string;
   readonly labels: readonly string[];
   readonly maxSeries?: number;
-  readonly read: (snapshot: Snapshot) => readonly Sample[];
+  readonly read: (snapshot: MetricsSnapshot) => readonly Sample[];
 }
 
 function total(name: string, help: string, read: (status: ClusterStatus) => Value): ClusterGauge {
@@ -146,7 +146,7 @@ export type MetricsSource = Pick<RunningController, "controller" | "client" | "l
 
 /** `source` returns undefined while this process has no controller. */
 export function addClusterMetrics(metrics: Metrics, source: () => MetricsSource | undefined): void {
-  let snapshot: Snapshot | undefined;
+  let snapshot: MetricsSnapshot | undefined;
   metrics.beforeScrape(async () => {
     const running = source();
     snapshot = running && (await takeSnapshot(running));
@@ -161,7 +161,7 @@ export function addClusterMetrics(metrics: Metrics, source: () => MetricsSource 
   }
 }
 
-async function takeSnapshot(source: MetricsSource): Promise<Snapshot | undefined> {
+async function takeSnapshot(source: MetricsSource): Promise<MetricsSnapshot | undefined> {
   const { controller, client } = source;
   // A disconnected controller may have been replaced without knowing it.
   if (!controller.isLeading || client.status !== "connected") return undefined;

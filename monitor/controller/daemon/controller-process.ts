@@ -14,11 +14,11 @@ import {
   type ClusterIdentity,
   waitForCluster,
 } from "../../../cluster/coordination/cluster-node.ts";
+import { startCredentialRenewal } from "../../../cluster/coordination/credential-renewal.ts";
 import {
   type CredentialRecord,
   CredentialStore,
 } from "../../../cluster/coordination/credential-store.ts";
-import { startKeyringUpkeep } from "../../../cluster/coordination/credential-upkeep.ts";
 import { coordinatorNetwork, openCoordinator } from "../../../cluster/coordination/identity.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
@@ -103,7 +103,7 @@ export async function runController(options: RunControllerOptions): Promise<Runn
   client.followEnsemble();
   shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
   const cluster = await waitForCluster(client, { log, shutdown, clock: machine.clock });
-  await startKeyringUpkeep(client, options);
+  await startCredentialRenewal(client, options);
   return await start(client, cluster, options);
 }
 

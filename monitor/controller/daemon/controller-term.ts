@@ -235,9 +235,9 @@ export class ControllerTerm {
 
   async #publish(
     publisher: MapPublisher,
-    { map, record, undoRows }: CoordinatorEffect & { readonly type: "publish" },
+    { map, record, undoEntries }: CoordinatorEffect & { readonly type: "publish" },
   ): Promise<void> {
-    const undo = { epoch: map.epoch, undoRows };
+    const undo = { epoch: map.epoch, undoEntries };
     const outcome = await publisher.publish({ map, record, undo });
     if (outcome === "published") this.#submit({ type: "published" });
     else this.#notifyLost();

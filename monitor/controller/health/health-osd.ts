@@ -2,8 +2,8 @@
 
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import { findKeys } from "../../../cluster/base/find-keys.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import { isInMaintenance } from "../../../cluster/map/osd-hosts.ts";
 import type { Fullness } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -26,7 +26,7 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   yield* clockChecks(input);
   const silent = findSilentOsds(input.pgStats);
   if (silent.length > 0) {
-    const summary = `${plural(silent.length, "osd")} not reporting statistics`;
+    const summary = `${formatQuantity(silent.length, "osd")} not reporting statistics`;
     const details = silent.map((osd) => `osd.${osd} is up but not reporting statistics`);
     yield healthCheck("OSD_NO_STATS", { summary, count: silent.length, details });
   }
@@ -41,7 +41,7 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
 function* maintenanceChecks({ map: { maintenance } }: HealthInput): Generator<HealthCheck> {
   if (maintenance.size === 0) return;
   yield healthCheck("HOST_IN_MAINTENANCE", {
-    summary: `${plural(maintenance.size, "host")} in maintenance`,
+    summary: `${formatQuantity(maintenance.size, "host")} in maintenance`,
     count: maintenance.size,
     details: [...maintenance].map((host) => `host ${host} is in maintenance`),
   });
@@ -52,7 +52,7 @@ function* downChecks({ map }: HealthInput): Generator<HealthCheck> {
   if (down.length === 0) return;
   const listedOsds = down.slice(0, MAX_HEALTH_DETAILS);
   yield healthCheck("OSD_DOWN", {
-    summary: `${plural(down.length, "osd")} down`,
+    summary: `${formatQuantity(down.length, "osd")} down`,
     count: down.length,
     details: listedOsds.map((osd) => `osd.${osd}${locationSuffix(map, osd)} is down`),
     detailCount: down.length,
@@ -81,11 +81,11 @@ function* subtreeCheck(
   const parts = [...types].map((type) => {
     const list = subtrees.filter(({ bucket }) => typeNameOf(map.crush, bucket) === type);
     const osdCount = list.reduce((sum, { osds }) => sum + osds.length, 0);
-    return `${plural(list.length, type)} (${plural(osdCount, "osd")}) down`;
+    return `${formatQuantity(list.length, type)} (${formatQuantity(osdCount, "osd")}) down`;
   });
   const details = subtrees.map(({ bucket, osds }) => {
     const name = `${typeNameOf(map.crush, bucket)} ${itemNameOf(map.crush, bucket)}`;
-    return `${name}${locationSuffix(map, bucket)} (${plural(osds.length, "osd")}) is down`;
+    return `${name}${locationSuffix(map, bucket)} (${formatQuantity(osds.length, "osd")}) is down`;
   });
   yield healthCheck(code, { summary: parts.join(", "), count: subtrees.length, details });
 }
@@ -112,7 +112,7 @@ function* fullChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
       return `osd.${osd} is ${label} at ${percent}%`;
     });
     yield healthCheck(code, {
-      summary: plural(osds.length, `${fullness} osd`),
+      summary: formatQuantity(osds.length, `${fullness} osd`),
       count: osds.length,
       details,
     });
@@ -127,19 +127,19 @@ function* membershipChecks({ map, membership }: HealthInput): Generator<HealthCh
   }
   if (flapping.length > 0) {
     const details = flapping.map((osd) => `osd.${osd} was marked down too often`);
-    const summary = `${plural(flapping.length, "osd")} flapping`;
+    const summary = `${formatQuantity(flapping.length, "osd")} flapping`;
     yield healthCheck("OSD_FLAPPING", { summary, count: flapping.length, details });
   }
   if (unreachable.length > 0) {
     const details = unreachable.map(({ osd, reason }) => `osd.${osd}: ${reason}`);
-    const summary = `${plural(unreachable.length, "osd")} running but kept down by network failures`;
+    const summary = `${formatQuantity(unreachable.length, "osd")} running but kept down by network failures`;
     yield healthCheck("OSD_UNREACHABLE", { summary, count: unreachable.length, details });
   }
   if (blockedMarkOuts.length > 0) {
     const details = blockedMarkOuts.map(
       ({ osd, reason }) => `osd.${osd} is down and in: ${reason}`,
     );
-    const summary = `${plural(blockedMarkOuts.length, "osd")} down but not marked out`;
+    const summary = `${formatQuantity(blockedMarkOuts.length, "osd")} down but not marked out`;
     yield healthCheck("OSD_OUT_BRAKE", { summary, count: blockedMarkOuts.length, details });
   }
   if (map.flags.size > 0) {
@@ -164,7 +164,7 @@ function* repairChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
     );
   }
   if (count === 0) return;
-  const summary = `Too many repairs on ${plural(details.length, "osd")}`;
+  const summary = `Too many repairs on ${formatQuantity(details.length, "osd")}`;
   yield healthCheck("OSD_TOO_MANY_REPAIRS", { summary, count, details });
 }
 
@@ -187,11 +187,11 @@ function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthC
       ? `${names[0]} has slow ops`
       : `daemons [${names.join(",")}${rest}] have slow ops`;
   yield healthCheck("SLOW_OPS", {
-    summary: `${plural(ops, "slow op")}, oldest one blocked for ${oldest} sec, ${daemons}`,
+    summary: `${formatQuantity(ops, "slow op")}, oldest one blocked for ${oldest} sec, ${daemons}`,
     count: ops,
     details: slow.map(
       (entry) =>
-        `osd.${entry.osd}: ${plural(entry.ops, "slow op")}, oldest ${seconds(entry.oldestMs)} sec`,
+        `osd.${entry.osd}: ${formatQuantity(entry.ops, "slow op")}, oldest ${seconds(entry.oldestMs)} sec`,
     ),
   });
 }
@@ -206,7 +206,7 @@ function* clockChecks({ map, osdStats, wallOffsetMs }: HealthInput): Generator<H
   }
   const count = details.length;
   if (count === 0) return;
-  const summary = `clock skew detected on ${plural(count, "osd")}`;
+  const summary = `clock skew detected on ${formatQuantity(count, "osd")}`;
   yield healthCheck("CLOCK_SKEW", { summary, count, details });
 }
 

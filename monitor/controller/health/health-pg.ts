@@ -1,5 +1,5 @@
 /** Health checks for PGs and their objects. */
-import { plural } from "../../../cluster/base/plural.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import {
   formatPgState,
@@ -47,7 +47,7 @@ export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
     yield healthCheck("OBJECT_MISPLACED", { summary, count: misplaced, details: [] });
   }
   if (scrubErrors > 0) {
-    const summary = plural(scrubErrors, "scrub error");
+    const summary = formatQuantity(scrubErrors, "scrub error");
     yield healthCheck("OSD_SCRUB_ERRORS", { summary, count: scrubErrors, details: [] });
   }
 }
@@ -67,7 +67,7 @@ function* availabilityChecks({ pgStats, map, nowMs }: HealthInput): Generator<He
   const { count, counts, examples } = findPgs(pgStats, map, searches, MAX_HEALTH_DETAILS, nowMs);
   if (count === 0) return;
   const parts = Object.entries(counts).flatMap(([name, found]) =>
-    found === 0 ? [] : [`${plural(found, "pg")} ${name}`],
+    found === 0 ? [] : [`${formatQuantity(found, "pg")} ${name}`],
   );
   yield healthCheck("PG_AVAILABILITY", {
     summary: `Data unavailable: ${parts.join(", ")}`,
@@ -84,7 +84,7 @@ function* degradedChecks(input: HealthInput): Generator<HealthCheck> {
   if (degraded === 0 && count === 0) return;
   const parts: string[] = [];
   if (degraded > 0) parts.push(formatObjects(degraded, pgs.copies, "degraded"));
-  if (count > 0) parts.push(`${plural(count, "pg")} degraded`);
+  if (count > 0) parts.push(`${formatQuantity(count, "pg")} degraded`);
   const { details, detailCount } = findDetails(input, pgState("degraded"));
   yield healthCheck("PG_DEGRADED", {
     summary: `Degraded data redundancy: ${parts.join(", ")}`,
@@ -118,7 +118,7 @@ function* stateChecks(
 ): Generator<HealthCheck> {
   const parts = names.flatMap((name) => {
     const count = countPgsInState(input.pgs, name);
-    return count === 0 ? [] : [`${plural(count, "pg")} ${name}`];
+    return count === 0 ? [] : [`${formatQuantity(count, "pg")} ${name}`];
   });
   if (parts.length === 0) return;
   const { details, detailCount } = findDetails(input, pgState(...names));

@@ -1,8 +1,8 @@
 /** Health checks for pools. */
 
 import { findKeys } from "../../../cluster/base/find-keys.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
 import type { HealthCheck } from "../../../cluster/message/query.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
@@ -95,6 +95,6 @@ function* perPoolCheck(
 ): Generator<HealthCheck> {
   const details = [...map.poolSettings].flatMap(([id, settings]) => detailOf(id, settings) ?? []);
   if (details.length === 0) return;
-  const summary = `${plural(details.length, "pool")} ${condition}`;
+  const summary = `${formatQuantity(details.length, "pool")} ${condition}`;
   yield healthCheck(code, { summary, count: details.length, details });
 }

@@ -2,7 +2,7 @@
  * Computes the health checks (see health-codes.ts), most severe first. This is a pure function of
  * its input, which includes how long each condition has lasted.
  */
-import { plural } from "../../../cluster/base/plural.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntries } from "../../../cluster/map/pg-table.ts";
 import { JOB_HEALTH_CODES, type JobHealthCode } from "../../../cluster/message/job-report.ts";
@@ -64,7 +64,11 @@ function* damageChecks({ damage, map }: HealthInput): Generator<HealthCheck> {
   );
   const count = details.length;
   if (count === 0) return;
-  yield healthCheck("PG_LOST", { summary: `${plural(count, "PG")} declared lost`, count, details });
+  yield healthCheck("PG_LOST", {
+    summary: `${formatQuantity(count, "PG")} declared lost`,
+    count,
+    details,
+  });
 }
 
 function* fileSystemChecks({ servers }: HealthInput): Generator<HealthCheck> {
@@ -74,11 +78,11 @@ function* fileSystemChecks({ servers }: HealthInput): Generator<HealthCheck> {
   const count = new Set(failures.flatMap(({ ids }) => ids)).size;
   if (count === 0) return;
   yield healthCheck("FS_FAILED", {
-    summary: `${plural(count, "file system")} failed`,
+    summary: `${formatQuantity(count, "file system")} failed`,
     count,
     details: failures.map(
       ({ host, ids }) =>
-        `the NFS server on ${host} cannot serve ${plural(ids.length, "file system")}`,
+        `the NFS server on ${host} cannot serve ${formatQuantity(ids.length, "file system")}`,
     ),
   });
 }
@@ -91,7 +95,7 @@ function* historyChecks({
   if (epochsKept <= MAX_EPOCHS_KEPT) return;
   const reason =
     minRequiredEpoch === undefined
-      ? `${plural(pgs.unreportedCount, "PG")} not reported since the controller was elected`
+      ? `${formatQuantity(pgs.unreportedCount, "PG")} not reported since the controller was elected`
       : `a PG still needs epoch ${minRequiredEpoch}`;
   yield healthCheck("EPOCH_HISTORY_LONG", {
     summary: `${epochsKept} OSD map epochs not trimmed`,
@@ -105,7 +109,7 @@ function* versionChecks({ mixedVersions }: HealthInput): Generator<HealthCheck> 
   const count = mixedVersions.size;
   const details = [...mixedVersions].map(
     ([version, names]) =>
-      `${version || "unknown"}: ${plural(names.length, "daemon")}, such as ${names[0]}`,
+      `${version || "unknown"}: ${formatQuantity(names.length, "daemon")}, such as ${names[0]}`,
   );
   yield healthCheck("DAEMON_OLD_VERSION", {
     summary: `daemons run ${count} different builds`,

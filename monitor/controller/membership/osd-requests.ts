@@ -5,8 +5,8 @@
  * longer exist are skipped, since the sender may have an older map.
  */
 
+import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
-import { plural } from "../../../cluster/base/plural.ts";
 import { FULLNESS, type Fullness } from "../../../cluster/map/osd-info.ts";
 import type { FullRatios, OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
@@ -105,14 +105,15 @@ export class RoutineBatch {
       pending,
       Array.from(this.#upThru, ([osd, upThru]) => [osd, { upThru }]),
     );
-    if (map !== pending) parts.push(`updated up_thru of ${plural(this.#upThru.size, "OSD")}`);
+    if (map !== pending)
+      parts.push(`updated up_thru of ${formatQuantity(this.#upThru.size, "OSD")}`);
     if (pgTemp.length > 0) {
       map = { ...map, pgTemp: updatePgTable(map.pgTemp, pgTemp) };
-      parts.push(`updated pg_temp of ${plural(pgTemp.length, "PG")}`);
+      parts.push(`updated pg_temp of ${formatQuantity(pgTemp.length, "PG")}`);
     }
     if (created.length > 0) {
       map = { ...map, creating: updatePgTable(map.creating, created) };
-      parts.push(`created ${plural(created.length, "PG")}`);
+      parts.push(`created ${formatQuantity(created.length, "PG")}`);
     }
     return routineEdit(map, parts.join(", "));
   }

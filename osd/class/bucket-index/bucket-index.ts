@@ -1,8 +1,7 @@
 /**
  * The bucket index object class, the counterpart of Ceph's cls_rgw. Each shard is one object: its
- * header is an xattr, and its omap entries ("rows") are laid out as in index-keys.ts in
- * client/class. Every method is one transaction on one shard, which makes the shard the
- * commit point of an S3 write.
+ * header is an xattr, and its omap entries are laid out as in index-keys.ts in client/class. Every
+ * method is one transaction on one shard, which makes the shard the commit point of an S3 write.
  */
 
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
@@ -14,7 +13,7 @@ import { expirationMethods } from "./expiration.ts";
 import { gcMethods } from "./gc.ts";
 import { listingMethods } from "./listings.ts";
 import { mergingMethods } from "./merging.ts";
-import { intentRow, objectMethods } from "./objects.ts";
+import { intentCodec, objectMethods } from "./objects.ts";
 import { failWith, openForKey, openShard, readHeader, Shard } from "./shard.ts";
 import { splittingMethods } from "./splitting.ts";
 import { uploadMethods } from "./uploads.ts";
@@ -53,19 +52,19 @@ const shardMethods = {
   },
   discard(context, { bucket }) {
     const { state, counts, next } = openShard(context, bucket).header;
-    if (state !== "closing" || counts.rows > 0) failWith(context, "NOT_EMPTY");
+    if (state !== "closing" || counts.entries > 0) failWith(context, "NOT_EMPTY");
     context.remove();
     return { next };
   },
   /** Creates or renews an intent, the record of an upload that has not committed yet. */
   async intend(context, { stripes: { id, count }, isRenewal, ...request }) {
-    const rows = openForKey(context, request);
-    const before = await rows.get("i", utf8(id));
+    const omap = openForKey(context, request);
+    const before = await omap.get("i", utf8(id));
     // The collector abandoned the intent and may already have deleted the stripes.
     if (isRenewal && before === undefined) failWith(context, "NO_INTENT", id);
-    const value = encode(intentRow, { count, renewedAtMs: context.time.wallMs });
-    rows.shard.setRow(rows.rowKey("i", utf8(id)), value, before?.byteLength ?? 0);
-    rows.shard.save();
+    const value = encode(intentCodec, { count, renewedAtMs: context.time.wallMs });
+    omap.shard.setOmapValue(omap.omapKey("i", utf8(id)), value, before?.byteLength ?? 0);
+    omap.shard.save();
     return {};
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;

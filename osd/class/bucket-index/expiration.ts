@@ -9,54 +9,54 @@ import type {
   KeyMutation,
   VersionRole,
 } from "../../../client/class/bucket-index/index-class.ts";
-import { keyOfRow, suffixOfRow } from "../../../client/class/bucket-index/index-keys.ts";
-import { type IndexedVersion, isExpired } from "../../../client/class/bucket-index/index-rows.ts";
+import { objectKeyOf, suffixOfEntry } from "../../../client/class/bucket-index/index-keys.ts";
+import { type IndexedVersion, isExpired } from "../../../client/class/bucket-index/index-values.ts";
 import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { checkGatewayClock } from "./clocks.ts";
 import { recordEvent } from "./events.ts";
-import { deleteMarkerSummary, expiryRow, KeyVersions } from "./key-versions.ts";
+import { deleteMarkerSummary, expiryCodec, KeyVersions } from "./key-versions.ts";
 import { failWith, openForMutation, openShard, readPage } from "./shard.ts";
 import { uploadMethods } from "./uploads.ts";
 
 export const expirationMethods = {
   async expireVersion(context, { role, tags, owner, ...request }) {
-    const { rows, versions, version } = await openForExpiry(context, request);
+    const { omap, versions, version } = await openForExpiry(context, request);
     if (!(await hasRole(versions, version, role))) failWith(context, "PRECONDITION");
     if (tags !== undefined) {
       const stored = await versions.details(version);
       const hasSameTags = stored !== undefined && equalBytes(stored.details.tags, tags);
       if (!hasSameTags) failWith(context, "PRECONDITION");
     }
-    if (role.type === "current" && rows.shard.header.versioning !== "off") {
+    if (role.type === "current" && omap.shard.header.versioning !== "off") {
       const marker = await versions.add(deleteMarkerSummary(owner), undefined, request);
-      recordEvent(rows, request, marker);
+      recordEvent(omap, request, marker);
     } else {
       await versions.remove(version, request);
-      recordEvent(rows, request, version);
+      recordEvent(omap, request, version);
     }
-    rows.shard.save();
+    omap.shard.save();
     return {};
   },
 
   async dueExpirations(context, { bucket, ...range }) {
-    const { rows, cursor } = await readPage(openShard(context, bucket), "t", range);
-    const due = rows
-      .filter(({ value }) => decode(expiryRow, value).expiresAtMs <= context.time.earliestMs)
-      .map(({ key }) => ({ key: keyOfRow(key), sequence: readU53BE(suffixOfRow(key), 0) }));
+    const { entries, cursor } = await readPage(openShard(context, bucket), "t", range);
+    const due = entries
+      .filter(({ value }) => decode(expiryCodec, value).expiresAtMs <= context.time.earliestMs)
+      .map(({ key }) => ({ key: objectKeyOf(key), sequence: readU53BE(suffixOfEntry(key), 0) }));
     return { due, cursor };
   },
 
   async removeExpired(context, { owner, ...request }) {
-    const { rows, versions, version } = await openForExpiry(context, request);
+    const { omap, versions, version } = await openForExpiry(context, request);
     const nowMs = Math.min(context.time.earliestMs, request.gatewayTimeMs);
     if (!isExpired(version, nowMs)) failWith(context, "PRECONDITION");
     const uncoversOlder = version.sequence === versions.current?.sequence && versions.hasNoncurrent;
     await versions.remove(version, request);
     if (uncoversOlder) await versions.add(deleteMarkerSummary(owner), undefined, request);
-    recordEvent(rows, request, version);
-    rows.shard.save();
+    recordEvent(omap, request, version);
+    omap.shard.save();
     return {};
   },
 
@@ -71,10 +71,10 @@ async function openForExpiry(
   { sequence, ...request }: KeyMutation & { readonly sequence: number },
 ) {
   checkGatewayClock(context, request.gatewayTimeMs);
-  const rows = openForMutation(context, request);
-  const versions = await KeyVersions.read(rows);
+  const omap = openForMutation(context, request);
+  const versions = await KeyVersions.read(omap);
   const version = await versions.find({ type: "sequence", sequence });
-  return { rows, versions, version: version ?? failWith(context, "NO_VERSION") };
+  return { omap, versions, version: version ?? failWith(context, "NO_VERSION") };
 }
 
 async function hasRole(

@@ -2,24 +2,24 @@
  * Bucket index methods for the garbage collector (invariants G4 and G7).
  *
  * An intent records an upload whose stripes (data objects) are being written but are not committed
- * yet. A deferred delete is an entry in the GC queue, and lists unreferenced stripes. Both are rows
- * (omap entries) of the shard.
+ * yet. A deferred delete is an entry in the GC queue, and lists unreferenced stripes. Both are
+ * entries (omap entries) of the shard.
  */
 
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
-  keyOfRow,
+  objectKeyOf,
+  positionOfEntry,
   positionOfKey,
-  positionOfRow,
-  suffixOfRow,
+  suffixOfEntry,
 } from "../../../client/class/bucket-index/index-keys.ts";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { deferDelete, deferredRow } from "./key-versions.ts";
-import { intentRow } from "./objects.ts";
-import { KeyRows, openShard, readPage, type Shard } from "./shard.ts";
+import { deferDelete, deferredCodec } from "./key-versions.ts";
+import { intentCodec } from "./objects.ts";
+import { KeyOmap, openShard, readPage, type Shard } from "./shard.ts";
 
 /** Delay before an abandoned intent's stripes are deleted again, to catch late writes. */
 const SECOND_PASS_DELAY_MS = 3_600_000;
@@ -27,11 +27,11 @@ const SECOND_PASS_DELAY_MS = 3_600_000;
 export const gcMethods = {
   /** Lists the intents that are at least `ageMs` old. */
   async oldIntents(context, { bucket, ageMs, ...range }) {
-    const { rows, cursor } = await readPage(openShard(context, bucket), "i", range);
+    const { entries, cursor } = await readPage(openShard(context, bucket), "i", range);
     const intents = [];
     const postdated = [];
-    for (const { key, value } of rows) {
-      const { renewedAtMs } = decode(intentRow, value);
+    for (const { key, value } of entries) {
+      const { renewedAtMs } = decode(intentCodec, value);
       if (ageOf(context, renewedAtMs) >= ageMs) intents.push(key);
       else if (isPostdated(context, renewedAtMs)) postdated.push(key);
     }
@@ -42,16 +42,19 @@ export const gcMethods = {
   async abandon(context, { bucket, intents: listed }) {
     const shard = openShard(context, bucket);
     const intents = filterOwned(shard, listed);
-    const found = await context.getRows(intents);
-    for (const [index, row] of intents.entries()) {
+    const found = await context.getOmapValues(intents);
+    for (const [index, entry] of intents.entries()) {
       const value = found[index];
       // The writer committed first.
       if (value === undefined) continue;
-      const stripes = { id: decodeUtf8(suffixOfRow(row)), count: decode(intentRow, value).count };
-      deferDelete(new KeyRows(shard, positionOfKey(keyOfRow(row))), [stripes], {
+      const stripes = {
+        id: decodeUtf8(suffixOfEntry(entry)),
+        count: decode(intentCodec, value).count,
+      };
+      deferDelete(new KeyOmap(shard, positionOfKey(objectKeyOf(entry))), [stripes], {
         needsSecondPass: true,
       });
-      shard.removeRow(row, value.byteLength);
+      shard.removeOmapKey(entry, value.byteLength);
     }
     shard.save();
     return {};
@@ -59,32 +62,33 @@ export const gcMethods = {
 
   /** Lists the deferred deletes that are at least `ageMs` old. */
   async oldDeletes(context, { bucket, ageMs, ...range }) {
-    const { rows, cursor } = await readPage(openShard(context, bucket), "x", range);
+    const { entries, cursor } = await readPage(openShard(context, bucket), "x", range);
     const deletes = [];
     const postdated = [];
-    for (const { key, value } of rows) {
-      const { stripes, queuedAtMs, bytes } = decode(deferredRow, value);
+    for (const { key, value } of entries) {
+      const { stripes, queuedAtMs, bytes } = decode(deferredCodec, value);
       // A second pass has no bytes, and is deliberately dated ahead.
       const delayMs = bytes === 0 ? SECOND_PASS_DELAY_MS : 0;
       const createdMs = queuedAtMs - delayMs;
-      if (ageOf(context, createdMs) >= delayMs + ageMs) deletes.push({ row: key, stripes, bytes });
+      if (ageOf(context, createdMs) >= delayMs + ageMs)
+        deletes.push({ omapKey: key, stripes, bytes });
       else if (isPostdated(context, createdMs)) postdated.push(key);
     }
     return { deletes, postdated, cursor };
   },
 
-  async resetAges(context, { bucket, kind, rows: listed }) {
+  async resetAges(context, { bucket, kind, entries: listed }) {
     const shard = openShard(context, bucket);
-    const rows = filterOwned(shard, listed);
-    const found = await context.getRows(rows);
-    for (const [index, row] of rows.entries()) {
+    const entries = filterOwned(shard, listed);
+    const found = await context.getOmapValues(entries);
+    for (const [index, entry] of entries.entries()) {
       const value = found[index];
       if (value === undefined) continue;
       const reset =
         kind === "intents"
-          ? encode(intentRow, { ...decode(intentRow, value), renewedAtMs: shard.wallMs })
-          : encode(deferredRow, { ...decode(deferredRow, value), queuedAtMs: shard.wallMs });
-      shard.setRow(row, reset, value.byteLength);
+          ? encode(intentCodec, { ...decode(intentCodec, value), renewedAtMs: shard.wallMs })
+          : encode(deferredCodec, { ...decode(deferredCodec, value), queuedAtMs: shard.wallMs });
+      shard.setOmapValue(entry, reset, value.byteLength);
     }
     shard.save();
     return {};
@@ -95,7 +99,7 @@ export const gcMethods = {
   },
 
   setRowEvenIfFull(context, { key, value }) {
-    context.setRow(key, value);
+    context.setOmapValue(key, value);
     return {};
   },
 
@@ -103,18 +107,18 @@ export const gcMethods = {
   async deleted(context, { bucket, deletes: listed }) {
     const shard = openShard(context, bucket);
     const deletes = filterOwned(shard, listed);
-    const found = await context.getRows(deletes);
-    for (const [index, row] of deletes.entries()) {
+    const found = await context.getOmapValues(deletes);
+    for (const [index, entry] of deletes.entries()) {
       const value = found[index];
       if (value === undefined) continue;
-      shard.removeRow(row, value.byteLength);
-      const { stripes, needsSecondPass } = decode(deferredRow, value);
+      shard.removeOmapKey(entry, value.byteLength);
+      const { stripes, needsSecondPass } = decode(deferredCodec, value);
       if (!needsSecondPass) continue;
       // Queue the second pass under a new key, so that a concurrent collector that is finishing the
       // first pass does not remove it.
       const queuedAtMs = context.time.wallMs + SECOND_PASS_DELAY_MS;
-      const rows = new KeyRows(shard, positionOfKey(keyOfRow(row)));
-      deferDelete(rows, stripes, { needsSecondPass: false, queuedAtMs, bytes: 0 });
+      const omap = new KeyOmap(shard, positionOfKey(objectKeyOf(entry)));
+      deferDelete(omap, stripes, { needsSecondPass: false, queuedAtMs, bytes: 0 });
     }
     shard.save();
     return {};
@@ -133,7 +137,7 @@ function isPostdated({ time }: MethodContext, timestampMs: number): boolean {
   return timestampMs > time.wallMs + MAX_CLOCK_SKEW_MS;
 }
 
-/** Drops the rows that a split has moved to another shard since they were listed. */
+/** Drops the entries that a split has moved to another shard since they were listed. */
 function filterOwned(shard: Shard, listed: readonly Uint8Array[]): readonly Uint8Array[] {
-  return listed.filter((row) => shard.owns(positionOfRow(row)));
+  return listed.filter((entry) => shard.owns(positionOfEntry(entry)));
 }

@@ -1,8 +1,8 @@
 /**
- * The versions of one S3 key. The current version is in the key's entry row (an omap entry; see
- * index-keys.ts), and each noncurrent version has its own row, newest first. All changes go through
- * `KeyVersions`, which keeps the entry, the shard's counters and the GC queue consistent (invariant
- * G2).
+ * The versions of one S3 key. The current version is in the key's current entry (see
+ * index-keys.ts), and each noncurrent version has its own entry, newest first. All changes go
+ * through `KeyVersions`, which keeps the entry, the shard's counters and the GC queue consistent
+ * (invariant G2).
  */
 
 import type {
@@ -12,7 +12,7 @@ import type {
 import { noncurrentSuffix, sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import {
   deferredDelete,
-  detailsRow,
+  detailsCodec,
   hasExtras,
   type IndexedVersion,
   indexedVersion,
@@ -26,36 +26,36 @@ import {
   type Stripes,
   stripeCount,
   type VersionSummary,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { prefixEnd } from "../../../cluster/base/bytes.ts";
 import { decode, encode, record, u53 } from "../../../cluster/wire/codec.ts";
 import { extended, versioned } from "../../../cluster/wire/versioned.ts";
 import { checkGatewayClock } from "./clocks.ts";
 import { checkDeletable, type LockOverride } from "./object-lock.ts";
-import type { KeyRows } from "./shard.ts";
+import type { KeyOmap } from "./shard.ts";
 
-export const entryRow = extended(versioned(1, keyEntryV1), keyEntry, ({ version }) =>
+export const entryCodec = extended(versioned(1, keyEntryV1), keyEntry, ({ version }) =>
   hasExtras(version),
 );
-export const noncurrentRow = extended(versioned(1, indexedVersionV1), indexedVersion, hasExtras);
-export const expiryRow = versioned(1, record({ expiresAtMs: u53 }));
-const EXPIRY_ROW_SIZE = encode(expiryRow, { expiresAtMs: 0 }).byteLength;
-export const deferredRow = versioned(2, deferredDelete);
+export const noncurrentCodec = extended(versioned(1, indexedVersionV1), indexedVersion, hasExtras);
+export const expiryCodec = versioned(1, record({ expiresAtMs: u53 }));
+const EXPIRY_ENTRY_SIZE = encode(expiryCodec, { expiresAtMs: 0 }).byteLength;
+export const deferredCodec = versioned(2, deferredDelete);
 
 export class KeyVersions {
-  readonly #rows: KeyRows;
+  readonly #omap: KeyOmap;
   #entry: KeyEntry | undefined;
   #entrySize: number;
 
-  private constructor(rows: KeyRows, stored: Uint8Array | undefined) {
-    this.#rows = rows;
-    this.#entry = stored && decode(entryRow, stored);
+  private constructor(omap: KeyOmap, stored: Uint8Array | undefined) {
+    this.#omap = omap;
+    this.#entry = stored && decode(entryCodec, stored);
     this.#entrySize = stored?.byteLength ?? 0;
   }
 
-  static async read(rows: KeyRows): Promise<KeyVersions> {
-    return new KeyVersions(rows, await rows.get("e"));
+  static async read(omap: KeyOmap): Promise<KeyVersions> {
+    return new KeyVersions(omap, await omap.get("e"));
   }
 
   get current(): IndexedVersion | undefined {
@@ -69,9 +69,9 @@ export class KeyVersions {
   /** Whether at least `count` noncurrent versions are newer than the given version. */
   async hasNewerNoncurrent({ sequence }: IndexedVersion, count: number): Promise<boolean> {
     if (count === 0) return true;
-    const until = this.#rows.rowKey("v", noncurrentSuffix(sequence));
-    const range = { from: this.#rows.rowKey("v"), until, limit: count };
-    return (await this.#rows.shard.context.getRange(range)).rows.length === count;
+    const until = this.#omap.omapKey("v", noncurrentSuffix(sequence));
+    const range = { from: this.#omap.omapKey("v"), until, limit: count };
+    return (await this.#omap.shard.context.getRange(range)).entries.length === count;
   }
 
   async find(selector: VersionSelector): Promise<IndexedVersion | undefined> {
@@ -80,12 +80,12 @@ export class KeyVersions {
     const sequence = selector.type === "null" ? this.#nullSequence() : selector.sequence;
     if (sequence === undefined) return undefined;
     if (sequence === current?.sequence) return current;
-    return await this.#rows.read(noncurrentRow, "v", noncurrentSuffix(sequence));
+    return await this.#omap.read(noncurrentCodec, "v", noncurrentSuffix(sequence));
   }
 
   details({ isDeleteMarker, sequence }: IndexedVersion): Promise<StoredDetails | undefined> {
     if (isDeleteMarker) return Promise.resolve(undefined);
-    return this.#rows.read(detailsRow, "d", sequenceSuffix(sequence));
+    return this.#omap.read(detailsCodec, "d", sequenceSuffix(sequence));
   }
 
   /**
@@ -98,7 +98,7 @@ export class KeyVersions {
     mutation: KeyMutation &
       Pick<IndexedVersion, "extras"> & { readonly hasDefaultRetention?: boolean | undefined },
   ): Promise<IndexedVersion> {
-    const { shard } = this.#rows;
+    const { shard } = this.#omap;
     // The gateway may have computed these dates by adding a period to its own clock.
     if (mutation.hasDefaultRetention || mutation.extras?.expiresAtMs !== undefined) {
       checkGatewayClock(shard.context, mutation.gatewayTimeMs);
@@ -150,18 +150,18 @@ export class KeyVersions {
    * ends here, so this is where object lock is enforced (invariant G12).
    */
   async remove(version: IndexedVersion, mutation: KeyMutation & LockOverride): Promise<void> {
-    checkDeletable(this.#rows.shard.context, version, mutation);
+    checkDeletable(this.#omap.shard.context, version, mutation);
     const stored = version.isStriped ? await this.details(version) : undefined;
-    if (stored?.data.type === "striped") deferSegments(this.#rows, stored.data.segments);
+    if (stored?.data.type === "striped") deferSegments(this.#omap, stored.data.segments);
     await this.unlink(version);
   }
 
-  /** Removes a version's rows, but keeps its stripes. */
+  /** Removes a version's entries, but keeps its stripes. */
   async unlink(version: IndexedVersion): Promise<void> {
     this.#updateExpiry(version.sequence, version, undefined);
     this.#removeDetails(version);
     this.#count(version, -1);
-    const entry = assertDefined(this.#entry, "the key's entry row");
+    const entry = assertDefined(this.#entry, "the key's current entry");
     const noncurrentCount = entry.noncurrentCount - 1;
     if (version.sequence !== entry.version.sequence) {
       this.#removeNoncurrent(version);
@@ -170,8 +170,8 @@ export class KeyVersions {
       return;
     }
     if (entry.noncurrentCount === 0) {
-      this.#rows.shard.removeRow(this.#rows.rowKey("e"), this.#entrySize);
-      this.#rows.shard.count({ keys: -1 });
+      this.#omap.shard.removeOmapKey(this.#omap.omapKey("e"), this.#entrySize);
+      this.#omap.shard.count({ keys: -1 });
       [this.#entry, this.#entrySize] = [undefined, 0];
       return;
     }
@@ -194,19 +194,19 @@ export class KeyVersions {
       stored === undefined ? oldSize : this.#setDetails(sequence, stored, oldSize);
     const amended = { ...version, detailsSize, extras };
     this.#updateExpiry(sequence, version, amended);
-    const entry = assertDefined(this.#entry, "the key's entry row");
+    const entry = assertDefined(this.#entry, "the key's current entry");
     if (sequence === entry.version.sequence) this.#setEntry({ ...entry, version: amended });
-    else this.#setNoncurrent(amended, encode(noncurrentRow, version).byteLength);
+    else this.#setNoncurrent(amended, encode(noncurrentCodec, version).byteLength);
   }
 
-  /** Keeps one row for each version with an expiry time, so that the expiry job reads no others. */
+  /** Keeps one entry for each version with an expiry time, so that the expiry job reads no others. */
   #updateExpiry(sequence: number, before?: IndexedVersion, after?: IndexedVersion): void {
     const [old, expiresAtMs] = [before?.extras?.expiresAtMs, after?.extras?.expiresAtMs];
     if (old === expiresAtMs) return;
-    const key = this.#rows.rowKey("t", sequenceSuffix(sequence));
-    const oldSize = old === undefined ? 0 : EXPIRY_ROW_SIZE;
-    if (expiresAtMs === undefined) this.#rows.shard.removeRow(key, oldSize);
-    else this.#rows.shard.setRow(key, encode(expiryRow, { expiresAtMs }), oldSize);
+    const key = this.#omap.omapKey("t", sequenceSuffix(sequence));
+    const oldSize = old === undefined ? 0 : EXPIRY_ENTRY_SIZE;
+    if (expiresAtMs === undefined) this.#omap.shard.removeOmapKey(key, oldSize);
+    else this.#omap.shard.setOmapValue(key, encode(expiryCodec, { expiresAtMs }), oldSize);
   }
 
   #nullSequence(): number | undefined {
@@ -215,57 +215,57 @@ export class KeyVersions {
   }
 
   async #readNewestNoncurrent(): Promise<IndexedVersion> {
-    const from = this.#rows.rowKey("v");
+    const from = this.#omap.omapKey("v");
     const range = { from, until: prefixEnd(from), limit: 1 };
-    const { rows } = await this.#rows.shard.context.getRange(range);
+    const { entries } = await this.#omap.shard.context.getRange(range);
     return decode(
-      noncurrentRow,
-      assertDefined(rows[0], "a noncurrent version (noncurrentCount is not zero)").value,
+      noncurrentCodec,
+      assertDefined(entries[0], "a noncurrent version (noncurrentCount is not zero)").value,
     );
   }
 
   #setEntry(entry: KeyEntry): void {
-    const value = encode(entryRow, entry);
-    if (this.#entry === undefined) this.#rows.shard.count({ keys: 1 });
-    this.#rows.shard.setRow(this.#rows.rowKey("e"), value, this.#entrySize);
+    const value = encode(entryCodec, entry);
+    if (this.#entry === undefined) this.#omap.shard.count({ keys: 1 });
+    this.#omap.shard.setOmapValue(this.#omap.omapKey("e"), value, this.#entrySize);
     [this.#entry, this.#entrySize] = [entry, value.byteLength];
   }
 
   #setNoncurrent(version: IndexedVersion, before = 0): void {
-    const key = this.#rows.rowKey("v", noncurrentSuffix(version.sequence));
-    this.#rows.shard.setRow(key, encode(noncurrentRow, version), before);
+    const key = this.#omap.omapKey("v", noncurrentSuffix(version.sequence));
+    this.#omap.shard.setOmapValue(key, encode(noncurrentCodec, version), before);
   }
 
   #removeNoncurrent(version: IndexedVersion): void {
-    const key = this.#rows.rowKey("v", noncurrentSuffix(version.sequence));
-    this.#rows.shard.removeRow(key, encode(noncurrentRow, version).byteLength);
+    const key = this.#omap.omapKey("v", noncurrentSuffix(version.sequence));
+    this.#omap.shard.removeOmapKey(key, encode(noncurrentCodec, version).byteLength);
   }
 
   #setDetails(sequence: number, stored: StoredDetails, before: number): number {
-    const value = encode(detailsRow, stored);
-    this.#rows.shard.setRow(this.#rows.rowKey("d", sequenceSuffix(sequence)), value, before);
+    const value = encode(detailsCodec, stored);
+    this.#omap.shard.setOmapValue(this.#omap.omapKey("d", sequenceSuffix(sequence)), value, before);
     return value.byteLength;
   }
 
   #removeDetails({ sequence, isDeleteMarker, detailsSize }: IndexedVersion): void {
     if (isDeleteMarker) return;
-    this.#rows.shard.removeRow(this.#rows.rowKey("d", sequenceSuffix(sequence)), detailsSize);
+    this.#omap.shard.removeOmapKey(this.#omap.omapKey("d", sequenceSuffix(sequence)), detailsSize);
   }
 
   #count({ isDeleteMarker, summary: { size } }: IndexedVersion, by: 1 | -1): void {
     if (isDeleteMarker) return;
-    this.#rows.shard.count({ objects: by, bytes: by * size });
+    this.#omap.shard.count({ objects: by, bytes: by * size });
   }
 }
 
 /** Queues the stripes of a removed version, or of removed parts, for garbage collection. */
 export function deferSegments(
-  rows: KeyRows,
+  omap: KeyOmap,
   segments: readonly Pick<Segment, "stripes" | "size">[],
 ): void {
   if (segments.length === 0) return;
   const stripes = segments.map(({ stripes: id, size }) => ({ id, count: stripeCount(size) }));
-  deferDelete(rows, stripes, { bytes: segments.reduce((sum, { size }) => sum + size, 0) });
+  deferDelete(omap, stripes, { bytes: segments.reduce((sum, { size }) => sum + size, 0) });
 }
 
 function maxStripeBytes(stripes: readonly Stripes[]): number {
@@ -274,14 +274,14 @@ function maxStripeBytes(stripes: readonly Stripes[]): number {
 
 /** Queues stripes for garbage collection. Set `needsSecondPass` if their writer may be running. */
 export function deferDelete(
-  rows: KeyRows,
+  omap: KeyOmap,
   stripes: readonly Stripes[],
-  { needsSecondPass = false, queuedAtMs = rows.shard.wallMs, bytes = maxStripeBytes(stripes) } = {},
+  { needsSecondPass = false, queuedAtMs = omap.shard.wallMs, bytes = maxStripeBytes(stripes) } = {},
 ): void {
-  const { shard } = rows;
+  const { shard } = omap;
   const deferred = { stripes, queuedAtMs, needsSecondPass, bytes };
-  const key = rows.rowKey("x", sequenceSuffix(shard.nextSequence()));
-  shard.setRow(key, encode(deferredRow, deferred), 0);
+  const key = omap.omapKey("x", sequenceSuffix(shard.nextSequence()));
+  shard.setOmapValue(key, encode(deferredCodec, deferred), 0);
 }
 
 /** The summary of a delete marker, which has only an owner. */

@@ -1,29 +1,29 @@
 /**
  * The index methods behind ListObjects, ListObjectVersions and ListMultipartUploads. See
- * index-keys.ts for the layout of the rows (omap entries) that they scan.
+ * index-keys.ts for the layout of the omap entries that they scan.
  */
 
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
-  afterRow,
+  afterEntry,
   type IndexPosition,
-  keyBytesOfRow,
   keyContaining,
-  keyOfRow,
+  objectKeyBytesOf,
+  objectKeyOf,
   positionAfterKey,
   positionAfterPrefix,
   positionAfterUpload,
   positionAfterVersion,
   positionOfKey,
   rangeOfKind,
-  suffixOfRow,
+  suffixOfEntry,
 } from "../../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
   MAX_PAGE_ITEMS,
   type StartedUpload,
   startedUpload,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import {
   type EncodedObject,
   encodeListedItems,
@@ -34,15 +34,15 @@ import { decode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { type ListQuery, type ScanItem, scanKeys } from "./key-scan.ts";
-import { entryRow, KeyVersions, noncurrentRow } from "./key-versions.ts";
-import { KeyRows, openShardAt, type Shard } from "./shard.ts";
+import { entryCodec, KeyVersions, noncurrentCodec } from "./key-versions.ts";
+import { KeyOmap, openShardAt, type Shard } from "./shard.ts";
 
 const NUMBER_SIZE = 8;
 const STRING_FIELD_COUNT = 4;
 
 /**
- * Returns the fields of an entry row that a listing sends (listed-items.ts), without decoding it.
- * The row starts with:
+ * Returns the fields of a current entry that a listing sends (listed-items.ts), without decoding
+ * it. The entry starts with:
  *
  *   | u8 1 or 2 | u53 size | str etag, owner, storageClass, checksum |
  *   | u53 sequence | u53 modifiedAtMs | bool isNull | bool isDeleteMarker |
@@ -69,7 +69,7 @@ function findEndOfListedFields(entry: Uint8Array): number {
   return at + 2 * NUMBER_SIZE;
 }
 
-export const uploadRow = versioned(1, startedUpload);
+export const uploadCodec = versioned(1, startedUpload);
 
 interface CommonPrefix {
   readonly type: "commonPrefix";
@@ -152,9 +152,9 @@ function positionAfterItem(
 async function* scanObjects(shard: Shard, range: ListQuery): ItemStream<EncodedObject> {
   for await (const batch of scanKeys(shard, "e", range, isDeleteMarker)) {
     yield batch.map((item) => {
-      if (item.type !== "row") return item;
-      const { key, value } = item.row;
-      return { type: "object", key: keyBytesOfRow(key), version: sliceListedFields(value) };
+      if (item.type !== "entry") return item;
+      const { key, value } = item.entry;
+      return { type: "object", key: objectKeyBytesOf(key), version: sliceListedFields(value) };
     });
   }
 }
@@ -162,9 +162,9 @@ async function* scanObjects(shard: Shard, range: ListQuery): ItemStream<EncodedO
 async function* scanCurrent(shard: Shard, range: ListQuery): ItemStream<VersionItem> {
   for await (const batch of scanKeys(shard, "e", range, isDeleteMarker)) {
     yield batch.map((item) => {
-      if (item.type !== "row") return item;
-      const { version } = decode(entryRow, item.row.value);
-      return { type: "version", key: keyOfRow(item.row.key), version, isCurrent: true };
+      if (item.type !== "entry") return item;
+      const { version } = decode(entryCodec, item.entry.value);
+      return { type: "version", key: objectKeyOf(item.entry.key), version, isCurrent: true };
     });
   }
 }
@@ -190,8 +190,8 @@ async function* scanVersions(shard: Shard, range: ListQuery): ItemStream<Version
         items.push(item);
         continue;
       }
-      const key = keyOfRow(item.row.key);
-      const { version, noncurrentCount } = decode(entryRow, item.row.value);
+      const key = objectKeyOf(item.entry.key);
+      const { version, noncurrentCount } = decode(entryCodec, item.entry.value);
       items.push({ type: "version", key, version, isCurrent: true });
       if (noncurrentCount === 0) continue;
       yield items;
@@ -219,7 +219,7 @@ async function findCurrentAfter(
   key: string,
   position: IndexPosition,
 ): Promise<readonly VersionItem[]> {
-  const { current } = await KeyVersions.read(new KeyRows(shard, positionOfKey(key)));
+  const { current } = await KeyVersions.read(new KeyOmap(shard, positionOfKey(key)));
   if (current === undefined) return [];
   const isAfter = compareBytes(positionAfterVersion(key, current.sequence), position) > 0;
   return isAfter ? [{ type: "version", key, version: current, isCurrent: true }] : [];
@@ -234,24 +234,24 @@ async function* scanNoncurrent(
   let { from } = bounds;
   for (;;) {
     const range = { ...bounds, from, limit: MAX_PAGE_ITEMS };
-    const { rows, isComplete } = await shard.context.getRange(range);
-    yield rows.map(({ value }) => {
-      const version = decode(noncurrentRow, value);
+    const { entries, isComplete } = await shard.context.getRange(range);
+    yield entries.map(({ value }) => {
+      const version = decode(noncurrentCodec, value);
       return { type: "version", key, version, isCurrent: false };
     });
-    const last = rows.at(-1);
+    const last = entries.at(-1);
     if (isComplete || last === undefined) return;
-    from = afterRow(last.key);
+    from = afterEntry(last.key);
   }
 }
 
 async function* scanUploads(shard: Shard, range: ListQuery): ItemStream<UploadItem> {
   for await (const batch of scanKeys(shard, "m", range)) {
     yield batch.map((item) => {
-      if (item.type !== "row") return item;
-      const { key, value } = item.row;
-      const upload = decodeUtf8(suffixOfRow(key));
-      return { type: "upload", key: keyOfRow(key), upload, record: decode(uploadRow, value) };
+      if (item.type !== "entry") return item;
+      const { key, value } = item.entry;
+      const upload = decodeUtf8(suffixOfEntry(key));
+      return { type: "upload", key: objectKeyOf(key), upload, record: decode(uploadCodec, value) };
     });
   }
 }

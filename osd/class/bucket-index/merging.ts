@@ -8,22 +8,22 @@
 
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
-  keyOfRow,
   noncurrentSuffix,
+  objectKeyOf,
   positionOfKey,
-  suffixOfRow,
+  suffixOfEntry,
 } from "../../../client/class/bucket-index/index-keys.ts";
 import type {
   IndexedVersion,
   ObjectLock,
   Segment,
   StoredDetails,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import { decodeUtf8, equalBytes } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
-import { deferredRow, entryRow, KeyVersions, noncurrentRow } from "./key-versions.ts";
-import { KeyRows, openForKey, readHeader, readPage, Shard } from "./shard.ts";
+import { deferredCodec, entryCodec, KeyVersions, noncurrentCodec } from "./key-versions.ts";
+import { KeyOmap, openForKey, readHeader, readPage, Shard } from "./shard.ts";
 import { forgetUpload } from "./uploads.ts";
 
 const PAGE_VERSIONS = 16;
@@ -42,11 +42,13 @@ export const mergingMethods = {
     const page = await readPage(shard, isCurrent ? "e" : "v", { from, limit: PAGE_VERSIONS });
     const versions = [];
     let size = 0;
-    for (const { key: row, value } of page.rows) {
-      if (size > PAGE_BYTES) return { versions, cursor: row };
-      const key = keyOfRow(row);
-      const version = isCurrent ? decode(entryRow, value).version : decode(noncurrentRow, value);
-      const all = await KeyVersions.read(new KeyRows(shard, positionOfKey(key)));
+    for (const { key: entry, value } of page.entries) {
+      if (size > PAGE_BYTES) return { versions, cursor: entry };
+      const key = objectKeyOf(entry);
+      const version = isCurrent
+        ? decode(entryCodec, value).version
+        : decode(noncurrentCodec, value);
+      const all = await KeyVersions.read(new KeyOmap(shard, positionOfKey(key)));
       versions.push({ key, version, stored: await all.details(version) });
       size += version.detailsSize;
     }
@@ -54,13 +56,13 @@ export const mergingMethods = {
   },
 
   async mergeVersion(context, { version, stored, isCurrent, sequence, fallbackAcl, ...target }) {
-    const rows = openForKey(context, target);
-    const { shard } = rows;
+    const omap = openForKey(context, target);
+    const { shard } = omap;
     // The target of a split has copied the old sequence number.
     shard.endSplit();
     shard.header.sequence = Math.max(shard.header.sequence, sequence);
-    const versions = await KeyVersions.read(rows);
-    const copy = await findCopy(rows, versions, version);
+    const versions = await KeyVersions.read(omap);
+    const copy = await findCopy(omap, versions, version);
     if (copy === undefined) await addVersion(shard, versions, { version, stored, isCurrent });
     else if (stored !== undefined) {
       const lock = mergeLocks(version.extras?.lock, copy.extras?.lock);
@@ -72,21 +74,21 @@ export const mergingMethods = {
         extras: version.extras && { ...version.extras, lock },
       });
     }
-    if (stored?.data.type === "striped") await protectStripes(rows, stored.data.segments);
+    if (stored?.data.type === "striped") await protectStripes(omap, stored.data.segments);
     shard.save();
     return { needsSplit: shard.splitNeed !== "none" };
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
 /** Finds the same write, to which an earlier merge may have given a higher sequence number. */
-async function findCopy(rows: KeyRows, versions: KeyVersions, version: IndexedVersion) {
+async function findCopy(omap: KeyOmap, versions: KeyVersions, version: IndexedVersion) {
   const { sequence, modifiedAtMs, summary } = version;
   const isCopy = (other: IndexedVersion | undefined) =>
     other?.modifiedAtMs === modifiedAtMs && other.summary.etag === summary.etag;
   const likely = [await versions.find({ type: "sequence", sequence }), versions.current];
   if (likely.some(isCopy)) return likely.find(isCopy);
-  for await (const { value } of rows.list("v", rows.rowKey("v", noncurrentSuffix(sequence)))) {
-    const other = decode(noncurrentRow, value);
+  for await (const { value } of omap.list("v", omap.omapKey("v", noncurrentSuffix(sequence)))) {
+    const other = decode(noncurrentCodec, value);
     if (isCopy(other)) return other;
   }
   return undefined;
@@ -138,14 +140,14 @@ function mergeLocks(left: ObjectLock | undefined, right: ObjectLock | undefined)
 }
 
 /** Removes the intents, uploads and deferred deletes through which the stripes could be deleted. */
-async function protectStripes(rows: KeyRows, segments: readonly Segment[]): Promise<void> {
+async function protectStripes(omap: KeyOmap, segments: readonly Segment[]): Promise<void> {
   const ids = new Set(segments.map(({ stripes }) => stripes));
-  for await (const { key, value } of rows.list("i")) {
-    if (ids.has(decodeUtf8(suffixOfRow(key)))) rows.shard.removeRow(key, value.byteLength);
+  for await (const { key, value } of omap.list("i")) {
+    if (ids.has(decodeUtf8(suffixOfEntry(key)))) omap.shard.removeOmapKey(key, value.byteLength);
   }
-  for await (const { key, value } of rows.list("x")) {
-    const { stripes } = decode(deferredRow, value);
-    if (stripes.some(({ id }) => ids.has(id))) rows.shard.removeRow(key, value.byteLength);
+  for await (const { key, value } of omap.list("x")) {
+    const { stripes } = decode(deferredCodec, value);
+    if (stripes.some(({ id }) => ids.has(id))) omap.shard.removeOmapKey(key, value.byteLength);
   }
-  await forgetUpload(rows, ids);
+  await forgetUpload(omap, ids);
 }

@@ -4,7 +4,7 @@ import type {
   IndexedVersion,
   ObjectLock,
   Retention,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import type { MethodContext } from "../object-class.ts";
 import { confirmedTimeMs } from "./clocks.ts";
 import { failWith } from "./shard.ts";

@@ -1,4 +1,4 @@
-/** The index methods that read, write and delete one S3 object. Rows are omap entries. */
+/** The index methods that read, write and delete one S3 object. */
 
 import type {
   IndexCondition,
@@ -10,7 +10,7 @@ import {
   intent,
   isExpired,
   type Segment,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
@@ -18,7 +18,7 @@ import { checkGatewayClock, confirmedTimeMs } from "./clocks.ts";
 import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
 import { changeLock, checkDeletable } from "./object-lock.ts";
-import { failWith, type KeyRows, openForKey, openForMutation, type Shard } from "./shard.ts";
+import { failWith, type KeyOmap, openForKey, openForMutation, type Shard } from "./shard.ts";
 
 /**
  * Checks the preconditions of a write. Running in the write's transaction ensures that two writers
@@ -73,7 +73,7 @@ function toSeconds(ms: number): number {
   return Math.floor(ms / 1_000);
 }
 
-export const intentRow = versioned(1, intent);
+export const intentCodec = versioned(1, intent);
 
 export const objectMethods = {
   async get(context, request) {
@@ -88,60 +88,60 @@ export const objectMethods = {
 
   async put(context, request) {
     const { summary, details, data, condition } = request;
-    const rows = openForMutation(context, request);
-    const versions = await KeyVersions.read(rows);
+    const omap = openForMutation(context, request);
+    const versions = await KeyVersions.read(omap);
     checkWrite(context, condition, versions.current);
-    if (data.type === "striped") await consumeIntents(rows, data.segments);
+    if (data.type === "striped") await consumeIntents(omap, data.segments);
     const version = await versions.add(summary, { details, data }, request);
-    recordEvent(rows, request, version);
-    rows.shard.save();
-    return toWriteResult(rows.shard, version);
+    recordEvent(omap, request, version);
+    omap.shard.save();
+    return toWriteResult(omap.shard, version);
   },
 
   async remove(context, request) {
     const { selector, condition, owner } = request;
-    const rows = openForMutation(context, request);
-    const versions = await KeyVersions.read(rows);
+    const omap = openForMutation(context, request);
+    const versions = await KeyVersions.read(omap);
     const target = await versions.find(selector);
     checkRemoval(context, condition, target);
-    const addsMarker = selector.type === "current" && rows.shard.header.versioning !== "off";
+    const addsMarker = selector.type === "current" && omap.shard.header.versioning !== "off";
     // A conditional delete of a missing object does not add a delete marker.
     if (target === undefined && (!addsMarker || condition !== undefined)) return {};
     let version = target;
     if (addsMarker) version = await versions.add(deleteMarkerSummary(owner), undefined, request);
     else if (target !== undefined) await versions.remove(target, request);
-    if (version !== undefined) recordEvent(rows, request, version);
-    rows.shard.save();
+    if (version !== undefined) recordEvent(omap, request, version);
+    omap.shard.save();
     return { version: version && toVersionRef(version) };
   },
 
   async amend(context, { acl, tags, ...request }) {
-    const { rows, versions, version, stored } = await openVersion(context, request);
+    const { omap, versions, version, stored } = await openVersion(context, request);
     const { details } = stored;
     const amended = { ...details, acl: acl ?? details.acl, tags: tags ?? details.tags };
     versions.amend(version, { stored: { ...stored, details: amended } });
-    recordEvent(rows, request, version);
-    rows.shard.save();
+    recordEvent(omap, request, version);
+    omap.shard.save();
     return { version: toVersionRef(version) };
   },
 
   async setMetadata(context, { metadata, extras, ...request }) {
-    const { rows, versions, version, stored } = await openVersion(context, request);
+    const { omap, versions, version, stored } = await openVersion(context, request);
     checkDeletable(context, version, request);
     if (extras.expiresAtMs !== undefined) checkGatewayClock(context, request.gatewayTimeMs);
     versions.amend(version, {
       stored: { ...stored, details: { ...stored.details, metadata } },
       extras: { ...extras, lock: version.extras?.lock },
     });
-    rows.shard.save();
+    omap.shard.save();
     return {};
   },
 
   async setLock(context, request) {
-    const { rows, versions, version } = await openVersion(context, request);
+    const { omap, versions, version } = await openVersion(context, request);
     const lock = changeLock(context, version.extras?.lock, request);
     versions.amend(version, { extras: { ...version.extras, lock } });
-    rows.shard.save();
+    omap.shard.save();
     return {};
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
@@ -153,8 +153,8 @@ interface Amendment extends KeyMutation {
 
 /** Fails if the version, its ACL or its tags have changed since the request was authorized. */
 async function openVersion(context: MethodContext, { sequence, expected, ...request }: Amendment) {
-  const rows = openForMutation(context, request);
-  const versions = await KeyVersions.read(rows);
+  const omap = openForMutation(context, request);
+  const versions = await KeyVersions.read(omap);
   const version = await versions.find({ type: "sequence", sequence });
   const stored = version && (await versions.details(version));
   if (version === undefined || stored === undefined) return failWith(context, "CONFLICT");
@@ -162,7 +162,7 @@ async function openVersion(context: MethodContext, { sequence, expected, ...requ
   const isUnchanged =
     equalBytes(details.acl, expected.acl) && equalBytes(details.tags, expected.tags);
   if (!isUnchanged) failWith(context, "CONFLICT");
-  return { rows, versions, version, stored };
+  return { omap, versions, version, stored };
 }
 
 export function toWriteResult({ splitNeed }: Shard, version: IndexedVersion) {
@@ -177,12 +177,12 @@ function toVersionRef({ sequence, isNull, isDeleteMarker }: IndexedVersion) {
  * Removes the intents (records of uncommitted uploads) of an object's stripes. Commit and garbage
  * collection both consume the intent, so only one can succeed (invariant G4).
  */
-async function consumeIntents(rows: KeyRows, segments: readonly Segment[]): Promise<void> {
-  for (const id of new Set(segments.map(({ stripes }) => stripes))) await consumeIntent(rows, id);
+async function consumeIntents(omap: KeyOmap, segments: readonly Segment[]): Promise<void> {
+  for (const id of new Set(segments.map(({ stripes }) => stripes))) await consumeIntent(omap, id);
 }
 
-export async function consumeIntent(rows: KeyRows, id: string): Promise<void> {
-  const row = await rows.get("i", utf8(id));
-  if (row === undefined) failWith(rows.shard.context, "NO_INTENT", id);
-  rows.shard.removeRow(rows.rowKey("i", utf8(id)), row.byteLength);
+export async function consumeIntent(omap: KeyOmap, id: string): Promise<void> {
+  const entry = await omap.get("i", utf8(id));
+  if (entry === undefined) failWith(omap.shard.context, "NO_INTENT", id);
+  omap.shard.removeOmapKey(omap.omapKey("i", utf8(id)), entry.byteLength);
 }

@@ -1,6 +1,6 @@
 /**
  * Access to a bucket index shard from a class method. Every method checks the header first, because
- * only the shard itself decides which keys it owns (invariant G3). Rows (omap entries) are changed
+ * only the shard itself decides which keys it owns (invariant G3). Omap entries are changed
  * through `Shard`, which maintains the header's counters and the change log of a split. A mutation
  * must end with `save`.
  */
@@ -12,13 +12,13 @@ import {
   type SplitNeed,
 } from "../../../client/class/bucket-index/index-class.ts";
 import {
-  afterRow,
+  afterEntry,
+  type EntryKind,
   type IndexPosition,
+  omapKey,
+  positionOfEntry,
   positionOfKey,
-  positionOfRow,
-  type RowKind,
   rangeOfKind,
-  rowKey,
   SPLIT_LOG_PREFIX,
   sequenceSuffix,
 } from "../../../client/class/bucket-index/index-keys.ts";
@@ -27,7 +27,7 @@ import {
   type ShardCounts,
   type ShardHeader,
   shardHeader,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import { type Codec, decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
@@ -39,9 +39,9 @@ const storedHeader = versioned(1, shardHeader);
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
-/** Maximum rows removed one by one. More are removed as a range, to bound the transaction. */
+/** Maximum entries removed one by one. More are removed as a range, to bound the transaction. */
 export const MAX_SINGLE_REMOVALS = 100;
-const SPLIT_THRESHOLD_ROWS = 10_000;
+const SPLIT_THRESHOLD_ENTRIES = 10_000;
 const SPLIT_THRESHOLD_BYTES = 16 << 20;
 /** A split is overdue at this multiple of a threshold. */
 const OVERDUE_FACTOR = 4;
@@ -87,49 +87,55 @@ export class Shard {
   /**
    * Sets an omap entry. `oldSize` is the size of the value being replaced, or 0 for a new entry.
    */
-  setRow(key: Uint8Array, value: Uint8Array, oldSize: number): void {
+  setOmapValue(key: Uint8Array, value: Uint8Array, oldSize: number): void {
     this.#recordChange(key, oldSize, value.byteLength);
-    this.context.setRow(key, value);
+    this.context.setOmapValue(key, value);
   }
 
-  removeRow(key: Uint8Array, oldSize: number): void {
+  removeOmapKey(key: Uint8Array, oldSize: number): void {
     this.#recordChange(key, oldSize, 0);
-    this.context.setRow(key, undefined);
+    this.context.setOmapValue(key, undefined);
   }
 
   /**
-   * Removes all omap entries under a prefix, which must lie within one S3 key. `rows` must list
+   * Removes all omap entries under a prefix, which must lie within one S3 key. `entries` must list
    * every one of them.
    */
-  removePrefix(prefix: Uint8Array, rows: readonly { key: Uint8Array; size: number }[]): void {
-    if (rows.length <= MAX_SINGLE_REMOVALS) {
-      for (const { key, size } of rows) this.removeRow(key, size);
+  removePrefix(prefix: Uint8Array, entries: readonly { key: Uint8Array; size: number }[]): void {
+    if (entries.length <= MAX_SINGLE_REMOVALS) {
+      for (const { key, size } of entries) this.removeOmapKey(key, size);
       return;
     }
     const { split } = this.header;
-    if (split !== undefined && compareBytes(positionOfRow(prefix), split.at) >= 0) {
+    if (split !== undefined && compareBytes(positionOfEntry(prefix), split.at) >= 0) {
       if (split.isFrozen) failWith(this.context, "BUSY");
       // The split's change log cannot record a range delete, so abort the split. A later write
       // restarts it.
       this.endSplit();
     }
-    for (const { key, size } of rows) this.#recordChange(key, size, 0);
+    for (const { key, size } of entries) this.#recordChange(key, size, 0);
     this.context.removeRange({ from: prefix, until: prefixEnd(prefix) });
   }
 
-  count({ keys = 0, objects = 0, bytes = 0, rows = 0, rowBytes = 0 }: Partial<ShardCounts>): void {
+  count({
+    keys = 0,
+    objects = 0,
+    bytes = 0,
+    entries = 0,
+    entryBytes = 0,
+  }: Partial<ShardCounts>): void {
     const counts = this.#counts;
     counts.keys += keys;
     counts.objects += objects;
     counts.bytes += bytes;
-    counts.rows += rows;
-    counts.rowBytes += rowBytes;
+    counts.entries += entries;
+    counts.entryBytes += entryBytes;
   }
 
   /** Whether the shard should be split. The limits bound the duration of a split or a recovery. */
   get splitNeed(): SplitNeed {
-    const { rows, rowBytes } = this.#counts;
-    const fill = Math.max(rows / SPLIT_THRESHOLD_ROWS, rowBytes / SPLIT_THRESHOLD_BYTES);
+    const { entries, entryBytes } = this.#counts;
+    const fill = Math.max(entries / SPLIT_THRESHOLD_ENTRIES, entryBytes / SPLIT_THRESHOLD_BYTES);
     if (fill > OVERDUE_FACTOR) return "overdue";
     return fill > 1 ? "due" : "none";
   }
@@ -148,18 +154,19 @@ export class Shard {
 
   save(): void {
     this.context.setAttribute(HEADER_XATTR, encode(storedHeader, this.header));
-    // During a split this omits the change log and the moved rows that await trimming.
-    this.context.declareOmapBytes(Math.max(0, this.#counts.rowBytes));
+    // During a split this omits the change log and the moved entries that await trimming.
+    this.context.declareOmapBytes(Math.max(0, this.#counts.entryBytes));
   }
 
   /**
-   * Accounts for a row change and logs it for a split. A size of 0 means that the row is absent.
+   * Accounts for an entry change and logs it for a split. A size of 0 means that the entry is
+   * absent.
    */
   #recordChange(key: Uint8Array, oldSize: number, newSize: number): void {
-    const rows = Number(newSize > 0) - Number(oldSize > 0);
-    this.count({ rows, rowBytes: rows * key.byteLength + newSize - oldSize });
+    const entries = Number(newSize > 0) - Number(oldSize > 0);
+    this.count({ entries, entryBytes: entries * key.byteLength + newSize - oldSize });
     const { split } = this.header;
-    if (split === undefined || compareBytes(positionOfRow(key), split.at) < 0) return;
+    if (split === undefined || compareBytes(positionOfEntry(key), split.at) < 0) return;
     if (split.isFrozen) failWith(this.context, "BUSY");
     if (split.changes === MAX_SPLIT_CHANGES) {
       this.endSplit();
@@ -167,7 +174,7 @@ export class Shard {
     }
     const changes = split.changes + 1;
     this.header.split = { ...split, changes };
-    this.context.setRow(concatBytes(SPLIT_LOG_PREFIX, sequenceSuffix(changes)), key);
+    this.context.setOmapValue(concatBytes(SPLIT_LOG_PREFIX, sequenceSuffix(changes)), key);
   }
 }
 
@@ -206,30 +213,30 @@ export interface KeyTarget {
   readonly key: string;
 }
 
-export function openForKey(context: MethodContext, { bucket, key }: KeyTarget): KeyRows {
+export function openForKey(context: MethodContext, { bucket, key }: KeyTarget): KeyOmap {
   const position = positionOfKey(key);
-  return new KeyRows(openShardAt(context, bucket, position), position);
+  return new KeyOmap(openShardAt(context, bucket, position), position);
 }
 
 /** Rejects a mutation that was authorized against outdated bucket settings (invariant G1). */
-export function openForMutation(context: MethodContext, mutation: KeyMutation): KeyRows {
-  const rows = openForKey(context, mutation);
-  if (mutation.generation < rows.shard.header.generation) failWith(context, "CONFLICT");
+export function openForMutation(context: MethodContext, mutation: KeyMutation): KeyOmap {
+  const omap = openForKey(context, mutation);
+  if (mutation.generation < omap.shard.header.generation) failWith(context, "CONFLICT");
   const { generation, versioning } = mutation;
   // A PutBucketVersioning that failed halfway has changed the bucket record but not every shard.
   // Adopt the new state, or this write would overwrite a version that must be kept. Versioning
   // never returns to "off".
-  if (versioning !== "off" && versioning !== rows.shard.header.versioning) {
-    Object.assign(rows.shard.header, { generation, versioning });
+  if (versioning !== "off" && versioning !== omap.shard.header.versioning) {
+    Object.assign(omap.shard.header, { generation, versioning });
     // The target shard of a split copied the old header, so abort the split.
-    rows.shard.endSplit();
-    rows.shard.save();
+    omap.shard.endSplit();
+    omap.shard.save();
   }
-  return rows;
+  return omap;
 }
 
 /** Reads the omap entries that belong to one S3 key. */
-export class KeyRows {
+export class KeyOmap {
   readonly shard: Shard;
   readonly #position: IndexPosition;
 
@@ -238,48 +245,48 @@ export class KeyRows {
     this.#position = position;
   }
 
-  rowKey(kind: RowKind, ...rest: readonly Uint8Array[]): Uint8Array {
-    return rowKey(kind, this.#position, ...rest);
+  omapKey(kind: EntryKind, ...rest: readonly Uint8Array[]): Uint8Array {
+    return omapKey(kind, this.#position, ...rest);
   }
 
-  get(kind: RowKind, ...rest: readonly Uint8Array[]): ReturnType<MethodContext["getRow"]> {
-    return this.shard.context.getRow(this.rowKey(kind, ...rest));
+  get(kind: EntryKind, ...rest: readonly Uint8Array[]): ReturnType<MethodContext["getOmapValue"]> {
+    return this.shard.context.getOmapValue(this.omapKey(kind, ...rest));
   }
 
-  /** Yields the key's rows of one kind, up to the row key `until`. */
-  async *list(kind: RowKind, until = prefixEnd(this.rowKey(kind))) {
-    for (let from = this.rowKey(kind); ; ) {
+  /** Yields the key's entries of one kind, up to the omap key `until`. */
+  async *list(kind: EntryKind, until = prefixEnd(this.omapKey(kind))) {
+    for (let from = this.omapKey(kind); ; ) {
       const page = await this.shard.context.getRange({ from, until, limit: MAX_PAGE_ITEMS });
-      yield* page.rows;
-      const last = page.rows.at(-1);
+      yield* page.entries;
+      const last = page.entries.at(-1);
       if (page.isComplete || last === undefined) return;
-      from = afterRow(last.key);
+      from = afterEntry(last.key);
     }
   }
 
-  async read<T>(codec: Codec<T>, kind: RowKind, ...rest: readonly Uint8Array[]) {
-    const row = await this.get(kind, ...rest);
-    return row === undefined ? undefined : decode(codec, row);
+  async read<T>(codec: Codec<T>, kind: EntryKind, ...rest: readonly Uint8Array[]) {
+    const entry = await this.get(kind, ...rest);
+    return entry === undefined ? undefined : decode(codec, entry);
   }
 }
 
-/** Reads a page of the rows of one kind that the shard owns. */
+/** Reads a page of the entries of one kind that the shard owns. */
 export async function readPage(
   { context, header }: Shard,
-  kind: RowKind,
+  kind: EntryKind,
   { from, limit }: { readonly from?: Uint8Array | undefined; readonly limit: number },
 ) {
   // This shard is the target of an unfinished split. The source shard still owns these entries, and
   // only the source knows which intents have committed.
   if (header.state === "filling") failWith(context, "BUSY");
-  // Rows past the shard's end are left over from a split and belong to the next shard.
+  // Entries past the shard's end are left over from a split and belong to the next shard.
   const all = rangeOfKind(kind, { from: header.from, until: header.to });
   const range = {
     from: from ?? all.from,
     until: all.until,
     limit: Math.min(limit, MAX_PAGE_ITEMS),
   };
-  const { rows, isComplete } = await context.getRange(range);
-  const last = rows.at(-1);
-  return { rows, cursor: isComplete || last === undefined ? undefined : afterRow(last.key) };
+  const { entries, isComplete } = await context.getRange(range);
+  const last = entries.at(-1);
+  return { entries, cursor: isComplete || last === undefined ? undefined : afterEntry(last.key) };
 }

@@ -2,47 +2,47 @@
  * Online resharding (invariant G3). A shard moves its upper half, or just its tail, to a new shard
  * while clients continue to write. The gateway drives the split and may crash after any step:
  *
- *   beginSplit   the source starts to log changed rows (omap entries)
- *   fill         the target receives all moving rows, then the changed ones
+ *   beginSplit   the source starts to log changed omap entries
+ *   fill         the target receives all moving entries, then the changed ones
  *   freeze       writes to the moving range fail with BUSY; the last changes are copied
  *   closeSplit   the source gives up the range: this is the commit point
  *   openFilled   the target starts to serve the range
- *   trim         the source deletes the rows that moved
+ *   trim         the source deletes the entries that moved
  *
  * A split can be aborted before `closeSplit`. After that it can only be completed.
  */
 
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
-  afterRow,
+  afterEntry,
+  ENTRY_KINDS,
+  type EntryKind,
   type IndexPosition,
-  keyOfRow,
+  objectKeyOf,
   positionOfKey,
-  ROW_KINDS,
-  type RowKind,
   rangeOfKind,
   SPLIT_LOG_PREFIX,
   sequenceSuffix,
 } from "../../../client/class/bucket-index/index-keys.ts";
-import type { ShardCounts } from "../../../client/class/bucket-index/index-rows.ts";
+import type { ShardCounts } from "../../../client/class/bucket-index/index-values.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { compareBytes, concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { entryRow, noncurrentRow } from "./key-versions.ts";
+import { entryCodec, noncurrentCodec } from "./key-versions.ts";
 import { failWith, openShard, readHeader, Shard } from "./shard.ts";
-import { countPart, partRow } from "./uploads.ts";
+import { countPart, partCodec } from "./uploads.ts";
 
 /** A split that has not frozen the shard within this time can be replaced by a new one. */
 const SPLIT_TIMEOUT_MS = 60_000;
-const PAGE_ROWS = 1_000;
-/** Size of a page of changed rows. It must fit in one response, and in one `fill` operation. */
+const PAGE_ENTRIES = 1_000;
+/** Size of a page of changed entries. It must fit in one response, and in one `fill` operation. */
 const CHANGED_PAGE_BYTES = 2 << 20;
 const CHANGES_PER_LOOKUP = 32;
-const TRIM_PAGE_ROWS = 2_000;
+const TRIM_PAGE_ENTRIES = 2_000;
 /** The tail of a shard is the last sixteenth of its keys. */
 const TAIL_DIVISOR = 16;
-const MAX_ROWS_TO_FREEZE = 64;
+const MAX_ENTRIES_TO_FREEZE = 64;
 
 export const splittingMethods = {
   async beginSplit(context, { bucket, token, target, triggerKey }) {
@@ -57,7 +57,7 @@ export const splittingMethods = {
     const tail = await findTailSplit(shard, positionOfKey(triggerKey));
     const at = tail ?? (await findMedianKey(shard)) ?? failWith(context, "TOO_SMALL");
     // Sequential writes all hit the tail, so a brief freeze is cheaper than writing them twice.
-    const isFrozen = tail !== undefined && (await hasFewRowsFrom(shard, at));
+    const isFrozen = tail !== undefined && (await hasFewEntriesFrom(shard, at));
     shard.endSplit();
     const phaseStartedAtMs = context.time.wallMs;
     shard.header.split = { token, at, target, isFrozen, phaseStartedAtMs, changes: 0 };
@@ -69,45 +69,49 @@ export const splittingMethods = {
     const shard = openShard(context, bucket);
     const { at } = requireSplit(shard, token);
     const { to } = shard.header;
-    for (const kind of ROW_KINDS) {
+    for (const kind of ENTRY_KINDS) {
       const range = rangeOfKind(kind, { from: at, until: to });
-      const end = assertDefined(range.until, "the end of the row range");
+      const end = assertDefined(range.until, "the end of the entry range");
       if (after !== undefined && compareBytes(after, end) >= 0) continue;
       const isWithin = after !== undefined && compareBytes(after, range.from) > 0;
       const from = isWithin ? after : range.from;
-      const { rows, isComplete } = await context.getRange({ ...range, from, limit: PAGE_ROWS });
-      const last = rows.at(-1);
+      const { entries, isComplete } = await context.getRange({
+        ...range,
+        from,
+        limit: PAGE_ENTRIES,
+      });
+      const last = entries.at(-1);
       // Entries appended later are copied through the change log. Following sequential writes here
       // might never finish.
-      if (last !== undefined) return { rows, after: isComplete ? end : afterRow(last.key) };
+      if (last !== undefined) return { entries, after: isComplete ? end : afterEntry(last.key) };
     }
-    return { rows: [] };
+    return { entries: [] };
   },
 
   async readChanged(context, { bucket, token, after }) {
     const { changes } = requireSplit(openShard(context, bucket), token);
     const from = concatBytes(SPLIT_LOG_PREFIX, sequenceSuffix(after + 1));
-    const range = { from, until: prefixEnd(SPLIT_LOG_PREFIX), limit: PAGE_ROWS };
-    const { rows } = await context.getRange(range);
-    const page = await readChangedRows(
+    const range = { from, until: prefixEnd(SPLIT_LOG_PREFIX), limit: PAGE_ENTRIES };
+    const { entries } = await context.getRange(range);
+    const page = await readChangedEntries(
       context,
-      rows.map(({ value }) => value),
+      entries.map(({ value }) => value),
     );
     const lastChange = after + page.changeCount;
-    return { rows: page.rows, lastChange, remaining: changes - lastChange };
+    return { entries: page.entries, lastChange, remaining: changes - lastChange };
   },
 
-  async fill(context, { bucket, token, rows }) {
+  async fill(context, { bucket, token, entries }) {
     const shard = openShard(context, bucket);
     if (shard.header.state !== "filling" || shard.header.token !== token) failWith(context, "GONE");
-    const before = await context.getRows(rows.map(({ key }) => key));
-    for (const [index, { key, value }] of rows.entries()) {
+    const before = await context.getOmapValues(entries.map(({ key }) => key));
+    for (const [index, { key, value }] of entries.entries()) {
       const old = before[index];
       if (value === undefined && old === undefined) continue;
-      countRow(shard, key, old, -1);
-      countRow(shard, key, value, 1);
-      if (value === undefined) shard.removeRow(key, old?.byteLength ?? 0);
-      else shard.setRow(key, value, old?.byteLength ?? 0);
+      countEntry(shard, key, old, -1);
+      countEntry(shard, key, value, 1);
+      if (value === undefined) shard.removeOmapKey(key, old?.byteLength ?? 0);
+      else shard.setOmapValue(key, value, old?.byteLength ?? 0);
     }
     shard.save();
     return {};
@@ -126,13 +130,13 @@ export const splittingMethods = {
     const { at, target, isFrozen } = requireSplit(shard, token);
     if (!isFrozen) failWith(context, "BUSY");
     Object.assign(shard.header, { to: at, next: target });
-    const { keys, objects, bytes, rows, rowBytes } = moved;
+    const { keys, objects, bytes, entries, entryBytes } = moved;
     shard.count({
       keys: -keys,
       objects: -objects,
       bytes: -bytes,
-      rows: -rows,
-      rowBytes: -rowBytes,
+      entries: -entries,
+      entryBytes: -entryBytes,
     });
     shard.endSplit();
     shard.save();
@@ -169,13 +173,17 @@ export const splittingMethods = {
   async trim(context, { bucket }) {
     const { to, counts } = openShard(context, bucket).header;
     if (to === undefined) return { isDone: true };
-    // `closeSplit` has already subtracted the moved rows.
-    context.declareOmapBytes(Math.max(0, counts.rowBytes));
-    for (const kind of ROW_KINDS) {
+    // `closeSplit` has already subtracted the moved entries.
+    context.declareOmapBytes(Math.max(0, counts.entryBytes));
+    for (const kind of ENTRY_KINDS) {
       const range = rangeOfKind(kind, { from: to, until: undefined });
-      const { rows } = await context.getRange({ ...range, limit: TRIM_PAGE_ROWS, keysOnly: true });
-      for (const { key } of rows) context.setRow(key, undefined);
-      if (rows.length > 0) return { isDone: false };
+      const { entries } = await context.getRange({
+        ...range,
+        limit: TRIM_PAGE_ENTRIES,
+        keysOnly: true,
+      });
+      for (const { key } of entries) context.setOmapValue(key, undefined);
+      if (entries.length > 0) return { isDone: false };
     }
     return { isDone: true };
   },
@@ -187,24 +195,24 @@ function requireSplit({ context, header }: Shard, token: string) {
 }
 
 /**
- * Reads the current values of the logged keys until the page is full, and returns each row once.
+ * Reads the current values of the logged keys until the page is full, and returns each entry once.
  * `changeCount` is the number of log entries that the page covers.
  */
-async function readChangedRows(context: MethodContext, logged: readonly Uint8Array[]) {
-  const rows = new Map<string, { key: Uint8Array; value: Uint8Array | undefined }>();
+async function readChangedEntries(context: MethodContext, logged: readonly Uint8Array[]) {
+  const entries = new Map<string, { key: Uint8Array; value: Uint8Array | undefined }>();
   let [changeCount, bytes] = [0, 0];
   while (changeCount < logged.length) {
     const keys = logged.slice(changeCount, changeCount + CHANGES_PER_LOOKUP);
-    const values = await context.getRows(keys);
+    const values = await context.getOmapValues(keys);
     for (const [index, key] of keys.entries()) {
       const value = values[index];
       bytes += key.byteLength + (value?.byteLength ?? 0);
-      if (bytes > CHANGED_PAGE_BYTES) return { rows: [...rows.values()], changeCount };
-      rows.set(toHex(key), { key, value });
+      if (bytes > CHANGED_PAGE_BYTES) return { entries: [...entries.values()], changeCount };
+      entries.set(toHex(key), { key, value });
       changeCount += 1;
     }
   }
-  return { rows: [...rows.values()], changeCount };
+  return { entries: [...entries.values()], changeCount };
 }
 
 /**
@@ -218,20 +226,24 @@ async function findTailSplit(shard: Shard, position: IndexPosition) {
   if (maxKeys === 0 || !shard.owns(position)) return undefined;
   const range = rangeOfKind("e", { from: position, until: header.to });
   const tail = await context.getRange({ ...range, limit: maxKeys + 1 });
-  return tail.isComplete && tail.rows.length <= maxKeys ? position : undefined;
+  return tail.isComplete && tail.entries.length <= maxKeys ? position : undefined;
 }
 
 /**
  * Whether so few omap entries will move that the split can freeze writes immediately. Entries of
  * all kinds are counted, because one key can have many versions.
  */
-async function hasFewRowsFrom({ context, header }: Shard, at: IndexPosition): Promise<boolean> {
-  let remainingRows = MAX_ROWS_TO_FREEZE;
-  for (const kind of ROW_KINDS) {
+async function hasFewEntriesFrom({ context, header }: Shard, at: IndexPosition): Promise<boolean> {
+  let remainingEntries = MAX_ENTRIES_TO_FREEZE;
+  for (const kind of ENTRY_KINDS) {
     const range = rangeOfKind(kind, { from: at, until: header.to });
-    const { rows } = await context.getRange({ ...range, limit: remainingRows + 1, keysOnly: true });
-    remainingRows -= rows.length;
-    if (remainingRows < 0) return false;
+    const { entries } = await context.getRange({
+      ...range,
+      limit: remainingEntries + 1,
+      keysOnly: true,
+    });
+    remainingEntries -= entries.length;
+    if (remainingEntries < 0) return false;
   }
   return true;
 }
@@ -243,24 +255,30 @@ async function findMedianKey({ context, header }: Shard) {
   let remainingKeys = Math.floor(counts.keys / 2);
   let start = range.from;
   for (;;) {
-    const limit = Math.min(remainingKeys + 1, PAGE_ROWS);
+    const limit = Math.min(remainingKeys + 1, PAGE_ENTRIES);
     const page = await context.getRange({ ...range, from: start, limit });
-    const last = page.rows.at(-1);
+    const last = page.entries.at(-1);
     if (last === undefined) return undefined;
-    remainingKeys -= page.rows.length;
-    if (remainingKeys < 0) return counts.keys < 2 ? undefined : positionOfKey(keyOfRow(last.key));
+    remainingKeys -= page.entries.length;
+    if (remainingKeys < 0)
+      return counts.keys < 2 ? undefined : positionOfKey(objectKeyOf(last.key));
     if (page.isComplete) return undefined;
-    start = afterRow(last.key);
+    start = afterEntry(last.key);
   }
 }
 
-/** Updates the key, object and byte counters for a copied row. `Shard` counts the row itself. */
-function countRow(shard: Shard, key: Uint8Array, value: Uint8Array | undefined, by: 1 | -1): void {
-  const kind = String.fromCharCode(key[0] ?? 0) as RowKind;
+/** Updates the key, object and byte counters for a copied entry. `Shard` counts the entry itself. */
+function countEntry(
+  shard: Shard,
+  key: Uint8Array,
+  value: Uint8Array | undefined,
+  by: 1 | -1,
+): void {
+  const kind = String.fromCharCode(key[0] ?? 0) as EntryKind;
   if (value === undefined) return;
-  if (kind === "p") countPart(shard, decode(partRow, value), by);
+  if (kind === "p") countPart(shard, decode(partCodec, value), by);
   if (kind !== "e" && kind !== "v") return;
-  const version = kind === "e" ? decode(entryRow, value).version : decode(noncurrentRow, value);
+  const version = kind === "e" ? decode(entryCodec, value).version : decode(noncurrentCodec, value);
   const { isDeleteMarker, summary } = version;
   const versions: Partial<ShardCounts> = isDeleteMarker
     ? {}

@@ -1,16 +1,16 @@
 /**
- * The index methods for multipart uploads. Each upload and each part is a row (omap entry).
+ * The index methods for multipart uploads. Each upload and each part is an omap entry.
  * Completing an upload turns the listed parts into a version and queues the others for garbage
  * collection. Until then, all parts count towards quotas.
  */
 
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
-  afterRow,
-  keyOfRow,
+  afterEntry,
+  objectKeyOf,
   positionOfKey,
   rangeOfKind,
-  suffixOfRow,
+  suffixOfEntry,
 } from "../../../client/class/bucket-index/index-keys.ts";
 import {
   MAX_PAGE_ITEMS,
@@ -18,18 +18,18 @@ import {
   type Segment,
   type StoredPart,
   storedPart,
-} from "../../../client/class/bucket-index/index-rows.ts";
+} from "../../../client/class/bucket-index/index-values.ts";
 import { decodeUtf8, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { recordEvent } from "./events.ts";
 import { deferSegments, KeyVersions } from "./key-versions.ts";
-import { uploadRow } from "./listings.ts";
+import { uploadCodec } from "./listings.ts";
 import { checkWrite, consumeIntent, toWriteResult } from "./objects.ts";
 import {
   failWith,
-  KeyRows,
+  KeyOmap,
   MAX_SINGLE_REMOVALS,
   openForKey,
   openForMutation,
@@ -37,11 +37,11 @@ import {
   type Shard,
 } from "./shard.ts";
 
-export const partRow = versioned(2, storedPart);
-/** A part's row key ends in the upload ID, which has a fixed length, and a u16 part number. */
+export const partCodec = versioned(2, storedPart);
+/** A part's omap key ends in the upload ID, which has a fixed length, and a u16 part number. */
 const PART_NUMBER_SIZE = 2;
 
-interface PartRow {
+interface PartEntry {
   readonly number: number;
   readonly key: Uint8Array;
   readonly size: number;
@@ -50,43 +50,43 @@ interface PartRow {
 
 export const uploadMethods = {
   beginUpload(context, { upload, owner, storageClass, details, ...request }) {
-    const rows = openForMutation(context, request);
-    const createdMs = rows.shard.timestampOf(request);
-    const value = encode(uploadRow, { owner, storageClass, details, createdMs });
-    rows.shard.setRow(rows.rowKey("m", utf8(upload)), value, 0);
-    rows.shard.save();
+    const omap = openForMutation(context, request);
+    const createdMs = omap.shard.timestampOf(request);
+    const value = encode(uploadCodec, { owner, storageClass, details, createdMs });
+    omap.shard.setOmapValue(omap.omapKey("m", utf8(upload)), value, 0);
+    omap.shard.save();
     return { createdMs };
   },
 
   async getUpload(context, { upload, ...request }) {
     const stored = await requireUpload(openForKey(context, request), upload);
-    return { upload: decode(uploadRow, stored) };
+    return { upload: decode(uploadCodec, stored) };
   },
 
   async putPart(context, { upload, number, part, ...request }) {
-    const rows = openForMutation(context, request);
-    await requireUpload(rows, upload);
-    await consumeIntent(rows, part.stripes);
-    const key = rows.rowKey("p", partSuffix(upload, number));
-    const [before] = await context.getRows([key]);
+    const omap = openForMutation(context, request);
+    await requireUpload(omap, upload);
+    await consumeIntent(omap, part.stripes);
+    const key = omap.omapKey("p", partSuffix(upload, number));
+    const [before] = await context.getOmapValues([key]);
     if (before !== undefined) {
-      const replaced = decode(partRow, before);
-      countPart(rows.shard, replaced, -1);
-      deferSegments(rows, [replaced.part]);
+      const replaced = decode(partCodec, before);
+      countPart(omap.shard, replaced, -1);
+      deferSegments(omap, [replaced.part]);
     }
-    const modifiedAtMs = rows.shard.timestampOf(request);
+    const modifiedAtMs = omap.shard.timestampOf(request);
     const stored = { part, modifiedAtMs, isCounted: true };
-    countPart(rows.shard, stored, 1);
-    rows.shard.setRow(key, encode(partRow, stored), before?.byteLength ?? 0);
-    rows.shard.save();
+    countPart(omap.shard, stored, 1);
+    omap.shard.setOmapValue(key, encode(partCodec, stored), before?.byteLength ?? 0);
+    omap.shard.save();
     return { modifiedAtMs };
   },
 
   async listParts(context, { upload, after, limit, ...request }) {
-    const rows = openForKey(context, request);
-    await requireUpload(rows, upload);
-    const from = afterRow(rows.rowKey("p", partSuffix(upload, after)));
-    const { parts, isComplete } = await readParts(rows, upload, {
+    const omap = openForKey(context, request);
+    await requireUpload(omap, upload);
+    const from = afterEntry(omap.omapKey("p", partSuffix(upload, after)));
+    const { parts, isComplete } = await readParts(omap, upload, {
       from,
       limit: Math.min(limit, MAX_PAGE_ITEMS),
     });
@@ -97,10 +97,10 @@ export const uploadMethods = {
     context,
     { upload, parts: listed, summary, details, condition, ...request },
   ) {
-    const rows = openForMutation(context, request);
-    const versions = await KeyVersions.read(rows);
+    const omap = openForMutation(context, request);
+    const versions = await KeyVersions.read(omap);
     checkWrite(context, condition, versions.current);
-    const parts = await removeUpload(rows, upload);
+    const parts = await removeUpload(omap, upload);
     const unlisted = new Map(parts.map((part) => [part.number, part.uploaded.part]));
     const segments: Segment[] = listed.map(({ number, stripes }) => {
       const part = unlisted.get(number);
@@ -108,20 +108,20 @@ export const uploadMethods = {
       unlisted.delete(number);
       return { stripes, size: part.size, part: number };
     });
-    deferSegments(rows, [...unlisted.values()]);
+    deferSegments(omap, [...unlisted.values()]);
     const size = segments.reduce((sum, segment) => sum + segment.size, 0);
     const data = { type: "striped", segments } as const;
     const version = await versions.add({ ...summary, size }, { details, data }, request);
-    recordEvent(rows, request, version);
-    rows.shard.save();
-    return toWriteResult(rows.shard, version);
+    recordEvent(omap, request, version);
+    omap.shard.save();
+    return toWriteResult(omap.shard, version);
   },
 
   async abortUpload(context, { upload, ...request }) {
-    const rows = openForMutation(context, request);
-    const parts = await removeUpload(rows, upload);
-    deferParts(rows, parts);
-    rows.shard.save();
+    const omap = openForMutation(context, request);
+    const parts = await removeUpload(omap, upload);
+    deferParts(omap, parts);
+    omap.shard.save();
     return {};
   },
 
@@ -129,11 +129,11 @@ export const uploadMethods = {
     const shard = openShard(context, bucket);
     if (shard.header.state !== "closing") return failWith(context, "NOT_EMPTY");
     const range = rangeOfKind("m", { from: shard.header.from, until: shard.header.to });
-    const { rows: uploads, isComplete } = await context.getRange({ ...range, limit });
-    for (const { key: row } of uploads) {
-      const rows = new KeyRows(shard, positionOfKey(keyOfRow(row)));
-      const parts = await removeUpload(rows, decodeUtf8(suffixOfRow(row)));
-      deferParts(rows, parts);
+    const { entries: uploads, isComplete } = await context.getRange({ ...range, limit });
+    for (const { key: entry } of uploads) {
+      const omap = new KeyOmap(shard, positionOfKey(objectKeyOf(entry)));
+      const parts = await removeUpload(omap, decodeUtf8(suffixOfEntry(entry)));
+      deferParts(omap, parts);
       // Stop here: aborting a second large upload could exceed the limits of one operation.
       if (parts.length > MAX_SINGLE_REMOVALS) {
         shard.save();
@@ -150,56 +150,56 @@ export function countPart(shard: Shard, { part, isCounted }: StoredPart, by: 1 |
 }
 
 /** Removes the upload that has any of these stripes as a part, without queueing its stripes. */
-export async function forgetUpload(rows: KeyRows, stripes: ReadonlySet<string>): Promise<void> {
-  for await (const { key, value } of rows.list("p")) {
-    if (!stripes.has(decode(partRow, value).part.stripes)) continue;
-    await removeUpload(rows, decodeUtf8(suffixOfRow(key).subarray(0, -PART_NUMBER_SIZE)));
+export async function forgetUpload(omap: KeyOmap, stripes: ReadonlySet<string>): Promise<void> {
+  for await (const { key, value } of omap.list("p")) {
+    if (!stripes.has(decode(partCodec, value).part.stripes)) continue;
+    await removeUpload(omap, decodeUtf8(suffixOfEntry(key).subarray(0, -PART_NUMBER_SIZE)));
     return;
   }
 }
 
-function deferParts(rows: KeyRows, parts: readonly PartRow[]): void {
+function deferParts(omap: KeyOmap, parts: readonly PartEntry[]): void {
   const segments = parts.map(({ uploaded }) => uploaded.part);
-  deferSegments(rows, segments);
+  deferSegments(omap, segments);
 }
 
-async function requireUpload(rows: KeyRows, upload: string): Promise<Uint8Array> {
-  return (await rows.get("m", utf8(upload))) ?? failWith(rows.shard.context, "NO_UPLOAD");
+async function requireUpload(omap: KeyOmap, upload: string): Promise<Uint8Array> {
+  return (await omap.get("m", utf8(upload))) ?? failWith(omap.shard.context, "NO_UPLOAD");
 }
 
 /**
  * Removes an upload's omap entries and returns its parts. The caller must either reference their
  * stripes from a version or queue them for garbage collection.
  */
-async function removeUpload(rows: KeyRows, upload: string): Promise<readonly PartRow[]> {
-  const { shard } = rows;
-  const stored = await requireUpload(rows, upload);
-  const parts: PartRow[] = [];
+async function removeUpload(omap: KeyOmap, upload: string): Promise<readonly PartEntry[]> {
+  const { shard } = omap;
+  const stored = await requireUpload(omap, upload);
+  const parts: PartEntry[] = [];
   for (let isComplete = false; !isComplete; ) {
     const last = parts.at(-1);
-    const from = last === undefined ? rows.rowKey("p", utf8(upload)) : afterRow(last.key);
-    const page = await readParts(rows, upload, { from, limit: MAX_PARTS });
+    const from = last === undefined ? omap.omapKey("p", utf8(upload)) : afterEntry(last.key);
+    const page = await readParts(omap, upload, { from, limit: MAX_PARTS });
     parts.push(...page.parts);
     isComplete = page.isComplete;
   }
   for (const { uploaded } of parts) countPart(shard, uploaded, -1);
-  shard.removePrefix(rows.rowKey("p", utf8(upload)), parts);
-  shard.removeRow(rows.rowKey("m", utf8(upload)), stored.byteLength);
+  shard.removePrefix(omap.omapKey("p", utf8(upload)), parts);
+  shard.removeOmapKey(omap.omapKey("m", utf8(upload)), stored.byteLength);
   return parts;
 }
 
 async function readParts(
-  rows: KeyRows,
+  omap: KeyOmap,
   upload: string,
   { from, limit }: { readonly from: Uint8Array; readonly limit: number },
-): Promise<{ readonly parts: readonly PartRow[]; readonly isComplete: boolean }> {
-  const until = prefixEnd(rows.rowKey("p", utf8(upload)));
-  const page = await rows.shard.context.getRange({ from, until, limit });
-  const parts = page.rows.map(({ key, value }) => ({
-    number: decodePartNumber(suffixOfRow(key)),
+): Promise<{ readonly parts: readonly PartEntry[]; readonly isComplete: boolean }> {
+  const until = prefixEnd(omap.omapKey("p", utf8(upload)));
+  const page = await omap.shard.context.getRange({ from, until, limit });
+  const parts = page.entries.map(({ key, value }) => ({
+    number: decodePartNumber(suffixOfEntry(key)),
     key,
     size: value.byteLength,
-    uploaded: decode(partRow, value),
+    uploaded: decode(partCodec, value),
   }));
   return { parts, isComplete: page.isComplete };
 }

@@ -10,8 +10,7 @@ import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
-import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
-import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
+import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectKey, ObjectStore, OpenObject, Transaction } from "../../store/object-store.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import { EMPTY_CHANGE, type ObjectChange } from "../../types/object-change.ts";
@@ -82,22 +81,22 @@ export class PgWriter {
    * restore a log tail that has since been trimmed.
    */
   updateInfo(changes: Parameters<LocalPg["updateInfo"]>[0]): Promise<void> {
-    return this.apply([], () => ({ rows: [this.#local.updateInfo(changes)] }));
+    return this.apply([], () => ({ records: [this.#local.updateInfo(changes)] }));
   }
 
   /** Writes PG metadata without touching any object. */
-  write(rows: readonly Write[]): Promise<void> {
-    return this.apply([], () => ({ rows }));
+  write(records: readonly Write[]): Promise<void> {
+    return this.apply([], () => ({ records }));
   }
 
-  /** Removes `objects` and writes the PG metadata in `rows`, in one transaction. */
-  remove(objects: readonly ObjectRef[], rows: readonly Write[]): Promise<void> {
+  /** Removes `objects` and writes the PG metadata in `records`, in one transaction. */
+  remove(objects: readonly ObjectRef[], records: readonly Write[]): Promise<void> {
     const { pool } = this.#local.pg;
     const keys = objects.map(({ object, hash }) => ({ pool, hash, name: object }));
     const removal = { change: removalChange(VERSION_ZERO), payload: EMPTY_BYTES };
     return this.apply(
       keys,
-      (opened) => ({ changes: opened.map((object) => ({ object, ...removal })), rows }),
+      (opened) => ({ changes: opened.map((object) => ({ object, ...removal })), records }),
       IGNORE_CORRUPTION,
     );
   }

@@ -148,9 +148,10 @@ function isBatchable({ entry, change }: ReplicatedWrite): boolean {
 function estimateSize(write: ReplicatedWrite | undefined): number {
   let size = WRITE_OVERHEAD + (write?.payload.length ?? 0);
   if (write?.change === undefined) return size;
-  const { rows, attributes } = write.change;
+  const { omapEntries, attributes } = write.change;
   // The log entry repeats the keys.
-  for (const { key, value } of rows) size += ITEM_OVERHEAD + 2 * key.length + (value?.length ?? 0);
+  for (const { key, value } of omapEntries)
+    size += ITEM_OVERHEAD + 2 * key.length + (value?.length ?? 0);
   for (const { name, value } of attributes)
     size += ITEM_OVERHEAD + name.length + (value?.length ?? 0);
   for (const result of write.entry.results) size += ITEM_OVERHEAD + resultSize(result);
@@ -225,15 +226,15 @@ export class Replication {
     const nowMs = clock.nowMs();
     const { number } = entry.version;
     const bytes = payload.length === 0 ? EMPTY_BYTES : concatBytes(...payload);
-    const rows = [this.#local.append(entry, nowMs)];
+    const records = [this.#local.append(entry, nowMs)];
     const trimTo = this.#trimPoint();
-    rows.push(...this.#local.trimTo(trimTo, nowMs));
+    records.push(...this.#local.trimTo(trimTo, nowMs));
     assert(
       this.#local.log.tail.number <= this.#committedNumber,
       "uncommitted log entries must not be trimmed",
     );
     // The object can still be missing here only if this write supersedes an unfound version.
-    rows.push(...this.#local.clearMissing(entry.object));
+    records.push(...this.#local.clearMissing(entry.object));
     for (const peer of this.#peers) {
       if (entry.isRemoval) peer.missing.delete(entry.object);
       else if (peer.missing.has(entry.object)) peer.missing.addEntry(entry);
@@ -248,7 +249,7 @@ export class Replication {
     this.#inFlight.set(entry.object, number);
     const changes = [{ object, change, payload: bytes }];
     const onCorrupt = (): void => this.#holdUntilRepaired(entry);
-    store.commit({ sequencer: this.#local.name, changes, rows, onCorrupt }).then(
+    store.commit({ sequencer: this.#local.name, changes, records, onCorrupt }).then(
       () => {
         this.#host.recordCommit(bytes.byteLength, clock.nowMs() - nowMs);
         // Completions can be reordered: a large write may resolve after a small one in the same

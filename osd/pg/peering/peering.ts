@@ -312,8 +312,8 @@ export async function mergeFetchedLog(
   { host, local, writer }: PgContext,
   log: FetchedLog,
 ): Promise<void> {
-  const { rows, removed } = local.mergeLog(log, host.clock.nowMs());
-  await writer.remove(removed, rows);
+  const { records, removed } = local.mergeLog(log, host.clock.nowMs());
+  await writer.remove(removed, records);
 }
 
 function isCurrentActing({ acting }: ActingChoice, { mapping }: Interval): boolean {

@@ -31,11 +31,11 @@ export interface OmapDelta {
 
 /** Returns the size of a chunk's data and omap entries, for throttling and statistics. */
 export function chunkBytes({ chunk, payload }: RecoveryChunkWithPayload): number {
-  return payload.byteLength + rowBytes(chunk.change.rows);
+  return payload.byteLength + entryBytes(chunk.change.omapEntries);
 }
 
-function rowBytes(rows: ObjectChange["rows"]): number {
-  return rows.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
+function entryBytes(entries: ObjectChange["omapEntries"]): number {
+  return entries.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0);
 }
 
 /** Opens an object, or returns undefined if it is corrupt. */
@@ -92,7 +92,7 @@ async function buildDataChunk(
   if (end < head.size) return toRecoveryChunk(object, change, { offset: end }, data);
   const omap = await buildOmapChunk(store, object, head, undefined);
   const { change: omapChange, next } = omap.chunk;
-  return toRecoveryChunk(object, { ...change, rows: omapChange.rows }, next, data);
+  return toRecoveryChunk(object, { ...change, omapEntries: omapChange.omapEntries }, next, data);
 }
 
 async function buildOmapChunk(
@@ -101,19 +101,20 @@ async function buildOmapChunk(
   head: ObjectHead,
   from: Uint8Array | undefined,
 ): Promise<RecoveryChunkWithPayload> {
-  const rows = await store.getRange(object, {
+  const omapEntries = await store.getRange(object, {
     from: from ?? EMPTY_BYTES,
     limit: MAX_CHUNK_OMAP_ENTRIES,
     maxBytes: MAX_CHUNK_OMAP_BYTES,
   });
-  const isLast = rows.length < MAX_CHUNK_OMAP_ENTRIES && rowBytes(rows) <= MAX_CHUNK_OMAP_BYTES;
-  const lastKey = rows.at(-1)?.key;
+  const isLast =
+    omapEntries.length < MAX_CHUNK_OMAP_ENTRIES && entryBytes(omapEntries) <= MAX_CHUNK_OMAP_BYTES;
+  const lastKey = omapEntries.at(-1)?.key;
   const next = isLast || lastKey === undefined ? undefined : successorOf(lastKey);
   const change: ObjectChange = {
     ...baseChange(head, from === undefined && head.size === 0),
     keepBytes: head.size,
     size: head.size,
-    rows,
+    omapEntries,
   };
   return toRecoveryChunk(object, change, next && { offset: head.size, omapKey: next }, EMPTY_BYTES);
 }
@@ -125,11 +126,11 @@ async function buildPartialChunk(
   head: ObjectHead,
   { omapKeys }: OmapDelta,
 ): Promise<RecoveryChunkWithPayload | undefined> {
-  const values = await store.getRows(object, omapKeys);
+  const values = await store.getOmapValues(object, omapKeys);
   const bytes = values.reduce((sum, value) => sum + (value?.byteLength ?? 0), 0);
   if (bytes > MAX_CHUNK_OMAP_BYTES) return undefined;
-  const rows = omapKeys.map((key, index) => ({ key, value: values[index] }));
-  const change = { ...baseChange(head, false), keepBytes: head.size, size: head.size, rows };
+  const omapEntries = omapKeys.map((key, index) => ({ key, value: values[index] }));
+  const change = { ...baseChange(head, false), keepBytes: head.size, size: head.size, omapEntries };
   const { chunk, payload } = toRecoveryChunk(object, change, undefined, EMPTY_BYTES);
   return { chunk: { ...chunk, isPartial: true }, payload };
 }

@@ -7,8 +7,7 @@
  */
 
 import type { Write } from "../../../cluster/kv/store.ts";
-import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
-import { isSameVersion } from "../../../cluster/message/object-version.ts";
+import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { RecoveryChunk } from "../../message/peer-messages.ts";
 import type { Change, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
@@ -68,7 +67,7 @@ export class PushReceiver {
       [key],
       ([to]) => ({
         moves: [{ from: incoming.temporary, to: to as OpenObject }],
-        rows: this.#clearMissing(name, change.version),
+        records: this.#clearMissing(name, change.version),
       }),
       IGNORE_CORRUPTION,
     );
@@ -101,7 +100,7 @@ export class PushReceiver {
         const finalChange = isPartial ? withoutOldAttributes(change, head) : change;
         return {
           changes: [{ object: object as OpenObject, change: finalChange, payload }],
-          rows: this.#clearMissing(key.name, change.version),
+          records: this.#clearMissing(key.name, change.version),
         };
       },
       IGNORE_CORRUPTION,

@@ -248,14 +248,14 @@ async function computeMetadataDigest(store: ObjectStore, object: OpenObject): Pr
   }
   let from: Uint8Array = EMPTY_BYTES;
   for (;;) {
-    const rows = await store.getRange(object, { from, ...OMAP_PAGE });
+    const entries = await store.getRange(object, { from, ...OMAP_PAGE });
     let bytes = 0;
-    for (const { key, value } of rows) {
+    for (const { key, value } of entries) {
       bytes += key.byteLength + value.byteLength;
       digest = combineDigests(digest, xxh64OfChunks([key, Uint8Array.of(0), value]));
     }
-    const last = rows.at(-1);
-    const isFull = rows.length === OMAP_PAGE.limit || bytes > OMAP_PAGE.maxBytes;
+    const last = entries.at(-1);
+    const isFull = entries.length === OMAP_PAGE.limit || bytes > OMAP_PAGE.maxBytes;
     if (!isFull || last === undefined) return digest;
     from = successorOf(last.key);
   }

@@ -1,6 +1,6 @@
 /**
  * The persistent state of a PG on one OSD, apart from its objects: info, log, missing set,
- * duplicate table and known damage. Each item is one key-value record ("row") in the object store.
+ * duplicate table and known damage. Each item is one key-value record in the object store.
  *
  * Each mutator updates memory and returns the writes that persist the change. The caller must
  * commit them in the same transaction as the related object changes.
@@ -19,8 +19,7 @@ import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
 import { compareEnds, positionOf, positionsOfPg } from "../../store/position.ts";
-import type { ObjectRef, RequestId } from "../../types/log-entry.ts";
-import { type LogEntry, logEntry } from "../../types/log-entry.ts";
+import { type LogEntry, logEntry, type ObjectRef, type RequestId } from "../../types/log-entry.ts";
 import { type Duplicate, DuplicateTable, duplicate, type RecordedResult } from "./duplicates.ts";
 import { type AuthoritativeLog, mergeLog } from "./merge-log.ts";
 import { MissingSet, missingObject } from "./missing-set.ts";
@@ -29,8 +28,8 @@ import { EMPTY_PG_INFO, type PgCounts, type PgInfo, pgInfo } from "./pg-info.ts"
 import { PgKeys } from "./pg-keys.ts";
 import { PgLog } from "./pg-log.ts";
 
-export const infoRow = versioned(1, pgInfo);
-export const entryRow = versioned(1, logEntry);
+export const infoCodec = versioned(1, pgInfo);
+export const entryCodec = versioned(1, logEntry);
 export const missingCodec = versioned(1, missingObject);
 export const duplicateCodec = versioned(1, duplicate);
 export const damageCodec = versioned(1, pgDamage);
@@ -109,11 +108,11 @@ export class LocalPg {
 
   updateInfo(changes: Partial<Omit<PgInfo, "lastUpdate" | "logTail">>): Write {
     this.#info = { ...this.#info, ...changes };
-    return this.infoRow();
+    return this.infoWrite();
   }
 
-  infoRow(): Write {
-    return { type: "put", key: this.#keys.info, value: encode(infoRow, this.info) };
+  infoWrite(): Write {
+    return { type: "put", key: this.#keys.info, value: encode(infoCodec, this.info) };
   }
 
   updateDamage(changes: Partial<PgDamage>): Write {
@@ -134,7 +133,7 @@ export class LocalPg {
   append(entry: LogEntry, nowMs: number): Write {
     const write = this.#putEntry(entry);
     // The entry's bytes are slices of a network message, which the log must not keep in memory.
-    this.log.append(decode(entryRow, write.value));
+    this.log.append(decode(entryCodec, write.value));
     this.confirmedErrors.delete(entry.object);
     if (entry.request !== undefined) this.duplicates.noteRequest(entry.request, nowMs);
     this.#info = { ...this.#info, counts: addToCounts(this.#info.counts, entry) };
@@ -146,12 +145,12 @@ export class LocalPg {
     if (number - this.log.tail.number < TRIM_STEP) return [];
     const trimmed = this.log.trimTo(number);
     const retainedResults = this.duplicates.retain(trimmed);
-    const rows: Write[] = trimmed.map(({ version }) => this.#deleteEntry(version.number));
-    for (const result of retainedResults) rows.push(this.#putDuplicate(result));
+    const records: Write[] = trimmed.map(({ version }) => this.#deleteEntry(version.number));
+    for (const result of retainedResults) records.push(this.#putDuplicate(result));
     for (const { request } of this.duplicates.expire(nowMs)) {
-      rows.push({ type: "delete", key: this.#keys.duplicate(request) });
+      records.push({ type: "delete", key: this.#keys.duplicate(request) });
     }
-    return [...rows, this.infoRow()];
+    return [...records, this.infoWrite()];
   }
 
   /** Merges the authoritative log. The caller must delete `removed` in the same transaction. */
@@ -159,15 +158,15 @@ export class LocalPg {
     authoritative: AuthoritativeLog &
       Pick<PgInfo, "counts"> & { readonly duplicates: readonly Duplicate[] },
     nowMs: number,
-  ): { readonly rows: Write[]; readonly removed: readonly ObjectRef[] } {
+  ): { readonly records: Write[]; readonly removed: readonly ObjectRef[] } {
     const { divergent, removed, affectedObjects } = mergeLog(
       this,
       authoritative,
       (object) => this.owns(object) && this.isBackfilled(object),
     );
-    const rows: Write[] = divergent.map(({ version }) => this.#deleteEntry(version.number));
-    for (const entry of authoritative.entries) rows.push(this.#putEntry(entry));
-    for (const object of affectedObjects) rows.push(this.#writeMissing(object));
+    const records: Write[] = divergent.map(({ version }) => this.#deleteEntry(version.number));
+    for (const entry of authoritative.entries) records.push(this.#putEntry(entry));
+    for (const object of affectedObjects) records.push(this.#writeMissing(object));
     for (const { request } of authoritative.entries) {
       if (request !== undefined) this.duplicates.noteRequest(request, nowMs);
     }
@@ -178,10 +177,10 @@ export class LocalPg {
       const known = this.duplicates.get(result.request);
       if (known !== undefined && compareVersions(known.version, result.version) > 0) continue;
       this.duplicates.add(result, nowMs);
-      rows.push(this.#putDuplicate(result));
+      records.push(this.#putDuplicate(result));
     }
-    rows.push(this.updateInfo({ counts: authoritative.counts }));
-    return { rows, removed };
+    records.push(this.updateInfo({ counts: authoritative.counts }));
+    return { records, removed };
   }
 
   /**
@@ -193,13 +192,13 @@ export class LocalPg {
     readonly lastBackfill: Uint8Array | undefined;
     readonly counts: PgInfo["counts"];
   }): Write[] {
-    const rows: Write[] = this.log
+    const records: Write[] = this.log
       .after(this.log.tail)
       .map((entry) => this.#deleteEntry(entry.version.number));
-    for (const { object } of [...this.missing]) rows.push(...this.clearMissing(object));
+    for (const { object } of [...this.missing]) records.push(...this.clearMissing(object));
     this.log.reset(from.version);
-    rows.push(this.updateInfo({ lastBackfill: from.lastBackfill, counts: from.counts }));
-    return rows;
+    records.push(this.updateInfo({ lastBackfill: from.lastBackfill, counts: from.counts }));
+    return records;
   }
 
   /**
@@ -214,20 +213,20 @@ export class LocalPg {
     const notBackfilled = this.log
       .after(this.log.tail)
       .filter((entry) => this.owns(entry) && !this.isBackfilled(entry));
-    const rows = notBackfilled.flatMap((entry) =>
+    const records = notBackfilled.flatMap((entry) =>
       entry.isRemoval ? this.clearMissing(entry.object) : [this.addMissing(entry)],
     );
-    return [...rows, this.updateInfo({ lastBackfill: undefined })];
+    return [...records, this.updateInfo({ lastBackfill: undefined })];
   }
 
   /**
-   * Splits the PG for a higher pg_num, without touching any object. The caller must commit `rows`
-   * in one transaction (invariant O9).
+   * Splits the PG for a higher pg_num, without touching any object. The caller must commit
+   * `records` in one transaction (invariant O9).
    *
    * Each child gets the parent's history, its whole log and all recorded results. The logs thus
    * have no gaps and remain comparable with those of OSDs that split the PG at an earlier version.
    */
-  split(pgNum: number, nowMs: number): { readonly children: LocalPg[]; readonly rows: Write[] } {
+  split(pgNum: number, nowMs: number): { readonly children: LocalPg[]; readonly records: Write[] } {
     const { pool, seed } = this.pg;
     const parent = this.info;
     const entries = this.log.after(this.log.tail);
@@ -238,21 +237,23 @@ export class LocalPg {
       const contents = { info: parent, log, missing: new MissingSet(), duplicates };
       return new LocalPg({ pool, seed: childSeed }, contents);
     });
-    const rows = [this, ...children].map((part) => part.#narrow(seed, pgNum));
+    const records = [this, ...children].map((part) => part.#narrow(seed, pgNum));
     const damage = this.#damage;
     for (const part of damage === NO_DAMAGE ? [] : [this, ...children]) {
       const listed = damage.scrubErrors.listed.filter((each) => part.owns(each));
-      rows.push(part.updateDamage({ ...damage, scrubErrors: { ...damage.scrubErrors, listed } }));
+      records.push(
+        part.updateDamage({ ...damage, scrubErrors: { ...damage.scrubErrors, listed } }),
+      );
     }
     for (const child of children) {
-      for (const entry of entries) rows.push(child.#putEntry(entry));
-      for (const result of child.duplicates) rows.push(child.#putDuplicate(result));
+      for (const entry of entries) records.push(child.#putEntry(entry));
+      for (const result of child.duplicates) records.push(child.#putDuplicate(result));
       for (const missing of [...this.missing].filter((each) => child.owns(each))) {
         child.missing.set(missing);
-        rows.push(child.#writeMissing(missing.object), ...this.clearMissing(missing.object));
+        records.push(child.#writeMissing(missing.object), ...this.clearMissing(missing.object));
       }
     }
-    return { children, rows };
+    return { children, records };
   }
 
   /** Restricts the info, which describes the whole parent, to this PG's range under `pgNum`. */
@@ -296,7 +297,7 @@ export class LocalPg {
   }
 
   #putEntry(entry: LogEntry) {
-    entryRow.encode(this.#entryWriter, entry);
+    entryCodec.encode(this.#entryWriter, entry);
     const key = this.#keys.entry(entry.version.number);
     return { type: "put", key, value: this.#entryWriter.finish() } as const;
   }

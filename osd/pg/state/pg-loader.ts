@@ -5,7 +5,7 @@
  * backfilled from its peers. Its objects stay in place (invariant O12).
  */
 import type { Epoch } from "../../../cluster/base/ids.ts";
-import type { LenientRow } from "../../../cluster/kv/checksummed-store.ts";
+import type { LenientRecord } from "../../../cluster/kv/checksummed-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { compareVersions } from "../../../cluster/message/object-version.ts";
@@ -17,8 +17,8 @@ import {
   addToCounts,
   damageCodec,
   duplicateCodec,
-  entryRow,
-  infoRow,
+  entryCodec,
+  infoCodec,
   LocalPg,
   missingCodec,
 } from "./local-pg.ts";
@@ -36,17 +36,17 @@ export interface LoadedPgs {
 
 /** `mapEpoch` is the epoch of the OSD's stored map. */
 export async function loadLocalPgs(
-  store: Pick<ObjectStore, "scanRows" | "commit">,
+  store: Pick<ObjectStore, "scanRecords" | "commit">,
   mapEpoch: Epoch,
   nowMs: number,
 ): Promise<LoadedPgs> {
   const localPgs: LocalPg[] = [];
   const damagedPgs: LocalPg[] = [];
-  for await (const loader of groupByPg(store.scanRows(ALL_PG_KEYS))) {
+  for await (const loader of groupByPg(store.scanRecords(ALL_PG_KEYS))) {
     let local = loader.finish(nowMs);
     if (local === undefined) {
       local = new LocalPg(loader.pg);
-      await store.commit({ sequencer: local.name, rows: loader.salvageInto(local, mapEpoch) });
+      await store.commit({ sequencer: local.name, records: loader.salvageInto(local, mapEpoch) });
       damagedPgs.push(local);
     }
     localPgs.push(local);
@@ -54,15 +54,15 @@ export async function loadLocalPgs(
   return { localPgs, damagedPgs };
 }
 
-async function* groupByPg(rows: AsyncIterable<LenientRow>): AsyncGenerator<PgLoader> {
+async function* groupByPg(records: AsyncIterable<LenientRecord>): AsyncGenerator<PgLoader> {
   let loader: PgLoader | undefined;
-  for await (const row of rows) {
-    const { pg, kind } = parsePgKey(row[0]);
+  for await (const record of records) {
+    const { pg, kind } = parsePgKey(record[0]);
     if (loader === undefined || loader.pg.pool !== pg.pool || loader.pg.seed !== pg.seed) {
       if (loader !== undefined) yield loader;
       loader = new PgLoader(pg);
     }
-    loader.add(kind, row);
+    loader.add(kind, record);
   }
   if (loader !== undefined) yield loader;
 }
@@ -71,7 +71,7 @@ class PgLoader {
   readonly pg: PgId;
   #info: PgInfo | undefined;
   #damage = NO_DAMAGE;
-  #hasCorruptRow = false;
+  #hasCorruptRecord = false;
   readonly #keys: Uint8Array[] = [];
   readonly #entries: LogEntry[] = [];
   readonly #missing = new MissingSet();
@@ -81,13 +81,13 @@ class PgLoader {
     this.pg = pg;
   }
 
-  add(kind: number, [key, value]: LenientRow): void {
+  add(kind: number, [key, value]: LenientRecord): void {
     if (kind !== PG_KEY_KINDS.info && kind !== PG_KEY_KINDS.damage) this.#keys.push(key);
     // Copy the value: it may be a view of a larger buffer, and log entries are long-lived.
     const bytes = value && Uint8Array.from(value);
-    if (bytes === undefined) this.#hasCorruptRow = true;
-    else if (kind === PG_KEY_KINDS.info) this.#info = decode(infoRow, bytes);
-    else if (kind === PG_KEY_KINDS.entry) this.#entries.push(decode(entryRow, bytes));
+    if (bytes === undefined) this.#hasCorruptRecord = true;
+    else if (kind === PG_KEY_KINDS.info) this.#info = decode(infoCodec, bytes);
+    else if (kind === PG_KEY_KINDS.entry) this.#entries.push(decode(entryCodec, bytes));
     else if (kind === PG_KEY_KINDS.missing) this.#missing.set(decode(missingCodec, bytes));
     else if (kind === PG_KEY_KINDS.duplicate) this.#duplicates.push(decode(duplicateCodec, bytes));
     else if (kind === PG_KEY_KINDS.damage) this.#damage = decode(damageCodec, bytes);
@@ -96,7 +96,7 @@ class PgLoader {
   /** Returns undefined if the metadata is damaged. */
   finish(nowMs: number): LocalPg | undefined {
     const info = this.#info;
-    if (info === undefined || this.#hasCorruptRow || !this.#hasWholeLog(info)) return undefined;
+    if (info === undefined || this.#hasCorruptRecord || !this.#hasWholeLog(info)) return undefined;
     const log = new PgLog(info.logTail, this.#entries);
     for (const missing of [...this.#missing]) {
       const { need, object } = missing;

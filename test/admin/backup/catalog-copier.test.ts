@@ -18,7 +18,7 @@ const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ id: DATA_PO
 function putKey(name: string, ...ids: string[]): ObjectStep {
   const versions = ids.map((id) => ({ id: id.charAt(0), createdMs: 0, wrapped: utf8(id) }));
   const value = encode(masterKeyRecord, { isEnabled: true, versions });
-  return { type: "setRows", rows: [{ key: utf8(name), value }] };
+  return { type: "setOmapValues", entries: [{ key: utf8(name), value }] };
 }
 
 async function setUp(kind: Subject["kind"]) {
@@ -43,7 +43,8 @@ async function setUp(kind: Subject["kind"]) {
     context,
   );
   const load = () => fixture.until(loadBackup(client, ADDRESS));
-  const listBackup = async () => decodeBackup(await load())?.rows.map(({ key }) => decodeUtf8(key));
+  const listBackup = async () =>
+    decodeBackup(await load())?.entries.map(({ key }) => decodeUtf8(key));
   /** Changes the source, and returns the names in the backup after an update. */
   const change = async (...steps: ObjectStep[]) => {
     version.number += 1;
@@ -57,7 +58,7 @@ test("a backup follows its source, and outlives it", async () => {
   const { change } = await setUp("catalog");
   expect(await change({ type: "stat" })).toBeUndefined();
   expect(await change(putKey("a"), putKey("b"))).toEqual(["a", "b"]);
-  expect(await change({ type: "removeRows", keys: [utf8("a")] })).toEqual(["b"]);
+  expect(await change({ type: "removeOmapKeys", keys: [utf8("a")] })).toEqual(["b"]);
   expect(await change({ type: "remove" })).toEqual(["b"]);
 });
 
@@ -82,7 +83,7 @@ test("a catalog is not copied while its PG is declared lost", async () => {
   const { change, context, listBackup } = await setUp("catalog");
   await change(putKey("a"));
   context.map = () => withLostPgs(MAP, [{ pool: DATA_POOL, seed: 0 }]);
-  await expect(change({ type: "removeRows", keys: [utf8("a")] })).rejects.toMatchObject({
+  await expect(change({ type: "removeOmapKeys", keys: [utf8("a")] })).rejects.toMatchObject({
     code: "UNAVAILABLE",
   });
   expect(await listBackup()).toEqual(["a"]);
@@ -91,13 +92,13 @@ test("a catalog is not copied while its PG is declared lost", async () => {
 test("a large backup takes several transactions, which a deposed controller cannot undo", async () => {
   const { fixture, client, change, load, listBackup } = await setUp("catalog");
   const outdated = await load();
-  const rows = Array.from({ length: 1_200 }, (_, index) => ({
+  const entries = Array.from({ length: 1_200 }, (_, index) => ({
     key: utf8(`${index}`),
     value: new Uint8Array(1_000),
   }));
-  await change({ type: "setRows", rows });
+  await change({ type: "setOmapValues", entries });
   await expect(fixture.until(storeBackup(client, outdated, []))).rejects.toMatchObject({
     code: "BADVERSION",
   });
-  expect(await listBackup()).toHaveLength(rows.length);
+  expect(await listBackup()).toHaveLength(entries.length);
 });

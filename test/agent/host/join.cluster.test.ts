@@ -233,10 +233,10 @@ test("without the monitor role, a host gets no way to the cluster key", async ()
     assertDefined(parseCredential(text ?? ""), "a credential"),
   );
   expect(
-    credentials.map(({ principal, escrowKeys }) => [
+    credentials.map(({ principal, wrappingKeys }) => [
       principal.role,
       principal.name,
-      escrowKeys.size,
+      wrappingKeys.size,
     ]),
   ).toEqual([
     ["client", `agent.${applicant.name}`, 0],

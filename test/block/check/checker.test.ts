@@ -135,7 +135,7 @@ describe("a lost page", () => {
 test("the objects that a reverted page lacks are kept until a repair records them", async () => {
   const { site, volumes, a } = await setUp();
   const intent = { key: encodeKey(INTENT_TAG, { index: 3, layer: 2 }), value: Uint8Array.of() };
-  await site.operate(`map.${a}.0`, { type: "setRows", rows: [intent] });
+  await site.operate(`map.${a}.0`, { type: "setOmapValues", entries: [intent] });
   const revert = site.save(`map.${a}.0`);
   await site.write("a", " .CD");
   revert();
@@ -280,13 +280,13 @@ describe("a lost catalog", () => {
     "is replaced if it was reverted and lacks a %s",
     async (change) => {
       const { site, volumes } = await setUp();
-      const { rows } = await site.backUp();
+      const { entries } = await site.backUp();
       if (change === "volume") await site.create("c", "c");
       if (change === "layer") await volumes.snapshot("b", "t");
       await site.write("b", change === "page" ? "     F" : "Y");
       const views = await site.readAll();
       await site.lose("catalog");
-      await site.operate("catalog", { type: "setRows", rows });
+      await site.operate("catalog", { type: "setOmapValues", entries });
       await site.repair();
       expect(await site.readAll()).toEqual(views);
       expect(await site.check()).toEqual([]);
@@ -295,12 +295,12 @@ describe("a lost catalog", () => {
 
   test("is replaced if it was reverted and only the backup has a snapshot", async () => {
     const { site, volumes } = await setUp();
-    const { rows } = await site.backUp();
+    const { entries } = await site.backUp();
     await volumes.snapshot("b", "t");
     const views = await site.readAll();
     await site.backUp();
     await site.lose("catalog");
-    await site.operate("catalog", { type: "setRows", rows });
+    await site.operate("catalog", { type: "setOmapValues", entries });
     await site.repair();
     expect(await site.readAll()).toEqual(views);
     expect(await site.check()).toEqual([]);
@@ -311,12 +311,12 @@ describe("a lost catalog", () => {
       const { site, volumes } = await setUp();
       await volumes.create("empty", { size: SIZE });
       await site.create("removed", "r");
-      const { rows } = await site.backUp();
+      const { entries } = await site.backUp();
       await site.remove("removed");
       await site.create("c", "c");
       const views = await site.readAll();
       await site.lose("catalog");
-      await site.operate("catalog", { type: "setRows", rows });
+      await site.operate("catalog", { type: "setOmapValues", entries });
       const operate = site.client.operate.bind(site.client);
       let remaining = count;
       site.client.operate = (address, steps) =>

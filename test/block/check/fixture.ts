@@ -1,7 +1,7 @@
 /** Volumes that lose objects, and the views of a client and of the checker on them. */
 import { createVolumeChecker } from "../../../block/check/checker.ts";
 import type { Attachment } from "../../../block/volume/attachment.ts";
-import { rowsOf } from "../../../block/volume/environment.ts";
+import { omapEntriesOf } from "../../../block/volume/environment.ts";
 import { formatSpec, parseSpec, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
@@ -116,10 +116,10 @@ export class DamageFixture {
   }
 
   async backUp(): Promise<ObjectBackup> {
-    const { rows } = rowsOf(
+    const { entries } = omapEntriesOf(
       await this.operate("catalog", { type: "getRange", from: EMPTY_BYTES, limit: 100 }),
     );
-    this.#backup = { rows };
+    this.#backup = { entries };
     return this.#backup;
   }
 

@@ -2,14 +2,14 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
   keyContaining,
-  keyOfRow,
+  objectKeyOf,
+  omapKey,
   positionAfterKey,
   positionAfterPrefix,
   positionAfterUpload,
   positionOfKey,
-  rowKey,
 } from "../../../client/class/bucket-index/index-keys.ts";
-import { versionSummary } from "../../../client/class/bucket-index/index-rows.ts";
+import { versionSummary } from "../../../client/class/bucket-index/index-values.ts";
 import {
   decodeListedItems,
   encodeListedItems,
@@ -70,9 +70,13 @@ describe("bucket index keys", () => {
       fc.property(key, key, (left, right) => {
         const order = compareBytes(utf8(left), utf8(right));
         const suffix = Uint8Array.of(255, 255);
-        const rows = [rowKey("v", positionOfKey(left), suffix), rowKey("v", positionOfKey(right))];
-        expect(rows.map(keyOfRow)).toEqual([left, right]);
-        if (order !== 0) expect(Math.sign(compareBytes(...(rows as [never, never])))).toBe(order);
+        const entries = [
+          omapKey("v", positionOfKey(left), suffix),
+          omapKey("v", positionOfKey(right)),
+        ];
+        expect(entries.map(objectKeyOf)).toEqual([left, right]);
+        if (order !== 0)
+          expect(Math.sign(compareBytes(...(entries as [never, never])))).toBe(order);
         const end = positionAfterPrefix(left);
         const isBefore = end === undefined || compareBytes(positionOfKey(right), end) < 0;
         if (order < 0) expect(isBefore).toBe(right.startsWith(left));

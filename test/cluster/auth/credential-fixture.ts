@@ -38,7 +38,7 @@ export async function credentialText(
     authority: authority.certificate,
     ownerDigest: "kelp:digest",
     secrets: deriveRoleSecrets(cluster.clusterKey, role),
-    escrowKeys: new Map(),
+    wrappingKeys: new Map(),
   });
 }
 

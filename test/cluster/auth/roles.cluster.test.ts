@@ -15,7 +15,7 @@ import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { Transaction } from "../../../cluster/zookeeper/client/transaction.ts";
+import { MultiTransaction } from "../../../cluster/zookeeper/client/transaction.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { backupRegistry } from "../../../monitor/backup/backup-service.ts";
@@ -120,7 +120,7 @@ describe("znodes", () => {
   /** The transaction has no effect, so no daemon sees the child. */
   function createAndDelete(client: ZooKeeperClient, parent: string) {
     const path = `${parent}/child`;
-    return new Transaction((ops) => client.multi(ops)).create(path).delete(path).commit();
+    return new MultiTransaction((ops) => client.multi(ops)).create(path).delete(path).commit();
   }
 
   test.each(Object.entries(ACCESS))("access to /kelp/%s", async (name, access) => {
@@ -175,7 +175,7 @@ describe("znodes", () => {
       await anonymous.close();
       const { client } = await cluster.connect("osd");
       await expectRejection(client.addAuth("digest", password), "AUTHFAILED");
-      // The failed login ends the session, which the session's upkeep reports.
+      // The failed login ends the session, which credential renewal reports.
       await waitFor("the session has ended", () => cluster.failures.splice(0).length > 0);
     },
   );
@@ -282,8 +282,8 @@ test("an OSD cannot delete a pool by sharing a forged map incremental", async ()
     const emptied = { ...map, pools: new Map(), poolSettings: new Map(), creating: new Map() };
     const { map: next, changes } = assertDefined(diffMaps(map, emptied), "a change");
     const history = { wallMs: 1, controller: "controller.a", causes: [], requests: [] };
-    const rows = toIncremental(changes);
-    return encode(epochRecord, { ...history, epoch: next.epoch, digest: next.digest, rows });
+    const entries = toIncremental(changes);
+    return encode(epochRecord, { ...history, epoch: next.epoch, digest: next.digest, entries });
   };
   let forgedCount = 0;
   const { keyring } = sessions.osd;

@@ -17,11 +17,11 @@ import {
   withControllerClient,
 } from "../../../cluster/coordination/client-messenger.ts";
 import { initCluster } from "../../../cluster/coordination/cluster-node.ts";
+import { startCredentialRenewal } from "../../../cluster/coordination/credential-renewal.ts";
 import {
   type CredentialSpec,
   CredentialStore,
 } from "../../../cluster/coordination/credential-store.ts";
-import { startKeyringUpkeep } from "../../../cluster/coordination/credential-upkeep.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -127,7 +127,7 @@ export class SecureCluster {
     const { keyring } = options;
     const client = openCoordinator({ ...options, ...machine });
     shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
-    await startKeyringUpkeep(client, { keyring, shutdown, log, fail });
+    await startCredentialRenewal(client, { keyring, shutdown, log, fail });
     return { client, keyring };
   }
 

@@ -14,7 +14,7 @@ import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { diffMaps, toIncremental } from "../../../cluster/map/incremental.ts";
 import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { selectUndoRows } from "../../../cluster/map/undo.ts";
+import { selectUndoEntries } from "../../../cluster/map/undo.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-election.ts";
 import { GatedNetwork } from "../../support/gated-network.ts";
@@ -41,10 +41,10 @@ export function publicationOf(map: OsdMap, draft: OsdMap, what: string): Publica
       controller: "c",
       causes: [{ author: "admin", what }],
       requests: [],
-      rows: toIncremental(edit.changes),
+      entries: toIncremental(edit.changes),
       digest,
     },
-    undo: { epoch, undoRows: selectUndoRows(edit.changes) },
+    undo: { epoch, undoEntries: selectUndoEntries(edit.changes) },
   };
 }
 

@@ -154,7 +154,7 @@ describe("history", () => {
 
   test("has an undo record for each epoch", async () => {
     await fixture.publish(controller, 2);
-    expect(await fixture.until(readUndo(client, epoch(2)))).toEqual({ epoch: 2, undoRows: [] });
+    expect(await fixture.until(readUndo(client, epoch(2)))).toEqual({ epoch: 2, undoEntries: [] });
     expect(await fixture.until(readUndo(client, epoch(3)))).toBeUndefined();
     flipBit("/kelp/map/undo/2", 0);
     await expectRejection(fixture.until(readUndo(client, epoch(2))), "MAP_CORRUPT");

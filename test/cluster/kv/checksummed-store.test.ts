@@ -20,7 +20,7 @@ import {
   CHECKSUM_SIZE,
   stripChecksum,
   verifyChecksum,
-} from "../../../cluster/kv/row-checksum.ts";
+} from "../../../cluster/kv/record-checksum.ts";
 import type { KeyValue, KvStore, Write } from "../../../cluster/kv/store.ts";
 import { xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
 import { collect, kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
@@ -154,9 +154,9 @@ test("iterateLenient continues past a corrupt record", async () => {
 test("verifyBatchMarkers reports the problems that would fail an open", async () => {
   for (let batch = 0; batch < 5; batch++) await store.batch([], DURABLE);
   expect(await verifyBatchMarkers(inner)).toBeUndefined();
-  const rows: Uint8Array[] = [];
-  for await (const [key] of inner.iterate({ limit: 10 })) rows.push(key);
-  const [corrupted = utf8(""), missing = utf8("")] = rows.slice(5, 7);
+  const records: Uint8Array[] = [];
+  for await (const [key] of inner.iterate({ limit: 10 })) records.push(key);
+  const [corrupted = utf8(""), missing = utf8("")] = records.slice(5, 7);
   await inner.batch([{ type: "delete", key: missing }]);
   expect(await verifyBatchMarkers(inner)).toContain("a synced batch is missing");
   await inner.batch([{ type: "put", key: corrupted, value: utf8("corrupt") }]);
@@ -229,16 +229,16 @@ function checksumHex(key: Uint8Array, value: Uint8Array): string {
 describe("checkBatchMarkers", () => {
   /** Returns the markers left by these batches. Batch number MARKER_COUNT is the initial batch. */
   function markersAfter(batches: Iterable<number>): KeyValue[] {
-    const rows = new Map<string, KeyValue>();
+    const records = new Map<string, KeyValue>();
     const apply = (write: Write): void => {
-      if (write.type === "put") rows.set(toHex(write.key), [write.key, write.value]);
-      else rows.delete(toHex(write.key));
+      if (write.type === "put") records.set(toHex(write.key), [write.key, write.value]);
+      else records.delete(toHex(write.key));
     };
     for (const number of batches) {
       const writes = number === MARKER_COUNT ? buildInitialWrites() : buildMarkerWrites(number);
       for (const write of writes) apply(write);
     }
-    return [...rows.values()].toSorted(([left], [right]) => compareBytes(left, right));
+    return [...records.values()].toSorted(([left], [right]) => compareBytes(left, right));
   }
 
   function upTo(newest: number): number[] {
@@ -296,7 +296,7 @@ describe("checkBatchMarkers", () => {
     });
   });
 
-  test.each<[what: string, rows: KeyValue[], problem: RegExp]>([
+  test.each<[what: string, records: KeyValue[], problem: RegExp]>([
     ["no records", [], /initial batch is missing/],
     ["no origin", markersAfter(upTo(80)).slice(1), /initial batch is missing/],
     ["a missing oldest marker", withoutRecord(1), /63 batch markers/],
@@ -311,15 +311,15 @@ describe("checkBatchMarkers", () => {
       [...markersAfter(upTo(80)), [Buffer.from(`0000${"ff".repeat(8)}`, "hex"), new Uint8Array(0)]],
       /key/,
     ],
-  ])("rejects %s", (_, rows, problem) => {
-    expect(checkBatchMarkers(rows).problem).toMatch(problem);
+  ])("rejects %s", (_, records, problem) => {
+    expect(checkBatchMarkers(records).problem).toMatch(problem);
   });
 
   function withoutRecord(index: number): KeyValue[] {
     return markersAfter(upTo(80)).toSpliced(index, 1);
   }
 
-  function withOrigin(row: KeyValue): KeyValue[] {
-    return markersAfter(upTo(80)).toSpliced(0, 1, row);
+  function withOrigin(record: KeyValue): KeyValue[] {
+    return markersAfter(upTo(80)).toSpliced(0, 1, record);
   }
 });

@@ -266,6 +266,8 @@ test.each([
   ["many level-0 tables", "  0        7       28         9", true],
   ["an oversized level", "  1        2        8         0\n  2      120      450        80", true],
   ["a last level of 2 TB", "  6   500000  2000000        80", false],
-])("detects a compaction backlog from statistics with %s", (_, rows, expected) => {
-  expect(hasCompactionBacklog(`Level  Files Size(MB) Time(sec)\n-----\n${rows}\n`)).toBe(expected);
+])("detects a compaction backlog from statistics with %s", (_, records, expected) => {
+  expect(hasCompactionBacklog(`Level  Files Size(MB) Time(sec)\n-----\n${records}\n`)).toBe(
+    expected,
+  );
 });

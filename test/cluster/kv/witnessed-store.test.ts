@@ -5,7 +5,7 @@ import {
   openChecksummedStore,
 } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import { appendChecksum } from "../../../cluster/kv/row-checksum.ts";
+import { appendChecksum } from "../../../cluster/kv/record-checksum.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { openWitnessedStore, trustRecords } from "../../../cluster/kv/witnessed-store.ts";
 import { kvStoreSuite } from "../../conformance/kv-store-suite.ts";

@@ -6,7 +6,7 @@ import {
   EMPTY_MAP,
   toIncremental,
 } from "../../../cluster/map/incremental.ts";
-import { selectUndoRows } from "../../../cluster/map/undo.ts";
+import { selectUndoEntries } from "../../../cluster/map/undo.ts";
 import { encode, str } from "../../../cluster/wire/codec.ts";
 
 const SECTION = 14;
@@ -18,7 +18,7 @@ test("an incremental enables features", () => {
 });
 
 test("a feature cannot be undone or deleted", () => {
-  expect(selectUndoRows(changes)).toEqual([]);
+  expect(selectUndoEntries(changes)).toEqual([]);
   const deletion = { section: SECTION, key: encode(str, "pg-split"), value: undefined };
   expect(() => applyIncremental(enabled, [deletion])).toThrow("feature cannot be deleted");
 });
@@ -27,6 +27,6 @@ test.each([
   ["teleport", 'this build does not support the cluster feature "teleport"'],
   ["\u001b[2J", "invalid feature name"],
 ])("rejects the feature %j", (name, message) => {
-  const row = { section: SECTION, key: encode(str, name), value: new Uint8Array() };
-  expect(() => applyIncremental(enabled, [row])).toThrow(message);
+  const entry = { section: SECTION, key: encode(str, name), value: new Uint8Array() };
+  expect(() => applyIncremental(enabled, [entry])).toThrow(message);
 });

@@ -8,14 +8,14 @@ import {
   applyIncremental,
   computeDigest,
   diffMaps,
-  incrementalRows,
-  mapFromRows,
-  mapRows,
+  incrementalEntries,
+  mapEntries,
+  mapFromEntries,
   toIncremental,
 } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { SECTIONS } from "../../../cluster/map/osd-map-sections.ts";
-import type { Row } from "../../../cluster/map/section.ts";
+import type { MapEntry } from "../../../cluster/map/section.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { applyStep, EDIT_NAMES, type Step, startMap } from "./random-edits.ts";
@@ -25,10 +25,18 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
   { maxLength: 24, size: "max" },
 );
 
-function recordOf(map: OsdMap, rows: EpochRecord["rows"]): EpochRecord {
+function recordOf(map: OsdMap, entries: EpochRecord["entries"]): EpochRecord {
   const { epoch, digest } = map;
   const causes = [{ author: "admin", what: "change something" }];
-  return { epoch, wallMs: 1, controller: "controller.a", causes, requests: ["r1"], rows, digest };
+  return {
+    epoch,
+    wallMs: 1,
+    controller: "controller.a",
+    causes,
+    requests: ["r1"],
+    entries,
+    digest,
+  };
 }
 
 interface Published {
@@ -53,8 +61,8 @@ function publish(given: readonly Step[]): Published[] {
 }
 
 function viaCheckpoint(map: OsdMap): OsdMap {
-  const rows = decode(incrementalRows, encode(incrementalRows, [...mapRows(map)]));
-  return mapFromRows(map.epoch, rows as readonly Row[]);
+  const entries = decode(incrementalEntries, encode(incrementalEntries, [...mapEntries(map)]));
+  return mapFromEntries(map.epoch, entries as readonly MapEntry[]);
 }
 
 test("applying the records reproduces the map at every epoch", () => {
@@ -71,10 +79,10 @@ test("applying the records reproduces the map at every epoch", () => {
 });
 
 test("an incremental contains exactly the map entries that changed", () => {
-  const rowTexts = (map: OsdMap): Map<string, string> => {
+  const entryTexts = (map: OsdMap): Map<string, string> => {
     const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
     return new Map(
-      [...mapRows(map)].map((row) => [`${row.section} ${hex(row.key)}`, hex(row.value)]),
+      [...mapEntries(map)].map((entry) => [`${entry.section} ${hex(entry.key)}`, hex(entry.value)]),
     );
   };
   fc.assert(
@@ -83,7 +91,7 @@ test("an incremental contains exactly the map entries that changed", () => {
       for (const step of given) {
         const pending = applyStep(map, step);
         const edit = diffMaps(map, pending);
-        const [before, after] = [rowTexts(map), rowTexts(pending)];
+        const [before, after] = [entryTexts(map), entryTexts(pending)];
         const keys = new Set([...before.keys(), ...after.keys()]);
         const differing = [...keys].filter((key) => before.get(key) !== after.get(key));
         expect(edit?.changes.length ?? 0).toBe(differing.length);
@@ -145,16 +153,16 @@ function resultOf(map: OsdMap, bytes: Uint8Array): OsdMap | undefined {
 }
 
 test("random encoded entries give a map or a CodecError", () => {
-  const row = fc.record({
+  const entry = fc.record({
     section: fc.constantFrom(...SECTIONS.map(({ id }) => id)),
     key: fc.uint8Array({ maxLength: 16 }),
     value: fc.option(fc.uint8Array({ maxLength: 100 }), { nil: undefined }),
   });
   const map = startMap();
   fc.assert(
-    fc.property(fc.array(row, { minLength: 1, maxLength: 3 }), (rows) => {
+    fc.property(fc.array(entry, { minLength: 1, maxLength: 3 }), (entries) => {
       try {
-        expect(applyIncremental(map, rows).epoch).toBe(map.epoch + 1);
+        expect(applyIncremental(map, entries).epoch).toBe(map.epoch + 1);
       } catch (error) {
         expect(error).toBeInstanceOf(CodecError);
       }

@@ -12,17 +12,17 @@ import {
   computeDigest,
   diffMaps,
   EMPTY_MAP,
-  incrementalRows,
-  mapFromRows,
-  mapRows,
+  incrementalEntries,
+  mapEntries,
+  mapFromEntries,
   nextEpoch,
   sectionOf,
   toIncremental,
-  withRows,
+  withEntries,
 } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { updatePgTable } from "../../../cluster/map/pg-table.ts";
-import { selectUndoRows } from "../../../cluster/map/undo.ts";
+import { selectUndoEntries } from "../../../cluster/map/undo.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { moveItem, reweightItem } from "../../../crush/map/builder.ts";
 import { buildOsdMap } from "./osd-map-fixture.ts";
@@ -59,10 +59,10 @@ describe("diffMaps", () => {
 
 test("an incremental gives the edited map without mutating the original", () => {
   const edit = diffMaps(map, down(map, 3));
-  const rows = [...mapRows(map)];
+  const entries = [...mapEntries(map)];
   const applied = applyIncremental(map, toIncremental(edit?.changes ?? []));
   expect(applied).toEqual(edit?.map);
-  expect([...mapRows(map)]).toEqual(rows);
+  expect([...mapEntries(map)]).toEqual(entries);
 });
 
 test("equal maps have equal digests, regardless of their history", () => {
@@ -81,21 +81,25 @@ test("the empty map has epoch 0 and a valid digest", () => {
 });
 
 test("a map can be rebuilt from its encoded entries in any order", () => {
-  expect(mapFromRows(map.epoch, [...mapRows(map)].reverse())).toEqual(map);
+  expect(mapFromEntries(map.epoch, [...mapEntries(map)].reverse())).toEqual(map);
 });
 
-test("withRows keeps the epoch and digest", () => {
-  const rows = toIncremental(diffMaps(map, down(map, 3))?.changes ?? []);
+test("withEntries keeps the epoch and digest", () => {
+  const entries = toIncremental(diffMaps(map, down(map, 3))?.changes ?? []);
 
-  expect(withRows(map, rows)).toEqual({ ...down(map, 3), epoch: map.epoch, digest: map.digest });
-  expect(withRows(map, [])).toBe(map);
+  expect(withEntries(map, entries)).toEqual({
+    ...down(map, 3),
+    epoch: map.epoch,
+    digest: map.digest,
+  });
+  expect(withEntries(map, [])).toBe(map);
 });
 
 test("an entry of an unknown map section is rejected", () => {
-  const row = { section: 99, key: new Uint8Array(), value: undefined };
+  const entry = { section: 99, key: new Uint8Array(), value: undefined };
   const good = toIncremental(diffMaps(map, down(map, 3))?.changes ?? []);
   const rejection = expect.objectContaining({ name: "CodecError", code: "UNKNOWN_TYPE" });
-  expect(() => applyIncremental(map, [...good, row])).toThrow(rejection);
+  expect(() => applyIncremental(map, [...good, entry])).toThrow(rejection);
   expect(() => sectionOf(0)).toThrow(rejection);
   expect(computeDigest(map)).toBe(map.digest);
 });
@@ -107,10 +111,10 @@ describe("in a map of 10,000 OSDs in two classes", () => {
   );
 
   function sizeOf(edited: OsdMap): number {
-    const rows = toIncremental(diffMaps(large, edited)?.changes ?? []);
-    const bytes = encode(incrementalRows, rows);
-    expect(rows.length).toBeGreaterThan(0);
-    expect(applyIncremental(large, decode(incrementalRows, bytes)).digest).toBe(
+    const entries = toIncremental(diffMaps(large, edited)?.changes ?? []);
+    const bytes = encode(incrementalEntries, entries);
+    expect(entries.length).toBeGreaterThan(0);
+    expect(applyIncremental(large, decode(incrementalEntries, bytes)).digest).toBe(
       diffMaps(large, edited)?.map.digest,
     );
     return bytes.length;
@@ -160,7 +164,7 @@ describe("epoch records", () => {
     controller: "controller.a",
     causes: [{ author: "client.admin", what: "osd.1 marked out" }],
     requests: ["9f3c-1"],
-    rows: toIncremental(changes),
+    entries: toIncremental(changes),
     digest: edit?.map.digest ?? 0n,
   };
 
@@ -169,8 +173,8 @@ describe("epoch records", () => {
   });
 
   test("an undo record round-trips", () => {
-    const undo = { epoch: epoch(2), undoRows: selectUndoRows(changes) };
-    expect(undo.undoRows).toHaveLength(1);
+    const undo = { epoch: epoch(2), undoEntries: selectUndoEntries(changes) };
+    expect(undo.undoEntries).toHaveLength(1);
     expect(decode(undoRecord, encode(undoRecord, undo))).toEqual(undo);
   });
 
@@ -180,10 +184,10 @@ describe("epoch records", () => {
 
   test("a digest mismatch is rejected", () => {
     const corrupt = expect.objectContaining({ name: "CodecError", code: "BAD_CHECKSUM" });
-    expect(() => applyRecord(map, { ...RECORD, rows: [] })).toThrow(corrupt);
+    expect(() => applyRecord(map, { ...RECORD, entries: [] })).toThrow(corrupt);
     expect(() => applyRecord(map, { ...RECORD, digest: 1n })).toThrow(corrupt);
-    const twice = [...RECORD.rows, ...RECORD.rows];
-    expect(() => applyRecord(map, { ...RECORD, rows: twice })).toThrow(corrupt);
+    const twice = [...RECORD.entries, ...RECORD.entries];
+    expect(() => applyRecord(map, { ...RECORD, entries: twice })).toThrow(corrupt);
   });
 
   test("a record for another epoch is rejected", () => {

@@ -71,8 +71,8 @@ function pgTableEdit<F extends "pgUpmap" | "pgUpmapItems" | "pgTemp" | "primaryT
   make: (
     prng: Prng,
     map: OsdMap,
-  ) => OsdMap[F] extends ReadonlyMap<PoolId, infer Row>
-    ? Row extends ReadonlyMap<number, infer V>
+  ) => OsdMap[F] extends ReadonlyMap<PoolId, infer MapEntry>
+    ? MapEntry extends ReadonlyMap<number, infer V>
       ? V
       : never
     : never,

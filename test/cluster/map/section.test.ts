@@ -6,10 +6,10 @@ import { SECTIONS } from "../../../cluster/map/osd-map-sections.ts";
 import { pgTable } from "../../../cluster/map/pg-table.ts";
 import {
   byPgTable,
+  type EntryTable,
   type KeyChanges,
   mapTable,
   nestedTable,
-  type RowTable,
   section,
   setTable,
   singleTable,
@@ -49,14 +49,14 @@ const withBlocklist = (...entries: [string, number][]): OsdMap => ({
   blocklist: new Map(entries),
 });
 
-test("each map entry is encoded as a row with the section's ID", () => {
-  expect([...blocklist.rows(withBlocklist(["a", 1], ["b", 2]))]).toEqual([
+test("each map entry is encoded as an entry with the section's ID", () => {
+  expect([...blocklist.entries(withBlocklist(["a", 1], ["b", 2]))]).toEqual([
     { section: 77, key: key("a"), value: value(1) },
     { section: 77, key: key("b"), value: value(2) },
   ]);
 });
 
-test("changes are exactly the added, removed and modified rows", () => {
+test("changes are exactly the added, removed and modified entries", () => {
   const before = withBlocklist(["same", 1], ["other", 2], ["gone", 3]);
   const after = withBlocklist(["same", 1], ["other", 5], ["new", 4]);
   expect([...blocklist.changes(before, after)]).toEqual([
@@ -67,7 +67,7 @@ test("changes are exactly the added, removed and modified rows", () => {
   expect([...blocklist.changes(before, { ...before, epoch: epoch(9) })]).toEqual([]);
 });
 
-test("applying rows returns a copy", () => {
+test("applying entries returns a copy", () => {
   const before = withBlocklist(["a", 1], ["b", 2]);
   const after = blocklist.apply(before, [
     { key: key("a"), value: undefined },
@@ -77,7 +77,7 @@ test("applying rows returns a copy", () => {
   expect(before).toEqual(withBlocklist(["a", 1], ["b", 2]));
 });
 
-test("a row is found by its key", () => {
+test("an entry is found by its key", () => {
   expect(blocklist.valueOf(withBlocklist(["a", 1]), key("a"))).toEqual(value(1));
   expect(blocklist.valueOf(withBlocklist(["a", 1]), key("b"))).toBeUndefined();
 });
@@ -87,8 +87,8 @@ test.each([
   ["the key of a deletion", { key: Uint8Array.of(1) }],
   ["a value", { key: key("a"), value: Uint8Array.of(1) }],
   ["bytes after the value", { key: key("a"), value: Uint8Array.of(...value(1), 0) }],
-])("rejects invalid bytes in %s", (_, row) => {
-  expect(() => blocklist.apply(EMPTY_MAP, [row])).toThrow(
+])("rejects invalid bytes in %s", (_, entry) => {
+  expect(() => blocklist.apply(EMPTY_MAP, [entry])).toThrow(
     expect.objectContaining({ name: "CodecError" }),
   );
 });
@@ -105,7 +105,7 @@ test("keys use the section's formatter, or String by default", () => {
 });
 
 interface Case<C, K, V> {
-  readonly table: RowTable<C, K, V>;
+  readonly table: EntryTable<C, K, V>;
   readonly collection: C;
   readonly changes: KeyChanges<K, V>;
   readonly changed: C;
@@ -263,14 +263,14 @@ describe("the sections of the OSD map", () => {
   }
 
   const slotKey = record({ slot: u32 });
-  const longRow = encode(record({ count: u32 }), { count: 65 });
+  const longEntry = encode(record({ count: u32 }), { count: 65 });
 
   test.each<[string, number, Uint8Array, Uint8Array | undefined]>([
     ["an oversized OSD ID", 2, encode(u32, 2 ** 20), new Uint8Array(8)],
     ["an oversized bucket slot", 32, encode(slotKey, { slot: 2 ** 32 - 1 }), undefined],
     ["an oversized rule ID", 33, encode(u32, 256), undefined],
     ["an unknown flag", 6, Uint8Array.of(200), new Uint8Array()],
-    ["an oversized OSD list", 8, new Uint8Array(12), longRow],
+    ["an oversized OSD list", 8, new Uint8Array(12), longEntry],
     ["deleting the last pool ID", 5, new Uint8Array(), undefined],
     ["deleting the full ratios", 7, new Uint8Array(), undefined],
     ["deleting the tunables", 41, new Uint8Array(), undefined],
@@ -311,7 +311,7 @@ describe("the sections of the OSD map", () => {
       },
       "CRUSH weight set 1 of bucket -3",
     ],
-  ])("describes the row of %s", (_, change, expected) => {
+  ])("describes the entry of %s", (_, change, expected) => {
     const map = startMap();
     const described = SECTIONS.flatMap((section) =>
       [...section.changes(map, change(map))].map(

@@ -4,12 +4,22 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { computeDigest, diffMaps, mapFromRows, mapRows } from "../../../cluster/map/incremental.ts";
+import {
+  computeDigest,
+  diffMaps,
+  mapEntries,
+  mapFromEntries,
+} from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { SECTIONS } from "../../../cluster/map/osd-map-sections.ts";
-import type { Row } from "../../../cluster/map/section.ts";
-import { selectUndoRows, type UndoRows, undo, undoRows } from "../../../cluster/map/undo.ts";
+import type { MapEntry } from "../../../cluster/map/section.ts";
+import {
+  selectUndoEntries,
+  type UndoEntries,
+  undo,
+  undoEntries,
+} from "../../../cluster/map/undo.ts";
 import { validateMap } from "../../../cluster/map/validate.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
@@ -46,20 +56,20 @@ function after(map: OsdMap, steps: readonly Step[]): OsdMap {
   return steps.reduce(next, map);
 }
 
-/** The undo rows of the change, round-tripped through their codec. */
-function undoRowsBetween(before: OsdMap, changed: OsdMap): UndoRows {
+/** The undo entries of the change, round-tripped through their codec. */
+function undoEntriesBetween(before: OsdMap, changed: OsdMap): UndoEntries {
   const changes = diffMaps(before, { ...changed, epoch: before.epoch })?.changes ?? [];
-  return decode(undoRows, encode(undoRows, selectUndoRows(changes)));
+  return decode(undoEntries, encode(undoEntries, selectUndoEntries(changes)));
 }
 
-type Rows = ReadonlyMap<string, Row>;
+type Entries = ReadonlyMap<string, MapEntry>;
 
-function rowsByKey(map: OsdMap, isIncluded: (section: number) => boolean = () => true): Rows {
-  const rows = [...mapRows(map)].filter(({ section }) => isIncluded(section));
-  return new Map(rows.map((row) => [keyOf(row), row]));
+function entriesByKey(map: OsdMap, isIncluded: (section: number) => boolean = () => true): Entries {
+  const entries = [...mapEntries(map)].filter(({ section }) => isIncluded(section));
+  return new Map(entries.map((entry) => [keyOf(entry), entry]));
 }
 
-function keyOf({ section, key }: Pick<Row, "section" | "key">): string {
+function keyOf({ section, key }: Pick<MapEntry, "section" | "key">): string {
   return `${section}:${Buffer.from(key).toString("hex")}`;
 }
 
@@ -78,7 +88,7 @@ test("undoing a configuration change restores every map entry and every PG mappi
     fc.property(history, configStep, (steps, step) => {
       const before = after(startMap(), steps);
       const changed = next(before, step);
-      const result = undo(changed, undoRowsBetween(before, changed));
+      const result = undo(changed, undoEntriesBetween(before, changed));
       if (result.type === "rejected") {
         // The old map may have had an upmap to an OSD that was already purged.
         for (const conflict of result.conflicts) expect(conflict).toContain("no longer exists");
@@ -98,10 +108,10 @@ test("undo never changes cluster state", () => {
       const before = after(startMap(), steps);
       const changed = next(before, step);
       const now = after(changed, laterSteps);
-      const result = undo(now, undoRowsBetween(before, changed));
+      const result = undo(now, undoEntriesBetween(before, changed));
       if (result.type === "rejected") return;
       const isState = (section: number): boolean => !UNDOABLE_SECTIONS.has(section);
-      expect(rowsByKey(result.map, isState)).toEqual(rowsByKey(now, isState));
+      expect(entriesByKey(result.map, isState)).toEqual(entriesByKey(now, isState));
       expect([...result.map.osds.keys()]).toEqual([...result.map.reweights.keys()]);
       expect([...result.map.pools.keys()]).toEqual([...result.map.poolSettings.keys()]);
     }),
@@ -116,13 +126,13 @@ test("undo is rejected exactly if a map entry has changed since or the result wo
       const before = after(startMap(), steps);
       const changed = next(before, step);
       const now = after(changed, laterSteps);
-      const edit = undoRowsBetween(before, changed);
+      const edit = undoEntriesBetween(before, changed);
       const result = undo(now, edit);
       const expected = modelUndo(now, edit);
       counts[result.type] += 1;
       expect(result.type).toBe(expected === undefined ? "rejected" : "undone");
       if (result.type === "undone" && expected !== undefined) {
-        expect(rowsByKey(result.map)).toEqual(rowsByKey(expected));
+        expect(entriesByKey(result.map)).toEqual(entriesByKey(expected));
         expect(validateMap(result.map)).toEqual([]);
       }
       if (result.type === "rejected") {
@@ -136,22 +146,22 @@ test("undo is rejected exactly if a map entry has changed since or the result wo
 });
 
 /** The reference model: restores the old map entries, or returns undefined on a conflict. */
-function modelUndo(now: OsdMap, edit: UndoRows): OsdMap | undefined {
-  const rows = new Map(rowsByKey(now));
+function modelUndo(now: OsdMap, edit: UndoEntries): OsdMap | undefined {
+  const entries = new Map(entriesByKey(now));
   const isSame = (left: Uint8Array | undefined, right: Uint8Array | undefined): boolean =>
     JSON.stringify(left) === JSON.stringify(right);
   for (const { section, key, before, after: written } of edit) {
     const name = keyOf({ section, key });
-    if (!isSame(rows.get(name)?.value, written)) return undefined;
-    if (before === undefined) rows.delete(name);
-    else rows.set(name, { section, key, value: before });
+    if (!isSame(entries.get(name)?.value, written)) return undefined;
+    if (before === undefined) entries.delete(name);
+    else entries.set(name, { section, key, value: before });
   }
-  const map = mapFromRows(now.epoch, [...rows.values()]);
+  const map = mapFromEntries(now.epoch, [...entries.values()]);
   return validateMap(map).length > 0 || hasMissingTarget(map, edit) ? undefined : map;
 }
 
 /** Whether a restored upmap targets a nonexistent OSD. */
-function hasMissingTarget({ osds }: OsdMap, edit: UndoRows): boolean {
+function hasMissingTarget({ osds }: OsdMap, edit: UndoEntries): boolean {
   const back = edit.flatMap(({ section, before = NOTHING }) => targetsOf(section, before));
   return back.some((osd) => !osds.has(osdId(osd)));
 }

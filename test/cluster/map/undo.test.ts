@@ -4,7 +4,7 @@ import { diffMaps } from "../../../cluster/map/incremental.ts";
 import { DEFAULT_REWEIGHT, NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { pgTable, updatePgTable } from "../../../cluster/map/pg-table.ts";
-import { selectUndoRows, type UndoRows, undo } from "../../../cluster/map/undo.ts";
+import { selectUndoEntries, type UndoEntries, undo } from "../../../cluster/map/undo.ts";
 import { addBucket, reweightItem } from "../../../crush/map/builder.ts";
 import { buildOsdMap, published } from "./osd-map-fixture.ts";
 
@@ -14,12 +14,12 @@ const map = buildOsdMap(TREE, { pools: [{ pgNum: 8 }] });
 
 interface Change {
   readonly after: OsdMap;
-  readonly undoRows: UndoRows;
+  readonly undoEntries: UndoEntries;
 }
 
 function publishChange(before: OsdMap, change: (map: OsdMap) => OsdMap): Change {
   const edit = diffMaps(before, change(before));
-  return { after: edit?.map ?? before, undoRows: selectUndoRows(edit?.changes ?? []) };
+  return { after: edit?.map ?? before, undoEntries: selectUndoEntries(edit?.changes ?? []) };
 }
 
 const out =
@@ -71,21 +71,21 @@ const upmapped = (from: OsdMap): OsdMap => ({
   pgUpmapItems: pgTable([[{ pool: POOL, seed: 5 }, [{ from: osdId(0), to: osdId(7) }]]]),
 });
 
-function conflictsOf(now: OsdMap, undoRows: UndoRows): readonly string[] {
-  const result = undo(now, undoRows);
+function conflictsOf(now: OsdMap, undoEntries: UndoEntries): readonly string[] {
+  const result = undo(now, undoEntries);
   return result.type === "rejected" ? result.conflicts : [];
 }
 
 test("undo records contain configuration but no cluster state", () => {
-  const { undoRows } = publishChange(map, (from) => down(3)(out(3)(from)));
-  expect(undoRows.map(({ section }) => section)).toEqual([2]);
-  expect(publishChange(map, down(3)).undoRows).toEqual([]);
+  const { undoEntries } = publishChange(map, (from) => down(3)(out(3)(from)));
+  expect(undoEntries.map(({ section }) => section)).toEqual([2]);
+  expect(publishChange(map, down(3)).undoEntries).toEqual([]);
 });
 
 test("undo reverts configuration and keeps state changes from the same and later epochs", () => {
-  const { after, undoRows } = publishChange(map, (from) => down(3)(out(3)(from)));
+  const { after, undoEntries } = publishChange(map, (from) => down(3)(out(3)(from)));
   const now = published(after, down(4)(after));
-  const result = undo(now, undoRows);
+  const result = undo(now, undoEntries);
   expect(result).toEqual({ type: "undone", map: { ...now, reweights: map.reweights } });
 });
 
@@ -94,25 +94,25 @@ test("an empty undo record changes nothing", () => {
 });
 
 test("unrelated later changes are kept", () => {
-  const { after, undoRows } = publishChange(map, out(3));
+  const { after, undoEntries } = publishChange(map, out(3));
   const now = published(after, out(4, 0x8000)(after));
-  const result = undo(now, undoRows);
+  const result = undo(now, undoEntries);
   const reweights = new Map(map.reweights).set(osdId(4), { ...DEFAULT_REWEIGHT, weight: 0x8000 });
   expect(result).toEqual({ type: "undone", map: { ...now, reweights } });
 });
 
 test("an epoch cannot be undone twice", () => {
-  const { after, undoRows } = publishChange(map, out(3));
-  const result = undo(after, undoRows);
+  const { after, undoEntries } = publishChange(map, out(3));
+  const result = undo(after, undoEntries);
   const back = result.type === "undone" ? published(after, result.map) : after;
-  expect(conflictsOf(back, undoRows)).toEqual(["weight of osd 3 has changed since"]);
+  expect(conflictsOf(back, undoEntries)).toEqual(["weight of osd 3 has changed since"]);
 });
 
 test("an undo can itself be undone", () => {
-  const { after, undoRows } = publishChange(map, out(3));
-  const result = undo(after, undoRows);
+  const { after, undoEntries } = publishChange(map, out(3));
+  const result = undo(after, undoEntries);
   const again = publishChange(after, () => (result.type === "undone" ? result.map : after));
-  const twice = undo(again.after, again.undoRows);
+  const twice = undo(again.after, again.undoEntries);
   expect(twice.type === "undone" && twice.map.reweights).toEqual(after.reweights);
 });
 
@@ -149,29 +149,32 @@ test.each<[string, (map: OsdMap) => OsdMap, (map: OsdMap) => OsdMap, string[]]>(
   ],
 ])("cannot undo %s", (_, change, laterChange, conflicts) => {
   const start = published(map, upmapped(map));
-  const { after, undoRows } = publishChange(start, change);
+  const { after, undoEntries } = publishChange(start, change);
   const now = published(after, laterChange(after));
-  expect(conflictsOf(now, undoRows)).toEqual(conflicts);
+  expect(conflictsOf(now, undoEntries)).toEqual(conflicts);
 });
 
 test("cannot undo a pool creation", () => {
   const { pools, poolSettings } = buildOsdMap(TREE, { pools: [{ id: 2, pgNum: 4 }] });
-  const { after, undoRows } = publishChange(map, (from) => ({
+  const { after, undoEntries } = publishChange(map, (from) => ({
     ...from,
     pools: new Map([...from.pools, ...pools]),
     poolSettings: new Map([...from.poolSettings, ...poolSettings]),
     poolIdMax: 2,
   }));
-  expect(conflictsOf(after, undoRows)).toEqual(["pool 2 has no settings"]);
+  expect(conflictsOf(after, undoEntries)).toEqual(["pool 2 has no settings"]);
 });
 
 test("undoes many map entries at once", () => {
-  const rows = Array.from({ length: 8 }, (_, seed) => [{ pool: POOL, seed }, [osdId(1)]] as const);
-  const { after, undoRows } = publishChange(map, (from) => ({
+  const entries = Array.from(
+    { length: 8 },
+    (_, seed) => [{ pool: POOL, seed }, [osdId(1)]] as const,
+  );
+  const { after, undoEntries } = publishChange(map, (from) => ({
     ...from,
-    pgUpmap: updatePgTable(from.pgUpmap, rows),
+    pgUpmap: updatePgTable(from.pgUpmap, entries),
   }));
-  expect(undoRows).toHaveLength(8);
-  const result = undo(after, undoRows);
+  expect(undoEntries).toHaveLength(8);
+  const result = undo(after, undoEntries);
   expect(result.type === "undone" && result.map.pgUpmap.size).toBe(0);
 });

@@ -31,7 +31,7 @@ test("operations and their errors round-trip", () => {
     sequence: 9,
     oldestInFlight: 8,
     steps: [
-      { type: "compareRow", key: utf8("k"), value: undefined },
+      { type: "compareOmapValue", key: utf8("k"), value: undefined },
       { type: "setAttributes", attributes: new Map([["x", utf8("1")]]) },
       { type: "call", class: "lock", method: "lock", input: utf8("i") },
     ],

@@ -104,25 +104,25 @@ class Fixture extends MemoryStorage {
   }
 
   corrupt(address: ObjectAddress, key: Uint8Array) {
-    return this.operate(address, { type: "setRows", rows: [{ key, value: JUNK }] });
+    return this.operate(address, { type: "setOmapValues", entries: [{ key, value: JUNK }] });
   }
 
-  setRow<Row extends object>(table: Table<Row>, key: number, row: Row | undefined) {
-    if (row === undefined)
-      return this.operate(SHARD, { type: "removeRows", keys: [encodeKey(table, key)] });
-    const rows = [{ key: encodeKey(table, key), value: encode(codecOf(table), row) }];
-    return this.operate(SHARD, { type: "setRows", rows });
+  setItem<Item extends object>(table: Table<Item>, key: number, item: Item | undefined) {
+    if (item === undefined)
+      return this.operate(SHARD, { type: "removeOmapKeys", keys: [encodeKey(table, key)] });
+    const entries = [{ key: encodeKey(table, key), value: encode(codecOf(table), item) }];
+    return this.operate(SHARD, { type: "setOmapValues", entries });
   }
 
   setEntry(directory: number, name: string, ino: number, key = hashName(name)) {
-    return this.setRow(entryTable(directory), key, { name, ino });
+    return this.setItem(entryTable(directory), key, { name, ino });
   }
 
   async changeInode(ino: number, changes: Partial<Inode>, key = ino) {
     const table = inodeTable(ino);
     const page = await readRange(this.client, SHARD, { from: encodeKey(table, ino), limit: 1 });
-    const inode = decode(codecOf(table), page?.rows[0]?.value ?? JUNK) as Inode;
-    await this.setRow(table, key, { ...inode, ...changes });
+    const inode = decode(codecOf(table), page?.entries[0]?.value ?? JUNK) as Inode;
+    await this.setItem(table, key, { ...inode, ...changes });
   }
 
   /** Returns the key of a journal record that no checkpoint covers. */
@@ -136,12 +136,12 @@ class Fixture extends MemoryStorage {
 
 /** A description, a path that the check names, the damage, and the path that stays damaged. */
 const DAMAGE: [string, string, (fixture: Fixture) => Promise<unknown>, string?][] = [
-  ["a lost entry", "<inode 2>", (f) => f.setRow(entryTable(ROOT_INO), hashName("d"), undefined)],
+  ["a lost entry", "<inode 2>", (f) => f.setItem(entryTable(ROOT_INO), hashName("d"), undefined)],
   [
     "a cycle",
     "<inode 2>",
     async (f) => {
-      await f.setRow(entryTable(ROOT_INO), hashName("d"), undefined);
+      await f.setItem(entryTable(ROOT_INO), hashName("d"), undefined);
       await f.setEntry(DIRECTORY, "cycle", DIRECTORY);
     },
   ],
@@ -158,16 +158,16 @@ const DAMAGE: [string, string, (fixture: Fixture) => Promise<unknown>, string?][
   [
     "an invalid extent",
     "/d/f",
-    (f) => f.setRow(extentTable(FILE), 0, { object: 0, length: OBJECT_SIZE + 1 }),
+    (f) => f.setItem(extentTable(FILE), 0, { object: 0, length: OBJECT_SIZE + 1 }),
     "/d/f",
   ],
-  ["a lost inode", "/d/f", (f) => f.setRow(inodeTable(FILE), FILE, undefined)],
+  ["a lost inode", "/d/f", (f) => f.setItem(inodeTable(FILE), FILE, undefined)],
   ["a file's used bytes", "/d/f", (f) => f.changeInode(FILE, { usedBytes: 0 })],
   ["an unqueued truncation", "/d/f", (f) => f.changeInode(FILE, { isTrimming: true })],
-  ["an extent that is garbage", "/d/f", (f) => f.setRow(GARBAGE_TABLE, 0, MARKER)],
-  ["a lost extent", "<object 0>", (f) => f.setRow(extentTable(FILE), 0, undefined), "/d/f"],
+  ["an extent that is garbage", "/d/f", (f) => f.setItem(GARBAGE_TABLE, 0, MARKER)],
+  ["a lost extent", "<object 0>", (f) => f.setItem(extentTable(FILE), 0, undefined), "/d/f"],
   ["an unallocated inode", "all", (f) => f.changeInode(FILE, { ino: 4, size: 0 }, 4)],
-  ["an unallocated reservation", "all", (f) => f.setRow(RESERVED_TABLE, 9_999, MARKER)],
+  ["an unallocated reservation", "all", (f) => f.setItem(RESERVED_TABLE, 9_999, MARKER)],
   [
     "an unallocated object",
     "<object 9999>",
@@ -175,11 +175,11 @@ const DAMAGE: [string, string, (fixture: Fixture) => Promise<unknown>, string?][
   ],
   ["a short object", "/d/f", (f) => f.operate(DATA, { type: "truncate", size: 99 }), "/d/f"],
   ["an inode under the wrong key", "/d/f", (f) => f.changeInode(FILE, { ino: 2 })],
-  ["a corrupt row", "/d/f", (f) => f.corrupt(SHARD, encodeKey(inodeTable(FILE), FILE))],
+  ["a corrupt item", "/d/f", (f) => f.corrupt(SHARD, encodeKey(inodeTable(FILE), FILE))],
   [
     "a lost record",
     "all",
-    async (f) => f.operate(JOURNAL, { type: "removeRows", keys: [await f.leaveRecord()] }),
+    async (f) => f.operate(JOURNAL, { type: "removeOmapKeys", keys: [await f.leaveRecord()] }),
   ],
   ["a corrupt record", "all", async (f) => f.corrupt(JOURNAL, await f.leaveRecord())],
   ["corrupt replies", "all", (f) => f.corrupt(JOURNAL, encodeKey(2, 1))],

@@ -161,7 +161,7 @@ class Fixture extends ServerFixture {
   async backUp(): Promise<Partial<CheckContext>> {
     const page = await readRange(this.objects, CATALOG_ADDRESS, { from: EMPTY_BYTES, limit: 9 });
     return {
-      readBackup: async () => ({ rows: page?.rows ?? [] }),
+      readBackup: async () => ({ entries: page?.entries ?? [] }),
     };
   }
 }
@@ -364,7 +364,9 @@ describe("a lost catalog", () => {
     expect(await f.check("damaged", context, CATALOG)).toEqual([]);
     await f.restartServer(async () => {
       await f.objects.operate(CATALOG_ADDRESS, [{ type: "remove" }]);
-      await f.objects.operate(CATALOG_ADDRESS, [{ type: "setRows", rows: old?.rows ?? [] }]);
+      await f.objects.operate(CATALOG_ADDRESS, [
+        { type: "setOmapValues", entries: old?.entries ?? [] },
+      ]);
       expect(await f.check("damaged", context, CATALOG)).toEqual(["all"]);
       await f.repair(CATALOG, context);
     });

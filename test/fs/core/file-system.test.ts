@@ -17,7 +17,7 @@ import { LAYOUT, MemoryStorage, ROOT, skipToNextShard } from "./fixture.ts";
 const ALICE: Caller = { uid: 1, gid: 10, groups: [20] };
 const BOB: Caller = { uid: 2, gid: 20, groups: [] };
 
-const REMOVE_ROWS = { type: "removeRange", from: new Uint8Array() } as const;
+const REMOVE_ITEMS = { type: "removeRange", from: new Uint8Array() } as const;
 
 let storage: MemoryStorage;
 let fs: FileSystem;
@@ -302,12 +302,12 @@ describe("permissions", () => {
   });
 });
 
-test("lost rows do not look like a sparse file or an empty directory", async () => {
+test("lost items do not look like a sparse file or an empty directory", async () => {
   const ino = await make("file", at("a"));
   await write(ino, 0, "data");
   await restart("close");
   await fs.getAttributes(ino);
-  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [REMOVE_ROWS]);
+  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [REMOVE_ITEMS]);
   await expectError(read(ino), "IO");
   await expectError(write(ino, 4, "more"), "IO");
   await expectError(fs.list(ROOT, ROOT_INO, { cookie: 0, limit: 10, withInodes: false }), "IO");
@@ -321,7 +321,7 @@ test("removing a file whose extents are lost releases its quota", async () => {
   await write(await make("file", at("a")), 0, "data");
   await restart("close");
   await fs.lookup(ROOT, at("a"));
-  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [REMOVE_ROWS]);
+  await new FakeClient(storage.cluster).operate(shardAddress(LAYOUT, 0), [REMOVE_ITEMS]);
   await fs.remove(ROOT, at("a"));
   expect(fs.usage.usedBytes).toBe(0);
 });

@@ -140,7 +140,7 @@ test.each([{}, { hangs: true } as const])("a stalled deletion delays no other: %
   expect(listData()).toEqual([]);
 });
 
-test("checkpoints continue without a shard, whose rows stay in the journal", async () => {
+test("checkpoints continue without a shard, whose items stay in the journal", async () => {
   await fs.setAttributes(ROOT, B, { mode: 1 });
   down = { object: "test.shard.1", hangs: true };
   await advance(8);

@@ -199,7 +199,7 @@ describe("failover", () => {
     const { fixture, fileSystems, cluster, first, ino } = await startServing();
     const { owner } = await fileSystems.require("home");
     const old = await fixture.open(first);
-    first.objects.dropResponseTo((steps) => steps.some(({ type }) => type === "setRows"));
+    first.objects.dropResponseTo((steps) => steps.some(({ type }) => type === "setOmapValues"));
     await expectRejection(fixture.until(old.setAttributes(ROOT, ino, { mode: 1 })), "INTERRUPTED");
     expect(await measureTakeoverMs(fixture, first, ino)).toBeLessThan(5_000);
     expect([...cluster.blocklist]).toEqual([owner?.client]);

@@ -8,7 +8,7 @@ import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
 import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
-import { listRows, removeObject } from "../../../gateway/store/operation.ts";
+import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
 import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
 import { recoverSplit } from "../../../gateway/store/splitter.ts";
 import { writeStripe } from "../../../gateway/store/stripes.ts";
@@ -84,9 +84,10 @@ async function start(...boundaries: string[]) {
     },
     async backUp() {
       for (const object of ROOT_OBJECTS) {
-        const rows = [];
-        for await (const row of listRows(client, { pool: INDEX_POOL, object })) rows.push(row);
-        backups.set(object, { rows });
+        const entries = [];
+        for await (const entry of listOmapEntries(client, { pool: INDEX_POOL, object }))
+          entries.push(entry);
+        backups.set(object, { entries });
       }
       return backups;
     },
@@ -130,12 +131,14 @@ describe("key store", () => {
   test("altered key material is replaced from the backup", async () => {
     const { fixture, client, alice, backUp, repair } = await start();
     await alice.put("/bucket/a", "a", SSE);
-    const saved = (await backUp()).get("keystore")?.rows ?? [];
-    const rows = saved.map(({ key, value }) => ({
+    const saved = (await backUp()).get("keystore")?.entries ?? [];
+    const entries = saved.map(({ key, value }) => ({
       key,
       value: Buffer.from(value).fill(0, value.length - 8),
     }));
-    await client.operate({ pool: INDEX_POOL, object: "keystore" }, [{ type: "setRows", rows }]);
+    await client.operate({ pool: INDEX_POOL, object: "keystore" }, [
+      { type: "setOmapValues", entries },
+    ]);
     expect(await repair()).toEqual(["damaged keystore"]);
     expect((await fixture.newGatewayCaller().get("/bucket/a")).text).toBe("a");
   });

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import type { HttpRequest } from "../../../gateway/s3/protocol/request.ts";
 import { chunkedBody, httpRequest, presignV4, signV4 } from "../s3/auth/signer.ts";
 import { ClientResponse } from "../s3/handlers/s3-caller.ts";

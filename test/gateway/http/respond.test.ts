@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";

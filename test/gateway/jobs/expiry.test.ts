@@ -43,7 +43,7 @@ test("hides an expired object at once, and deletes it in the next run", async ()
   expect((await alice.get("/bucket")).all("Key")).toEqual(["kept", "later"]);
   for (const key of ["kept", "later"]) await alice.delete(`/bucket/${key}`);
   const { value: shard } = await (await fixture.gateway.buckets.get(NAME)).index.shards().next();
-  expect(shard.header.counts).toEqual({ keys: 0, objects: 0, bytes: 0, rows: 0, rowBytes: 0 });
+  expect(shard.header.counts).toEqual({ keys: 0, objects: 0, bytes: 0, entries: 0, entryBytes: 0 });
 });
 
 test("keeps an object that replaces an expired one during the run", async () => {

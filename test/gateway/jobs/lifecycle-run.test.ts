@@ -193,10 +193,10 @@ test("a failing bucket or shard raises an alert and does not stop the others", a
   fixture.clock.advance(3 * DAY_MS);
   const gateway = fixture.startGateway();
   gateway.client.dropResponseTo(() => true);
-  gateway.client.before("listVersions", () => Promise.reject(new Error("corrupt row")));
+  gateway.client.before("listVersions", () => Promise.reject(new Error("corrupt entry")));
   expect(await fixture.runLifecycle(gateway)).toEqual([
     expect.stringMatching(/^bucket other: /),
-    expect.stringMatching(/^bucket bucket, shard .*: corrupt row$/),
+    expect.stringMatching(/^bucket bucket, shard .*: corrupt entry$/),
   ]);
   expect(await remaining()).toEqual(["a"]);
 });

@@ -328,15 +328,15 @@ test("a full backlog refuses only the writes that would add to it", async () => 
 test("removing a webhook discards its events, even if its name is used again", async () => {
   const { fixture, alice, webhooks, take, sweep } = await start();
   fixture.gateway.notifier.stop();
-  const countRows = async () => {
+  const countEntries = async () => {
     const { index } = await fixture.gateway.buckets.get(BUCKET);
-    return (await index.shards().next()).value.header.counts.rows;
+    return (await index.shards().next()).value.header.counts.entries;
   };
   await alice.put("/bucket/a");
   await alice.delete("/bucket/a");
-  expect(await countRows()).toBe(2);
+  expect(await countEntries()).toBe(2);
   await webhooks.remove("hook");
   await webhooks.add(HOOK);
   await sweep();
-  expect([await take(), await countRows()]).toEqual([[], 0]);
+  expect([await take(), await countEntries()]).toEqual([[], 0]);
 });

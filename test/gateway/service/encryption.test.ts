@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import type { Segment } from "../../../client/class/bucket-index/index-rows.ts";
+import type { Segment } from "../../../client/class/bucket-index/index-values.ts";
 import { TAG_SIZE } from "../../../cluster/auth/gcm.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { type Codec, decode, encode, type TypeOf } from "../../../cluster/wire/codec.ts";

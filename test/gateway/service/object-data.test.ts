@@ -2,7 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { expect, test, vi } from "vitest";
 import { indexClass, MAX_INLINE_BYTES } from "../../../client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode } from "../../../cluster/wire/codec.ts";

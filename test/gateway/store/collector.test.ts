@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { collectUnpinned, measureUsage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import {

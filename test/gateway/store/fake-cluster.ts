@@ -123,8 +123,8 @@ export class FakeCluster {
     if (planned.type === "corrupt") throw new Error("unexpected corrupt object");
     if (planned.type === "failed") return planned;
     if (planned.type === "change") {
-      const setsRows = planned.change.rows.some(({ value }) => value !== undefined);
-      if (this.isFull && setsRows && !planned.allowedWhenFull) {
+      const setsEntries = planned.change.omapEntries.some(({ value }) => value !== undefined);
+      if (this.isFull && setsEntries && !planned.allowedWhenFull) {
         return { type: "failed", failure: { code: "FULL", step: 0, detail: "osd.0 is full" } };
       }
       const changed = applyChange(object, planned.change, planned.payload);

@@ -9,7 +9,7 @@ import {
   MAX_KEY_VERSIONS,
   masterKeyRecord,
 } from "../../../gateway/store/key-store.ts";
-import { operateOrThrow, rowsOf } from "../../../gateway/store/operation.ts";
+import { omapEntriesOf, operateOrThrow } from "../../../gateway/store/operation.ts";
 import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
 import { FakeClient, FakeClock, FakeCluster, INDEX_POOL } from "./fake-cluster.ts";
 
@@ -24,14 +24,16 @@ function start() {
     return new KeyStore({ client, marker, clock, pool: INDEX_POOL, keyring, randomBytes });
   };
   const client = new FakeClient(cluster);
-  const readRow = async (name: string) => {
-    const step = { type: "getRows", keys: [utf8(name)] } as const;
+  const readEntry = async (name: string) => {
+    const step = { type: "getOmapValues", keys: [utf8(name)] } as const;
     const { results } = await operateOrThrow(client, ADDRESS, [step]);
-    return Buffer.from(rowsOf(results[0])[0]?.value ?? []);
+    return Buffer.from(omapEntriesOf(results[0])[0]?.value ?? []);
   };
-  const writeRow = (name: string, value: Uint8Array) =>
-    operateOrThrow(client, ADDRESS, [{ type: "setRows", rows: [{ key: utf8(name), value }] }]);
-  return { clock, cluster, client, open, readRow, writeRow };
+  const writeEntry = (name: string, value: Uint8Array) =>
+    operateOrThrow(client, ADDRESS, [
+      { type: "setOmapValues", entries: [{ key: utf8(name), value }] },
+    ]);
+  return { clock, cluster, client, open, readEntry, writeEntry };
 }
 
 const withCode = (code: string) => ({ code });
@@ -45,7 +47,7 @@ test("gateways that create the default key concurrently agree on it", async () =
 
 test("does not use a key whose write was not acknowledged", async () => {
   const { open, client } = start();
-  client.dropResponseTo((steps) => steps.some(({ type }) => type === "setRows"));
+  client.dropResponseTo((steps) => steps.some(({ type }) => type === "setOmapValues"));
   await expect(open("secret", client).getNewest(DEFAULT_KEY)).rejects.toMatchObject(
     withCode("TIMEOUT"),
   );
@@ -90,18 +92,18 @@ test("a full cluster can disable and enable a key, but not rotate it", async () 
 });
 
 test("a stored key is useless without the secret, or under another name", async () => {
-  const { open, readRow, writeRow } = start();
+  const { open, readEntry, writeEntry } = start();
   await open().create("a");
   const { material } = await open().getNewest("a");
-  expect((await readRow("a")).includes(Buffer.from(material))).toBe(false);
-  await writeRow("acme:a", await readRow("a"));
+  expect((await readEntry("a")).includes(Buffer.from(material))).toBe(false);
+  await writeEntry("acme:a", await readEntry("a"));
   const failed = withCode("DECRYPTION_FAILED");
   await expect(open("other").getNewest("a")).rejects.toMatchObject(failed);
   await expect(open().getNewest("acme:a")).rejects.toMatchObject(failed);
 });
 
 test("rejects invalid changes", async () => {
-  const { open, readRow, writeRow } = start();
+  const { open, readEntry, writeEntry } = start();
   const store = open();
   const invalid = withCode("INVALID");
   for (const name of ["", "a b", ":a", "a:b:c", "-a", "a".repeat(65)]) {
@@ -111,8 +113,8 @@ test("rejects invalid changes", async () => {
   await expect(store.setEnabled(DEFAULT_KEY, false)).rejects.toMatchObject(invalid);
   expect(await store.list()).toEqual([]);
   await store.create("a");
-  const key = decode(masterKeyRecord, await readRow("a"));
+  const key = decode(masterKeyRecord, await readEntry("a"));
   const versions = Array(MAX_KEY_VERSIONS).fill(key.versions[0]);
-  await writeRow("a", encode(masterKeyRecord, { ...key, versions }));
+  await writeEntry("a", encode(masterKeyRecord, { ...key, versions }));
   await expect(store.rotate("a")).rejects.toMatchObject(invalid);
 });

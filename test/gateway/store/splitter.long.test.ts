@@ -102,28 +102,31 @@ test("a gateway splits only two shards of a bucket at a time", async () => {
 });
 
 test.each([
-  { rows: 10_000, splitCount: 2 },
-  { rows: 40_000, splitCount: 4 },
-])("writes to four shards of $rows rows start $splitCount splits", async ({ rows, splitCount }) => {
-  const fixture = await startShardedBucket("b", "c", "d");
-  const { client, buckets } = fixture.gateway;
-  for await (const { object, header } of (await buckets.get(NAME)).index.shards()) {
-    const at = { pool: INDEX_POOL, object };
-    await client.operate(at, [{ type: "remove" }]);
-    const counts = { ...header.counts, rows };
-    await callIndex(client, at, indexClass.create, { header: { ...header, counts } });
-  }
-  let started = 0;
-  const operate = client.operate.bind(client);
-  client.operate = (at, steps, options) => {
-    const [step] = steps;
-    if (step?.type !== "call" || step.method !== "beginSplit") return operate(at, steps, options);
-    started += 1;
-    return new Promise(() => {});
-  };
-  for (const key of ["a", "b", "c", "d"]) await fixture.caller().put(`/bucket/${key}`, key);
-  expect(started).toBe(splitCount);
-});
+  { entries: 10_000, splitCount: 2 },
+  { entries: 40_000, splitCount: 4 },
+])(
+  "writes to four shards of $entries entries start $splitCount splits",
+  async ({ entries, splitCount }) => {
+    const fixture = await startShardedBucket("b", "c", "d");
+    const { client, buckets } = fixture.gateway;
+    for await (const { object, header } of (await buckets.get(NAME)).index.shards()) {
+      const at = { pool: INDEX_POOL, object };
+      await client.operate(at, [{ type: "remove" }]);
+      const counts = { ...header.counts, entries };
+      await callIndex(client, at, indexClass.create, { header: { ...header, counts } });
+    }
+    let started = 0;
+    const operate = client.operate.bind(client);
+    client.operate = (at, steps, options) => {
+      const [step] = steps;
+      if (step?.type !== "call" || step.method !== "beginSplit") return operate(at, steps, options);
+      started += 1;
+      return new Promise(() => {});
+    };
+    for (const key of ["a", "b", "c", "d"]) await fixture.caller().put(`/bucket/${key}`, key);
+    expect(started).toBe(splitCount);
+  },
+);
 
 test("concurrent requests to a new gateway discover each shard once", async () => {
   const starts = Array.from({ length: 30 }, (_, index) => `k${10 + index}`);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
-import { operateOrThrow, rowsOf } from "../../../gateway/store/operation.ts";
+import { omapEntriesOf, operateOrThrow } from "../../../gateway/store/operation.ts";
 import { MAX_WEBHOOKS, type WebhookSettings } from "../../../gateway/webhooks/webhook.ts";
 import { startFixture } from "../s3/handlers/gateway-fixture.ts";
 import { INDEX_POOL } from "../store/fake-cluster.ts";
@@ -27,12 +27,13 @@ test("an OSD can neither read a webhook nor substitute another", async () => {
   const address = { pool: INDEX_POOL, object: "webhooks" };
   const read = { type: "getRange", from: EMPTY_BYTES, limit: 1 } as const;
   const value =
-    rowsOf((await operateOrThrow(client, address, [read])).results[0])[0]?.value ?? EMPTY_BYTES;
+    omapEntriesOf((await operateOrThrow(client, address, [read])).results[0])[0]?.value ??
+    EMPTY_BYTES;
   expect(Buffer.from(value).includes("hidden")).toBe(false);
   expect((await webhooks.get("hook"))?.webhook.token?.reveal()).toBe("hidden");
   for (const forged of [value, value.subarray(0, 5)]) {
-    const rows = [{ key: utf8("wother"), value: forged }];
-    await operateOrThrow(client, address, [{ type: "setRows", rows }]);
+    const entries = [{ key: utf8("wother"), value: forged }];
+    await operateOrThrow(client, address, [{ type: "setOmapValues", entries }]);
     await expect(webhooks.get("other")).rejects.toThrow("cannot decrypt webhook other");
   }
   expect(await webhooks.remove("other")).toBe(true);

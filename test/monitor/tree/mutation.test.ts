@@ -8,7 +8,7 @@ import {
   deleteZnode,
   indexOwner,
   listEphemerals,
-  type Transaction,
+  type TreeTransaction,
   unindexOwner,
 } from "../../../monitor/tree/mutation.ts";
 import type { Tree } from "../../../monitor/tree/state.ts";
@@ -16,7 +16,7 @@ import { createTree } from "../../../monitor/tree/tree.ts";
 import { NO_ZNODE, OWNER, PZXID, ROOT } from "../../../monitor/tree/znode.ts";
 import { createFields, withSession } from "./tree-fixture.ts";
 
-function transaction(zxid: number): Transaction {
+function transaction(zxid: number): TreeTransaction {
   return { zxid, wallMs: 5, opIndex: 0, triggers: [] };
 }
 

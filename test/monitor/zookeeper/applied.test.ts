@@ -16,12 +16,12 @@ describe("watch events and responses of one batch", () => {
     one.send(createPacket(one, "/c"));
     fixture.apply(fixture.forwarded.splice(0));
     expect(one.take()).toEqual([
-      "1:0",
+      "xid=1 error=0",
       "/a nodeCreated",
-      "2:0",
+      "xid=2 error=0",
       "/b nodeCreated",
       "/c nodeCreated",
-      "3:0",
+      "xid=3 error=0",
     ]);
   });
 
@@ -33,7 +33,7 @@ describe("watch events and responses of one batch", () => {
       { type: "create", path: "/b", data: undefined, acl: OPEN_ACL, flags: 0 },
     ]);
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", "/ nodeChildrenChanged", "2:0"]);
+    expect(client.take()).toEqual(["xid=1 error=0", "/ nodeChildrenChanged", "xid=2 error=0"]);
   });
 });
 
@@ -96,7 +96,7 @@ test("requests from another server's clients are not answered here", () => {
   ]);
   expect([watcher.take(), watcher.state]).toEqual([[], "open"]);
   fixture.commit();
-  expect(watcher.take()).toEqual(["2:-110"]);
+  expect(watcher.take()).toEqual(["xid=2 error=-110"]);
 });
 
 test("a request applied twice is answered once", () => {
@@ -105,7 +105,7 @@ test("a request applied twice is answered once", () => {
   const entries = fixture.forwarded.splice(0);
   fixture.apply(entries);
   fixture.apply(entries);
-  expect([client.take(), client.state]).toEqual([["1:0"], "open"]);
+  expect([client.take(), client.state]).toEqual([["xid=1 error=0"], "open"]);
 });
 
 test("a watch on an unreadable znode is consumed without an event", () => {
@@ -120,7 +120,7 @@ test("a watch on an unreadable znode is consumed without an event", () => {
   }
   owner.request("create", { path: "/a", data: undefined, acl, flags: 0 });
   fixture.commit();
-  expect(owner.take()).toEqual(["/a nodeCreated", "3:0"]);
+  expect(owner.take()).toEqual(["/a nodeCreated", "xid=3 error=0"]);
   expect(outsider.take()).toEqual([]);
   owner.request("setACL", { path: "/a", acl: OPEN_ACL, version: -1 });
   owner.request("setData", { path: "/a", data: undefined, version: -1 });

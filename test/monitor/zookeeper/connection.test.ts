@@ -170,7 +170,7 @@ test("closing a connection drops its watches and requests but keeps its session"
   expect([clients.size, clientsBySession.size, watches.size, outstanding]).toEqual([0, 0, 0, 0]);
   expect(fixture.tree.sessions.count).toBe(1);
   fixture.commit();
-  expect(client.take()).toEqual(["1:-101"]);
+  expect(client.take()).toEqual(["xid=1 error=-101"]);
 });
 
 test("output is sent before the connection closes", () => {
@@ -183,7 +183,11 @@ test("output is sent before the connection closes", () => {
     receive(chunks);
   };
   fixture.commit();
-  expect([statesAtReceive, client.state, client.take()]).toEqual([["open"], "ended", ["1:0"]]);
+  expect([statesAtReceive, client.state, client.take()]).toEqual([
+    ["open"],
+    "ended",
+    ["xid=1 error=0"],
+  ]);
 });
 
 test("closing a connection is logged once", () => {

@@ -122,7 +122,12 @@ describe("auth packets", () => {
     );
     expect(client.take()).toEqual([]);
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", `2:${ERRORS.NOAUTH}`, "-4:0", "3:0"]);
+    expect(client.take()).toEqual([
+      "xid=1 error=0",
+      `xid=2 error=${ERRORS.NOAUTH}`,
+      "xid=-4 error=0",
+      "xid=3 error=0",
+    ]);
   });
 
   test("that fail get AUTHFAILED and close the connection", () => {
@@ -131,7 +136,7 @@ describe("auth packets", () => {
       client.packet("auth", { type: 0, scheme: "world", auth: utf8("x") }, -4),
       client.packet("getData", { path: "/", watch: false }),
     );
-    expect([client.take(), client.state]).toEqual([[`-4:${ERRORS.AUTHFAILED}`], "ended"]);
+    expect([client.take(), client.state]).toEqual([[`xid=-4 error=${ERRORS.AUTHFAILED}`], "ended"]);
     expect(fixture.server.counts.authFailures).toBe(1);
   });
 });

@@ -112,7 +112,7 @@ describe("after a leader change", () => {
     fixture.step({ type: "leaderChanged" });
     expect(sequences(fixture)).toEqual([1, 2]);
     fixture.apply([...originals.slice(0, 1), ...fixture.forwarded.splice(0), ...originals]);
-    expect(client.take()).toEqual(["1:0", "2:0"]);
+    expect(client.take()).toEqual(["xid=1 error=0", "xid=2 error=0"]);
     expect(client.state).toBe("open");
     expect(fixture.tree.znodes.count).toBe(6);
   });
@@ -142,7 +142,7 @@ describe("after a leader change", () => {
     fixture.step({ type: "leaderChanged" });
     expect(fixture.syncs).toEqual([2]);
     fixture.finishSyncs();
-    expect(client.take()).toEqual(["1:0"]);
+    expect(client.take()).toEqual(["xid=1 error=0"]);
     fixture.step({ type: "leaderChanged" });
     expect(fixture.syncs).toEqual([]);
   });
@@ -159,7 +159,7 @@ describe("after a leader change", () => {
     }
     fixture.commit();
     expect(fixture.syncs).toEqual([1, 2]);
-    const isSynced = (client: TestClient): boolean => client.take().includes("2:0");
+    const isSynced = (client: TestClient): boolean => client.take().includes("xid=2 error=0");
     fixture.step({ type: "leaderChanged" });
     fixture.step({ type: "syncDone", syncId: 2 });
     const early = clients.filter(isSynced);
@@ -177,7 +177,7 @@ describe("after a lost request", () => {
     expect(client.take()).toEqual([]);
     expect(sequences(fixture)).toEqual([1, 2, 3]);
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", "2:0", "3:0"]);
+    expect(client.take()).toEqual(["xid=1 error=0", "xid=2 error=0", "xid=3 error=0"]);
   });
 
   test("resends caused by skipped requests are rate-limited", () => {
@@ -196,7 +196,10 @@ describe("after a lost request", () => {
     expect(sequences(fixture)).toEqual([1, 2, 3]);
     fixture.commit();
     fixture.tick(MIN_RESEND_INTERVAL_MS);
-    expect([client.take(), fixture.forwarded]).toEqual([["1:0", "2:0", "3:0"], []]);
+    expect([client.take(), fixture.forwarded]).toEqual([
+      ["xid=1 error=0", "xid=2 error=0", "xid=3 error=0"],
+      [],
+    ]);
   });
 });
 
@@ -241,7 +244,7 @@ describe("a request that times out", () => {
     fixture.tick(SCAN_MS);
     expect(sequences(fixture)).toEqual([1, 2]);
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", "2:0"]);
+    expect(client.take()).toEqual(["xid=1 error=0", "xid=2 error=0"]);
     fixture.tick(2 * RESEND_TIMEOUT_MS);
     expect(fixture.forwarded).toEqual([]);
   });
@@ -273,7 +276,7 @@ describe("a request that times out", () => {
     expect(fixture.syncs).toEqual([2]);
     fixture.commit();
     fixture.finishSyncs();
-    expect([joining.connected?.timeOut, syncing.take()]).toEqual([10_000, ["1:0"]]);
+    expect([joining.connected?.timeOut, syncing.take()]).toEqual([10_000, ["xid=1 error=0"]]);
   });
 
   test("is not resent while the member is not serving", () => {

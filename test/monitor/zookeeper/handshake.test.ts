@@ -33,7 +33,7 @@ describe("a new session", () => {
     expect([client.connected, client.isPaused]).toEqual([undefined, true]);
     fixture.commit();
     expect(client.connected?.timeOut).toBe(5000);
-    expect([client.take(), client.isPaused]).toEqual([["1:0", "-2:0"], false]);
+    expect([client.take(), client.isPaused]).toEqual([["xid=1 error=0", "xid=-2 error=0"], false]);
   });
 
   test("of a pre-3.4 client gets a response without the readOnly byte", () => {
@@ -60,7 +60,7 @@ describe("reattaching a session", () => {
     oldClient.close();
     newClient.request("create", { path: "/a", data: undefined, acl: [], flags: 0 });
     fixture.commit();
-    expect(newClient.take()).toEqual(["1:-114"]);
+    expect(newClient.take()).toEqual(["xid=1 error=-114"]);
   });
 
   test("fails with a wrong password and leaves the session alone", () => {
@@ -102,7 +102,7 @@ describe("reattaching a session", () => {
     expect([newClient.state, fixture.forwarded]).toEqual(["open", []]);
     newClient.request("create", { path: "/a", data: undefined, acl: [], flags: 0 });
     fixture.commit();
-    expect(newClient.take()).toEqual(["1:-114"]);
+    expect(newClient.take()).toEqual(["xid=1 error=-114"]);
   });
 
   test("is retried if this member's view of the session was stale", () => {

@@ -17,9 +17,9 @@ test("a malformed body returns MARSHALLINGERROR and keeps the connection open", 
   const ops = [3, 4, 6, 8, 9, 12, 16, 17, 18, 22, 101, 103, 104, 105, 106];
   for (const op of ops) client.send(rawPacket(op, op, new Uint8Array([0, 0])));
   fixture.finishSyncs();
-  expect(client.take()).toEqual(ops.map((op) => `${op}:${MARSHALLINGERROR}`));
+  expect(client.take()).toEqual(ops.map((op) => `xid=${op} error=${MARSHALLINGERROR}`));
   client.request("ping", {}, -2);
-  expect(client.take()).toEqual(["-2:0"]);
+  expect(client.take()).toEqual(["xid=-2 error=0"]);
 });
 
 describe("explicit watch operations", () => {
@@ -71,8 +71,8 @@ test("a read whose watch exceeds the limit fails with THROTTLEDOP", () => {
     client.drain();
   }
   const replies = client.take();
-  expect(replies[0]).toBe(`1:${ERRORS.NONODE}`);
-  expect(replies.at(-1)).toBe(`70:${ERRORS.THROTTLEDOP}`);
+  expect(replies[0]).toBe(`xid=1 error=${ERRORS.NONODE}`);
+  expect(replies.at(-1)).toBe(`xid=70 error=${ERRORS.THROTTLEDOP}`);
 });
 
 test("a SASL request gets a null token", () => {
@@ -201,7 +201,9 @@ describe("setWatches sends missed events before its reply", () => {
     const { fixture, relativeZxid } = afterChanges(...changes);
     const client = fixture.session();
     client.request("setWatches2", { ...NO_WATCHES, relativeZxid, [kind]: [path] }, -8);
-    expect(client.take()).toEqual(event === undefined ? ["-8:0"] : [`${path} ${event}`, "-8:0"]);
+    expect(client.take()).toEqual(
+      event === undefined ? ["xid=-8 error=0"] : [`${path} ${event}`, "xid=-8 error=0"],
+    );
     expect(fixture.server.watches.size).toBe(event === undefined ? 1 : 0);
   });
 });
@@ -214,7 +216,7 @@ test("setWatches fires in request order and registers the remaining watches", ()
     { relativeZxid, dataWatches: ["/a/b", "/a"], existWatches: ["/c"], childWatches: ["/a/b"] },
     -8,
   );
-  expect(client.take()).toEqual(["/a nodeDataChanged", "/c nodeCreated", "-8:0"]);
+  expect(client.take()).toEqual(["/a nodeDataChanged", "/c nodeCreated", "xid=-8 error=0"]);
   change(writer, "delete", "/a/b");
   expect(client.take()).toEqual(["/a/b nodeDeleted"]);
 });
@@ -234,7 +236,7 @@ test("setWatches2 restores persistent watches without replaying changes", () => 
   );
   change(writer, "create", "/a/b/c");
   change(writer, "create", "/a/d");
-  expect(client.take()).toEqual(["-8:0", "/a/b/c nodeCreated", "/a nodeChildrenChanged"]);
+  expect(client.take()).toEqual(["xid=-8 error=0", "/a/b/c nodeCreated", "/a nodeChildrenChanged"]);
 });
 
 test("a client whose watches exceed the limit is closed rather than left with some missing", () => {
@@ -243,6 +245,6 @@ test("a client whose watches exceed the limit is closed rather than left with so
   const existWatches = Array.from({ length: 70 }, (_, index) => path + index);
   client.request("setWatches2", { ...NO_WATCHES, relativeZxid: 1, existWatches }, -8);
   expect(client.lastReply().zxid).toBe(1);
-  expect([client.take(), client.state]).toEqual([["-8:-127"], "ended"]);
+  expect([client.take(), client.state]).toEqual([["xid=-8 error=-127"], "ended"]);
   expect(fixture.server.watches.size).toBe(0);
 });

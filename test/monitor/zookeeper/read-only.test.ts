@@ -34,11 +34,11 @@ test("a read-only client can read, but nothing of its session reaches the leader
   );
   const { NOTREADONLY } = ERRORS;
   expect(client.take()).toEqual([
-    `1:${NOTREADONLY}`,
-    "2:0",
-    `3:${NOTREADONLY}`,
-    `4:${NOTREADONLY}`,
-    "5:0",
+    `xid=1 error=${NOTREADONLY}`,
+    "xid=2 error=0",
+    `xid=3 error=${NOTREADONLY}`,
+    `xid=4 error=${NOTREADONLY}`,
+    "xid=5 error=0",
   ]);
   expect(client.state).toBe("ended");
   expect([fixture.forwarded, fixture.syncs]).toEqual([[], []]);

@@ -147,13 +147,13 @@ test.each(EXPENSIVE_READS)("%s is limited by the visit budget per tick", (_, exp
   const { fixture, client } = populated();
   const other = fixture.session();
   client.send(...[1, 2, 3, 4, 5].map(() => expensiveRead(client)), exists(client, "/a"));
-  expect(client.take()).toEqual(["12:0", "13:0"]);
+  expect(client.take()).toEqual(["xid=12 error=0", "xid=13 error=0"]);
   other.send(exists(other, "/a"));
-  expect(other.take()).toEqual(["1:0"]);
+  expect(other.take()).toEqual(["xid=1 error=0"]);
   fixture.tick(50);
-  expect(client.take()).toEqual(["14:0", "15:0"]);
+  expect(client.take()).toEqual(["xid=14 error=0", "xid=15 error=0"]);
   fixture.tick(50);
-  expect(client.take()).toEqual(["16:0", "17:0"]);
+  expect(client.take()).toEqual(["xid=16 error=0", "xid=17 error=0"]);
 });
 
 test("throttled clients are served round-robin", () => {
@@ -170,7 +170,7 @@ test("throttled clients are served round-robin", () => {
   fixture.tick(50);
   fixture.tick(50);
   expect(client.take()).toHaveLength(5);
-  expect(other.take()).toEqual(["1:0"]);
+  expect(other.take()).toEqual(["xid=1 error=0"]);
 });
 
 test("a write behind a throttled read is held until the read has run", () => {
@@ -179,12 +179,12 @@ test("a write behind a throttled read is held until the read has run", () => {
   client.send(exists(client, "/c"), create(client, "/c"), exists(client, "/c"));
   expect(fixture.forwarded).toHaveLength(1);
   fixture.commit();
-  expect(client.take()).toEqual(["12:0", "13:0", "14:0"]);
+  expect(client.take()).toEqual(["xid=12 error=0", "xid=13 error=0", "xid=14 error=0"]);
   expect(fixture.forwarded).toHaveLength(0);
   fixture.tick(50);
-  expect(client.take()).toEqual(["15:0", `16:${ERRORS.NONODE}`]);
+  expect(client.take()).toEqual(["xid=15 error=0", `xid=16 error=${ERRORS.NONODE}`]);
   fixture.commit();
-  expect(client.take()).toEqual(["17:0", "18:0"]);
+  expect(client.take()).toEqual(["xid=17 error=0", "xid=18 error=0"]);
 });
 
 test("a closed client is removed from the throttled readers", () => {

@@ -30,7 +30,7 @@ test("a write is forwarded verbatim with the client's identities", () => {
     expect(entry.type === "request" && Buffer.compare(entry.body, body)).toBe(0);
   }
   fixture.commit();
-  expect(client.take()).toEqual(["9:0", `10:${ERRORS.NODEEXISTS}`]);
+  expect(client.take()).toEqual(["xid=9 error=0", `xid=10 error=${ERRORS.NODEEXISTS}`]);
 });
 
 test("a ping is answered with xid -2, whatever its own xid", () => {
@@ -38,7 +38,7 @@ test("a ping is answered with xid -2, whatever its own xid", () => {
   const ping = (xid: number) => client.packet("ping", {}, xid);
   client.send(ping(7), rawPacket(8, OPCODES.create, body), ping(9));
   fixture.commit();
-  expect(client.take()).toEqual(["-2:0", "8:0", "-2:0"]);
+  expect(client.take()).toEqual(["xid=-2 error=0", "xid=8 error=0", "xid=-2 error=0"]);
 });
 
 test("malformed writes fail through the log, as in ZooKeeper", () => {
@@ -47,7 +47,7 @@ test("malformed writes fail through the log, as in ZooKeeper", () => {
   const writes = [1, 2, 5, 7, 13, 14, 15, 19, 21];
   client.send(...writes.map((op) => rawPacket(op, op, new Uint8Array(1))));
   fixture.commit();
-  expect(client.take()).toEqual(writes.map((op) => `${op}:${ERRORS.MARSHALLINGERROR}`));
+  expect(client.take()).toEqual(writes.map((op) => `xid=${op} error=${ERRORS.MARSHALLINGERROR}`));
   expect(fixture.zxid).toBe(before + writes.length);
 });
 
@@ -83,7 +83,7 @@ describe("forbidden operations fail through the log, as in ZooKeeper", () => {
     expect([client.take(), fixture.forwarded.length]).toEqual([[], 1]);
     fixture.commit();
     expect(client.lastReply()).toMatchObject({ zxid: before + 1, err: ERRORS.MARSHALLINGERROR });
-    expect(client.take()).toEqual(["1:0", `2:${ERRORS.MARSHALLINGERROR}`]);
+    expect(client.take()).toEqual(["xid=1 error=0", `xid=2 error=${ERRORS.MARSHALLINGERROR}`]);
   });
 });
 
@@ -99,7 +99,7 @@ describe("the connection is closed on", () => {
     client.send(packet, client.packet("exists", { path: "/", watch: false }));
     expect([client.take(), client.state]).toEqual([[], "destroyed"]);
     other.request("exists", { path: "/", watch: false });
-    expect(other.take()).toEqual(["1:0"]);
+    expect(other.take()).toEqual(["xid=1 error=0"]);
   });
 });
 

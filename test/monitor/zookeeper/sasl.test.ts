@@ -153,7 +153,7 @@ describe("required authentication", () => {
   ])("rejects %s from an unauthenticated client and disconnects it", (_, packet) => {
     const { fixture, client } = requiring("sasl");
     client.send(packet(client), client.packet("create", CREATE));
-    expect([client.take(), client.state]).toEqual([[`1:${REJECTED}`], "ended"]);
+    expect([client.take(), client.state]).toEqual([[`xid=1 error=${REJECTED}`], "ended"]);
     expect([fixture.forwarded, fixture.syncs]).toEqual([[], []]);
   });
 

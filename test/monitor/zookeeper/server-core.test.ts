@@ -30,7 +30,12 @@ describe("response order", () => {
     );
     expect(client.take()).toEqual([]);
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", "2:0", "-2:0", `3:${ERRORS.NONODE}`]);
+    expect(client.take()).toEqual([
+      "xid=1 error=0",
+      "xid=2 error=0",
+      "xid=-2 error=0",
+      `xid=3 error=${ERRORS.NONODE}`,
+    ]);
   });
 
   test("a read between two writes sees the first and not the second", () => {
@@ -43,7 +48,12 @@ describe("response order", () => {
     );
     expect(fixture.forwarded).toHaveLength(2);
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", `2:${ERRORS.NONODE}`, "3:0", "4:0"]);
+    expect(client.take()).toEqual([
+      "xid=1 error=0",
+      `xid=2 error=${ERRORS.NONODE}`,
+      "xid=3 error=0",
+      "xid=4 error=0",
+    ]);
   });
 
   test("one client does not wait for another's writes", () => {
@@ -51,7 +61,7 @@ describe("response order", () => {
     const [writer, reader] = [fixture.session(), fixture.session()];
     writer.request("create", node("/a"));
     reader.request("exists", plain("/a"));
-    expect(reader.take()).toEqual([`1:${ERRORS.NONODE}`]);
+    expect(reader.take()).toEqual([`xid=1 error=${ERRORS.NONODE}`]);
   });
 
   test("a sync waits for the leader's confirmation and for earlier writes", () => {
@@ -63,13 +73,13 @@ describe("response order", () => {
     fixture.finishSyncs();
     expect(client.take()).toEqual([]);
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", "2:0", "3:0"]);
+    expect(client.take()).toEqual(["xid=1 error=0", "xid=2 error=0", "xid=3 error=0"]);
     client.send(client.packet("sync", { path: "/x" }), client.packet("sync", { path: "/y" }));
     fixture.commit();
     expect(client.take()).toEqual([]);
     expect(fixture.syncs).toEqual([2]);
     fixture.finishSyncs();
-    expect(client.take()).toEqual(["4:0", "5:0"]);
+    expect(client.take()).toEqual(["xid=4 error=0", "xid=5 error=0"]);
   });
 
   test("a read between a sync and a write does not see the write", () => {
@@ -84,7 +94,12 @@ describe("response order", () => {
     expect(client.take()).toEqual([]);
     fixture.finishSyncs();
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", `2:${ERRORS.NONODE}`, "3:0", "4:0"]);
+    expect(client.take()).toEqual([
+      "xid=1 error=0",
+      `xid=2 error=${ERRORS.NONODE}`,
+      "xid=3 error=0",
+      "xid=4 error=0",
+    ]);
   });
 
   test("all responses of one step are written as one chunk", () => {
@@ -109,8 +124,8 @@ describe("watches", () => {
     writer.request("create", node("/a"));
     watcher.send(watcher.packet("create", node("/b")), watcher.packet("exists", plain("/a")));
     fixture.commit();
-    expect(watcher.take()).toEqual(["/a nodeCreated", "2:0", "3:0"]);
-    expect(writer.take()).toEqual(["1:0"]);
+    expect(watcher.take()).toEqual(["/a nodeCreated", "xid=2 error=0", "xid=3 error=0"]);
+    expect(writer.take()).toEqual(["xid=1 error=0"]);
   });
 });
 
@@ -124,8 +139,8 @@ describe("sessions", () => {
     client.send(client.packet("closeSession", {}), client.packet("exists", plain("/")));
     client.request("exists", plain("/"));
     fixture.commit();
-    expect([client.take(), client.state]).toEqual([["1:0", "2:0"], "ended"]);
-    expect(other.take()).toEqual([`1:${ERRORS.NONODE}`, "/e nodeCreated"]);
+    expect([client.take(), client.state]).toEqual([["xid=1 error=0", "xid=2 error=0"], "ended"]);
+    expect(other.take()).toEqual([`xid=1 error=${ERRORS.NONODE}`, "/e nodeCreated"]);
   });
 
   test("expiry closes the connection at once", () => {
@@ -167,7 +182,14 @@ describe("limits", () => {
     client.request("exists", plain("/e"));
     expect(client.take()).toEqual([]);
     fixture.commit();
-    expect(client.take()).toEqual(["1:0", "2:0", "3:0", "4:0", "5:0", "6:0"]);
+    expect(client.take()).toEqual([
+      "xid=1 error=0",
+      "xid=2 error=0",
+      "xid=3 error=0",
+      "xid=4 error=0",
+      "xid=5 error=0",
+      "xid=6 error=0",
+    ]);
     expect(client.isPaused).toBe(false);
   });
 
@@ -180,8 +202,8 @@ describe("limits", () => {
     expect([busy.isPaused, other.isPaused]).toEqual([true, true]);
     fixture.commit();
     expect([busy.take(), other.take()]).toEqual([
-      ["1:0", "2:0", "3:0", "4:0"],
-      ["1:0", "2:0"],
+      ["xid=1 error=0", "xid=2 error=0", "xid=3 error=0", "xid=4 error=0"],
+      ["xid=1 error=0", "xid=2 error=0"],
     ]);
     expect([busy.isPaused, other.isPaused, fixture.server.outstanding]).toEqual([false, false, 0]);
   });
@@ -242,7 +264,8 @@ test("reads queued before an in-flight write are answered even if the client is 
     expect(client.state).toBe(state);
     client.drain();
     const replies = client.take();
-    if (state === "open") expect(replies.slice(-3)).toEqual(["101:0", "102:0", "103:0"]);
+    if (state === "open")
+      expect(replies.slice(-3)).toEqual(["xid=101 error=0", "xid=102 error=0", "xid=103 error=0"]);
     else expect(replies).toEqual([]);
   }
 });
@@ -314,7 +337,10 @@ describe("an unknown opcode", () => {
       const { client } = withClient();
       client.send(rawPacket(1, op, EMPTY_BYTES), client.packet("exists", plain("/")));
       expect(client.lastReply()).toMatchObject({ zxid: -1, err: ERRORS.UNIMPLEMENTED });
-      expect([client.take(), client.state]).toEqual([[`1:${ERRORS.UNIMPLEMENTED}`], "ended"]);
+      expect([client.take(), client.state]).toEqual([
+        [`xid=1 error=${ERRORS.UNIMPLEMENTED}`],
+        "ended",
+      ]);
     },
   );
 
@@ -325,13 +351,16 @@ describe("an unknown opcode", () => {
     client.request("create", node("/b"));
     expect([client.take(), client.state]).toEqual([[], "open"]);
     fixture.commit();
-    expect([client.take(), client.state]).toEqual([["1:0", `2:${ERRORS.UNIMPLEMENTED}`], "ended"]);
+    expect([client.take(), client.state]).toEqual([
+      ["xid=1 error=0", `xid=2 error=${ERRORS.UNIMPLEMENTED}`],
+      "ended",
+    ]);
     const reconnected = fixture.open();
     reconnected.connect({ sessionId: client.session, passwd: client.connected?.passwd });
     fixture.commit();
     expect(reconnected.session).toBe(client.session);
     reconnected.request("exists", plain("/b"));
-    expect(reconnected.take()).toEqual([`1:${ERRORS.NONODE}`]);
+    expect(reconnected.take()).toEqual([`xid=1 error=${ERRORS.NONODE}`]);
   });
 });
 

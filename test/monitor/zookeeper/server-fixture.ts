@@ -26,9 +26,9 @@ import { lastZxid, type Tree } from "../../../monitor/tree/state.ts";
 import { applyBatch, applyEntry, createTree } from "../../../monitor/tree/tree.ts";
 import { onEntryApplied } from "../../../monitor/zookeeper/applied.ts";
 import { type ServerEvent, stepServer } from "../../../monitor/zookeeper/server-core.ts";
-import type { ServerEffect } from "../../../monitor/zookeeper/server-state.ts";
 import {
   createServer,
+  type ServerEffect,
   type ServerLimits,
   type ServerOptions,
   type ServerState,
@@ -126,14 +126,16 @@ export class TestClient {
   }
 
   /**
-   * Returns and clears the received packets as strings: "1:0" is the reply to xid 1 with error 0,
-   * and "/a nodeCreated" is a watch event.
+   * Returns and clears the received packets as strings, such as "xid=1 error=0" for a reply
+   * and "/a nodeCreated" for a watch event.
    */
   take(): string[] {
     return this.received
       .splice(0)
       .map((packet) =>
-        packet.kind === "event" ? `${packet.path} ${packet.type}` : `${packet.xid}:${packet.err}`,
+        packet.kind === "event"
+          ? `${packet.path} ${packet.type}`
+          : `xid=${packet.xid} error=${packet.err}`,
       );
   }
 

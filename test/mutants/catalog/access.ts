@@ -7,8 +7,8 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     name: "access/shard-ignores-versioning",
     invariant: "A write keeps the previous version if the bucket reports versioning as enabled.",
     file: "osd/class/bucket-index/shard.ts",
-    find: "Object.assign(rows.shard.header, { generation, versioning });",
-    replace: "Object.assign(rows.shard.header, { generation });",
+    find: "Object.assign(omap.shard.header, { generation, versioning });",
+    replace: "Object.assign(omap.shard.header, { generation });",
     killedBy: {
       test: "test/gateway/s3/handlers/reauthorization.test.ts",
       title: "even if enabling it timed out",

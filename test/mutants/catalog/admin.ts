@@ -66,8 +66,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/merge-keeps-stale-intent",
     invariant: "G19: a merge removes the intents of committed stripes.",
     file: "osd/class/bucket-index/merging.ts",
-    find: 'rows.list("i")',
-    replace: 'rows.list("m")',
+    find: 'omap.list("i")',
+    replace: 'omap.list("m")',
     killedBy: { test: "test/gateway/check/checker.test.ts", title: "an intent that reappears" },
   },
   {

@@ -119,12 +119,12 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     killedBy: { test: ROLES, title: "password is useless" },
   },
   {
-    name: "auth/rotation-drops-escrow-keys",
+    name: "auth/rotation-drops-wrapping-keys",
     invariant: "A rotated admin file opens older snapshots.",
     file: "cluster/coordination/credential-store.ts",
     find: "[keyId, ...previousKeyIds]",
     replace: "[keyId]",
-    killedBy: { test: COMMANDS, title: "admins of its time" },
+    killedBy: { test: COMMANDS, title: "admins that existed when it was taken" },
   },
   {
     name: "auth/shared-key-outlives-revocation",
@@ -135,11 +135,11 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     killedBy: { test: COMMANDS, title: "keeps its key until" },
   },
   {
-    name: "auth/snapshot-escrows-of-any-role",
-    invariant: "Snapshots carry only the escrows of admins.",
+    name: "auth/snapshot-wrapped-keys-of-any-role",
+    invariant: "Snapshots carry only the wrapped keys of admins.",
     file: "monitor/daemon/stored-credentials.ts",
     find: '.filter(({ role }) => role === "admin")',
     replace: "",
-    killedBy: { test: COMMANDS, title: "admins of its time" },
+    killedBy: { test: COMMANDS, title: "admins that existed when it was taken" },
   },
 ];

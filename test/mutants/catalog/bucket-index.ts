@@ -17,7 +17,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     invariant: "G3: a shard rejects writes to keys that have moved to another shard.",
     file: "osd/class/bucket-index/shard.ts",
     find: "= openForKey(context, mutation);",
-    replace: "= new KeyRows(openShard(context, mutation.bucket), positionOfKey(mutation.key));",
+    replace: "= new KeyOmap(openShard(context, mutation.bucket), positionOfKey(mutation.key));",
     killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a key that has moved" },
   },
   {
@@ -32,7 +32,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     name: "bucket-index/commits-without-intent",
     invariant: "G4: stripes that the collector has abandoned cannot be committed.",
     file: "osd/class/bucket-index/objects.ts",
-    find: 'failWith(rows.shard.context, "NO_INTENT", id);',
+    find: 'failWith(omap.shard.context, "NO_INTENT", id);',
     replace: "return;",
     killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "G4:" },
   },

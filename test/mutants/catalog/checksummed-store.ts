@@ -3,8 +3,8 @@ import type { Mutant } from "../mutant.ts";
 export const CHECKSUMMED_STORE_MUTANTS: readonly Mutant[] = [
   {
     name: "checksummed-store/ignores-checksum",
-    invariant: "A corrupt row is never returned.",
-    file: "cluster/kv/row-checksum.ts",
+    invariant: "A corrupt record is never returned.",
+    file: "cluster/kv/record-checksum.ts",
     find: "isValid ? value : undefined",
     replace: "isValid ? value : value",
     killedBy: { test: "test/sim/invariants/store.long.test.ts", title: "from bit rot on disk" },

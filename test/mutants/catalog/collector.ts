@@ -5,8 +5,8 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     name: "collector/discards-pending-deletes",
     invariant: "G1: a shard of a deleted bucket remains until its stripes are deleted.",
     file: "osd/class/bucket-index/bucket-index.ts",
-    find: "counts.rows > 0",
-    replace: "counts.rows < 0",
+    find: "counts.entries > 0",
+    replace: "counts.entries < 0",
     killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a shard stays until" },
   },
   {
@@ -44,11 +44,11 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     name: "collector/moved-intent-abandoned",
     invariant: "A shard never abandons an intent that a split has moved away.",
     file: "osd/class/bucket-index/gc.ts",
-    find: "listed.filter((row) => shard.owns(positionOfRow(row)))",
+    find: "listed.filter((entry) => shard.owns(positionOfEntry(entry)))",
     replace: "listed",
     killedBy: {
       test: "test/osd/class/bucket-index/gc.test.ts",
-      title: "garbage collection ignores rows that a split has moved",
+      title: "garbage collection ignores entries that a split has moved",
     },
   },
   {

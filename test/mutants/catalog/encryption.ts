@@ -9,7 +9,7 @@ export const ENCRYPTION_MUTANTS: readonly Mutant[] = [
     name: "encryption/key-written-without-compare",
     invariant: "G14: concurrent changes of a master key lose no version.",
     file: "gateway/store/key-store.ts",
-    find: '{ type: "compareRow", key, value: stored },',
+    find: '{ type: "compareOmapValue", key, value: stored },',
     replace: "",
     killedBy: { test: KEY_TESTS, title: "agree on it" },
   },

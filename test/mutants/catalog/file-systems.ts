@@ -125,7 +125,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     file: "fs/core/file-data.ts",
     find: "extent === undefined && usedBytes > 0",
     replace: "extent === undefined && usedBytes < 0",
-    killedBy: unit("lost rows"),
+    killedBy: unit("lost items"),
   },
   {
     name: "file-systems/lost-entries-listed-as-empty",
@@ -133,7 +133,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     file: "fs/core/directories.ts",
     find: "size > 0 && transaction.scan",
     replace: "size < 0 && transaction.scan",
-    killedBy: unit("lost rows"),
+    killedBy: unit("lost items"),
   },
   {
     name: "file-systems/setuid-cleared-late",

@@ -199,14 +199,14 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/store/write-ahead-log.test.ts", title: "head" },
   },
   {
-    name: "journal/sync-read-ignores-unapplied-rows",
+    name: "journal/sync-read-ignores-unapplied-entries",
     invariant: "An omap read sees the transactions that are submitted but not yet applied.",
     file: "osd/store/omap-store.ts",
     find: "if (pending !== undefined || this.#getNow === undefined) return pending;",
     replace: "if (this.#getNow === undefined) return pending;",
     killedBy: {
       test: "test/osd/store/kv-object-store.test.ts",
-      title: "getRow returns the current value",
+      title: "getOmapValue returns the current value",
     },
   },
 ];

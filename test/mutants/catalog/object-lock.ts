@@ -8,7 +8,7 @@ export const OBJECT_LOCK_MUTANTS: readonly Mutant[] = [
     name: "object-lock/unchecked-removal",
     invariant: "G12: the index rejects every deletion of a locked version.",
     file: "osd/class/bucket-index/key-versions.ts",
-    find: "checkDeletable(this.#rows.shard.context, version, mutation);",
+    find: "checkDeletable(this.#omap.shard.context, version, mutation);",
     replace: "",
     killedBy: { test, title: "survives every kind of deletion" },
   },

@@ -41,7 +41,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "reclaim/range-removal-bypasses-split",
-    invariant: "G3: a split sees every change to the rows that it moves.",
+    invariant: "G3: a split sees every change to the entries that it moves.",
     file: "osd/class/bucket-index/shard.ts",
     find: 'if (split.isFrozen) failWith(this.context, "BUSY");\n      //',
     replace: "//",

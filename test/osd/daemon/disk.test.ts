@@ -143,8 +143,8 @@ describe("an OSD's disk", () => {
     await disk.record(identity, osdId(3));
     expect(await disk.claim("ours")).toEqual({ ...identity, osd: 3 });
     await disk.open(identity);
-    const rows = [{ type: "delete", key: new Uint8Array([1]) }] as const;
-    await expect(former.commit({ sequencer: "a", rows })).rejects.toMatchObject({
+    const records = [{ type: "delete", key: new Uint8Array([1]) }] as const;
+    await expect(former.commit({ sequencer: "a", records })).rejects.toMatchObject({
       code: "STORE_CLOSED",
     });
   });

@@ -23,9 +23,9 @@ async function persist(
   let { mapStore } = await loadMap(store);
   let [count, size] = [0, 0];
   for (const { map, record } of epochs) {
-    const rows = mapStore.writesFor(map, record);
-    size = Math.max(size, rows.length);
-    await store.commit({ sequencer: "map", rows });
+    const records = mapStore.writesFor(map, record);
+    size = Math.max(size, records.length);
+    await store.commit({ sequencer: "map", records });
     count += 1;
     if (count % restartEvery === 0) ({ mapStore } = await loadMap(store));
   }
@@ -70,7 +70,7 @@ describe("a restarted OSD loads its last map", () => {
     const { map, mapStore } = await loadMap(store);
     expect(map?.digest).toBe(epochs.at(-1)?.map.digest);
     // The history is no longer consecutive after a gap, so it is dropped.
-    await store.commit({ sequencer: "map", rows: mapStore.writesFor(startMap(), undefined) });
+    await store.commit({ sequencer: "map", records: mapStore.writesFor(startMap(), undefined) });
     expect(await loadIncrementals(store)).toEqual([]);
   });
 
@@ -91,7 +91,7 @@ test("loadMap returns no map for an empty store and rejects a corrupt one", asyn
   const key = Uint8Array.of(0x6d, 0);
   await store.commit({
     sequencer: "map",
-    rows: [{ type: "put", key, value: Uint8Array.of(1, 2, 3) }],
+    records: [{ type: "put", key, value: Uint8Array.of(1, 2, 3) }],
   });
   await expect(loadMap(store)).rejects.toMatchObject({ code: "STORE_CORRUPT" });
 });
@@ -100,10 +100,10 @@ test("loadMap tolerates a corrupt incremental only if the checkpoint covers it",
   const store = await createMemoryObjectStore();
   const map = startMap();
   await persist(store, [{ map, record: undefined }], 1);
-  const scanRows = store.scanRows.bind(store);
+  const scanRecords = store.scanRecords.bind(store);
   const corruptEpoch = (epoch: number) =>
-    vi.spyOn(store, "scanRows").mockImplementation(async function* (range) {
-      yield* scanRows(range);
+    vi.spyOn(store, "scanRecords").mockImplementation(async function* (range) {
+      yield* scanRecords(range);
       yield [Uint8Array.of(0x6d, 1, 0, 0, 0, 0, 0, 0, 0, epoch), undefined];
     });
   corruptEpoch(map.epoch);

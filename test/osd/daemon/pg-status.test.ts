@@ -64,15 +64,17 @@ test("the primary reports a transfer until the backfill target has every object"
 
 test("a PG's size includes omaps, also on an OSD that received them by backfill", async () => {
   const cluster = await PgCluster.start({ osds: 2, size: 1, minSize: 1 });
-  const setRow = (key: string, value: string) =>
-    cluster.execute("o", [{ type: "setRows", rows: [{ key: utf8(key), value: utf8(value) }] }]);
+  const setOmapValue = (key: string, value: string) =>
+    cluster.execute("o", [
+      { type: "setOmapValues", entries: [{ key: utf8(key), value: utf8(value) }] },
+    ]);
   await cluster.put("o", "four");
-  await setRow("a", "12345");
-  await setRow("b", "12345");
+  await setOmapValue("a", "12345");
+  await setOmapValue("b", "12345");
   expect(pgStatus(cluster).bytes).toBe(16);
   cluster.setWeight(cluster.acting[0] as OsdId, 0);
   await cluster.untilClean();
-  await setRow("a", "1");
+  await setOmapValue("a", "1");
   expect(pgStatus(cluster).bytes).toBe(12);
   await cluster.execute("o", [{ type: "remove" }]);
   expect(pgStatus(cluster).bytes).toBe(0);

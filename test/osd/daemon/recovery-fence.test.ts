@@ -11,8 +11,8 @@ const SECOND = { zxid: 200, mapEpoch: epoch(150) };
 
 async function check(mapEpoch: number, recoveryZxid: number, recoveries: (typeof FIRST)[]) {
   const store = await createMemoryObjectStore();
-  const rows = new MapStore([]).writesFor({ ...startMap(), epoch: epoch(mapEpoch) }, undefined);
-  await store.commit({ sequencer: "map", rows });
+  const records = new MapStore([]).writesFor({ ...startMap(), epoch: epoch(mapEpoch) }, undefined);
+  await store.commit({ sequencer: "map", records });
   return await checkRecoveries({ ...IDENTITY, recoveryZxid }, store, recoveries).then(
     (identity) => identity.recoveryZxid,
     (error) => error.code,

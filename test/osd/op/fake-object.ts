@@ -14,23 +14,26 @@ export interface FakeObject {
   readonly data: Uint8Array;
   readonly attributes: ReadonlyMap<string, Uint8Array>;
   /** Omap entries by hex-encoded key, which sorts like the key. */
-  readonly rows: ReadonlyMap<string, Uint8Array>;
+  readonly omapEntries: ReadonlyMap<string, Uint8Array>;
 }
 
 export const EMPTY_OBJECT: FakeObject = {
   data: new Uint8Array(0),
   attributes: new Map(),
-  rows: new Map(),
+  omapEntries: new Map(),
 };
 
 export const VERSION: ObjectVersion = { epoch: epoch(3), number: 17 };
 export const CLIENT: PeerName = peerName("client.a");
 
-type RowStore = Pick<ObjectStore, "readParts" | "getRow" | "getRows" | "getRange" | "canApply">;
+type EntryStore = Pick<
+  ObjectStore,
+  "readParts" | "getOmapValue" | "getOmapValues" | "getRange" | "canApply"
+>;
 
-export function omapBytesOf({ rows }: FakeObject): number {
+export function omapBytesOf({ omapEntries }: FakeObject): number {
   let bytes = 0;
-  for (const [hexKey, value] of rows) bytes += hexKey.length / 2 + value.byteLength;
+  for (const [hexKey, value] of omapEntries) bytes += hexKey.length / 2 + value.byteLength;
   return bytes;
 }
 
@@ -44,21 +47,24 @@ export function openFake(object: FakeObject | undefined, name = "o"): OpenObject
   return { key: { pool: poolId(1), hash: 0, name }, head, close() {} };
 }
 
-export function fakeStore({ data, rows }: FakeObject): RowStore {
+export function fakeStore({ data, omapEntries }: FakeObject): EntryStore {
   return {
     readParts: async (_, offset, length) => [data.subarray(offset, offset + length)],
     canApply: () => true,
-    getRow: async (_, key) => rows.get(toHex(key)),
-    getRows: async (_, keys) => keys.map((key) => rows.get(toHex(key))),
+    getOmapValue: async (_, key) => omapEntries.get(toHex(key)),
+    getOmapValues: async (_, keys) => keys.map((key) => omapEntries.get(toHex(key))),
     async getRange(_, { from, until, limit }) {
       const [first, end] = [toHex(from), until && toHex(until)];
-      const keys = [...rows.keys()].filter(
+      const keys = [...omapEntries.keys()].filter(
         (key) => key >= first && (end === undefined || key < end),
       );
       return keys
         .sort()
         .slice(0, limit)
-        .map((key) => ({ key: fromHex(key) as Uint8Array, value: rows.get(key) as Uint8Array }));
+        .map((key) => ({
+          key: fromHex(key) as Uint8Array,
+          value: omapEntries.get(key) as Uint8Array,
+        }));
     },
   };
 }
@@ -70,7 +76,7 @@ export interface PlanOptions {
   /** Takes precedence over `wallMs`. */
   readonly time?: ClusterTime;
   readonly classes?: ClassRegistry;
-  readonly store?: Partial<RowStore>;
+  readonly store?: Partial<EntryStore>;
   readonly name?: string;
   readonly onMethodError?: (method: string, error: unknown) => void;
 }
@@ -115,18 +121,18 @@ export function applyChange(
   }
   const attributes = new Map(old.attributes);
   for (const { name, value } of change.attributes) setOrDelete(attributes, name, value);
-  const rows = new Map(old.rows);
-  for (const range of change.removedRanges) removeRange(rows, range);
-  for (const { key, value } of change.rows) setOrDelete(rows, toHex(key), value);
-  return { data, attributes, rows };
+  const omapEntries = new Map(old.omapEntries);
+  for (const range of change.removedRanges) removeRange(omapEntries, range);
+  for (const { key, value } of change.omapEntries) setOrDelete(omapEntries, toHex(key), value);
+  return { data, attributes, omapEntries };
 }
 
 export function removeRange(
-  rows: Map<string, Uint8Array>,
+  entries: Map<string, Uint8Array>,
   { from, until }: ObjectChange["removedRanges"][number],
 ): void {
-  for (const key of [...rows.keys()]) {
-    if (key >= toHex(from) && (until === undefined || key < toHex(until))) rows.delete(key);
+  for (const key of [...entries.keys()]) {
+    if (key >= toHex(from) && (until === undefined || key < toHex(until))) entries.delete(key);
   }
 }
 

@@ -5,7 +5,7 @@ import {
   MAX_OBJECT_SIZE,
   MAX_OPERATION_BYTES,
 } from "../../../cluster/message/osd-op.ts";
-import { DraftContext } from "../../../osd/op/method-context.ts";
+import { DraftMethodContext } from "../../../osd/op/method-context.ts";
 import { attributesSize, DataDraft, ObjectDraft } from "../../../osd/op/object-draft.ts";
 import { EMPTY_CHANGE } from "../../../osd/types/object-change.ts";
 import {
@@ -28,14 +28,14 @@ const names = (count: number, prefix = "") =>
   Array.from({ length: count }, (_, index) => [`${prefix}${index}`, value] as const);
 
 describe("changedOmapKeys lists the omap keys for partial recovery", () => {
-  const row = (number: number) => Buffer.of(number);
+  const entry = (number: number) => Buffer.of(number);
 
   test.each<[string, (draft: ObjectDraft) => void, readonly Uint8Array[] | undefined]>([
     ["nothing", () => {}, []],
     ["an xattr", (draft) => draft.setAttributes([["a", value]]), []],
-    ["a row", (draft) => draft.omap.set(row(1), value), [row(1)]],
-    ["a removed omap entry", (draft) => draft.omap.set(row(1), undefined), [row(1)]],
-    ["a range", (draft) => draft.omap.removeRange({ from: row(1) }), undefined],
+    ["an entry", (draft) => draft.omap.set(entry(1), value), [entry(1)]],
+    ["a removed omap entry", (draft) => draft.omap.set(entry(1), undefined), [entry(1)]],
+    ["a range", (draft) => draft.omap.removeRange({ from: entry(1) }), undefined],
     ["data", (draft) => draft.data.write(0, value), undefined],
     ["a removed object", (draft) => draft.remove(), undefined],
   ])("%s", (_, change, expected) => {
@@ -46,9 +46,9 @@ describe("changedOmapKeys lists the omap keys for partial recovery", () => {
 
   test("up to 64 keys", () => {
     const draft = draftOf(OLD);
-    for (let number = 0; number < 64; number++) draft.omap.set(row(number), value);
+    for (let number = 0; number < 64; number++) draft.omap.set(entry(number), value);
     expect(draft.finish().changedOmapKeys).toHaveLength(64);
-    draft.omap.set(row(64), value);
+    draft.omap.set(entry(64), value);
     expect(draft.finish().changedOmapKeys).toBeUndefined();
   });
 
@@ -226,11 +226,15 @@ describe("a class method's context", () => {
   const OBJECT: FakeObject = {
     data: value,
     attributes: new Map([["a", value]]),
-    rows: new Map([[key.toString("hex"), value]]),
+    omapEntries: new Map([[key.toString("hex"), value]]),
   };
 
-  function contextOf(object: FakeObject | undefined, isMutation = true): DraftContext {
-    return new DraftContext(draftOf(object), { client: CLIENT, time: exactTime(5), isMutation });
+  function contextOf(object: FakeObject | undefined, isMutation = true): DraftMethodContext {
+    return new DraftMethodContext(draftOf(object), {
+      client: CLIENT,
+      time: exactTime(5),
+      isMutation,
+    });
   }
 
   test("a method sees its object, the client and the time", async () => {
@@ -244,29 +248,29 @@ describe("a class method's context", () => {
       time: exactTime(5),
     });
     expect(attributes.get("a")).toEqual(value);
-    expect(await context.getRows([value, key])).toEqual([undefined, value]);
+    expect(await context.getOmapValues([value, key])).toEqual([undefined, value]);
     const range = await context.getRange({ from: key, limit: 1 });
-    expect(range).toEqual({ rows: [{ key, value }], isComplete: true });
+    expect(range).toEqual({ entries: [{ key, value }], isComplete: true });
   });
 
   test("a method reads its own writes", async () => {
     const context = contextOf(OBJECT);
     context.setAttribute("a", undefined);
     context.setAttribute("b", value);
-    context.setRow(value, key);
+    context.setOmapValue(value, key);
     context.removeRange({ from: key, until: value });
     expect([...context.attributes.keys()]).toEqual(["b"]);
-    expect(await context.getRows([value, key])).toEqual([key, undefined]);
+    expect(await context.getOmapValues([value, key])).toEqual([key, undefined]);
     context.remove();
     expect(context.exists).toBe(false);
-    expect(await context.getRows([value])).toEqual([undefined]);
+    expect(await context.getOmapValues([value])).toEqual([undefined]);
   });
 
   describe("on a missing object", () => {
-    test.each<[string, (context: DraftContext) => void]>([
+    test.each<[string, (context: DraftMethodContext) => void]>([
       ["create", (context) => context.create()],
       ["setAttribute", (context) => context.setAttribute("a", value)],
-      ["setRow", (context) => context.setRow(key, value)],
+      ["setOmapValue", (context) => context.setOmapValue(key, value)],
     ])("%s creates it", (_, change) => {
       const context = contextOf(undefined);
       change(context);
@@ -276,7 +280,7 @@ describe("a class method's context", () => {
     test("removals do not create it", () => {
       const context = contextOf(undefined);
       context.setAttribute("a", undefined);
-      context.setRow(key, undefined);
+      context.setOmapValue(key, undefined);
       context.removeRange({ from: key });
       context.remove();
       expect(context.exists).toBe(false);
@@ -289,7 +293,7 @@ describe("a class method's context", () => {
     expect(() => context.create()).toThrow(message);
     expect(() => context.remove()).toThrow(message);
     expect(() => context.setAttribute("a", undefined)).toThrow(message);
-    expect(() => context.setRow(key, value)).toThrow(message);
+    expect(() => context.setOmapValue(key, value)).toThrow(message);
     expect(() => context.removeRange({ from: key })).toThrow(message);
   });
 });

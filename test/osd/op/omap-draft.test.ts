@@ -24,14 +24,14 @@ function draftOf(
   storedValue: Uint8Array = value,
 ): { draft: OmapDraft; calls: string[] } {
   const keys = Array.from({ length: count }, (_, number) => toHex(key(number)));
-  const object = { ...EMPTY_OBJECT, rows: new Map(keys.map((each) => [each, storedValue])) };
-  const { getRow, getRows, getRange } = fakeStore(object);
+  const object = { ...EMPTY_OBJECT, omapEntries: new Map(keys.map((each) => [each, storedValue])) };
+  const { getOmapValue, getOmapValues, getRange } = fakeStore(object);
   const calls: string[] = [];
   const store = {
-    getRow,
-    getRows(...args: Parameters<typeof getRows>) {
-      calls.push(`${args[1].length} rows`);
-      return getRows(...args);
+    getOmapValue,
+    getOmapValues(...args: Parameters<typeof getOmapValues>) {
+      calls.push(`${args[1].length} entries`);
+      return getOmapValues(...args);
     },
     getRange(...args: Parameters<typeof getRange>) {
       calls.push(`a range of ${args[1].limit}`);
@@ -46,8 +46,8 @@ const ALL = { from: Buffer.from(""), limit: 10_000 };
 describe("a range read", () => {
   test("spans several store reads", async () => {
     const { draft } = draftOf(2_500);
-    const { rows, isComplete } = await draft.getRange(ALL);
-    expect(rows.map((row) => numberOf(row.key))).toEqual([...Array(2_500).keys()]);
+    const { entries, isComplete } = await draft.getRange(ALL);
+    expect(entries.map((entry) => numberOf(entry.key))).toEqual([...Array(2_500).keys()]);
     expect(isComplete).toBe(true);
   });
 
@@ -55,7 +55,7 @@ describe("a range read", () => {
     const { draft } = draftOf(10);
     expect(await draft.getRange({ ...ALL, limit: 10 })).toMatchObject({ isComplete: true });
     expect(await draft.getRange({ ...ALL, limit: 9 })).toMatchObject({ isComplete: false });
-    expect(await draft.getRange({ ...ALL, limit: 0 })).toEqual({ rows: [], isComplete: false });
+    expect(await draft.getRange({ ...ALL, limit: 0 })).toEqual({ entries: [], isComplete: false });
   });
 
   test("reflects the operation's own changes", async () => {
@@ -63,8 +63,8 @@ describe("a range read", () => {
     draft.removeRange({ from: key(10), until: key(500) });
     for (let number = 500; number < 990; number++) draft.set(key(number), undefined);
     draft.set(key(300), Buffer.from("new"));
-    const { rows } = await draft.getRange(ALL);
-    const numbers = rows.map((row) => numberOf(row.key));
+    const { entries } = await draft.getRange(ALL);
+    const numbers = entries.map((entry) => numberOf(entry.key));
     const tail = Array.from({ length: 10 }, (_, number) => 990 + number);
     expect(numbers).toEqual([...Array(10).keys(), 300, ...tail]);
     expect(calls.length).toBeLessThan(5);
@@ -72,17 +72,17 @@ describe("a range read", () => {
 
   test("stops at the size limit but returns at least one entry", async () => {
     const { draft } = draftOf(3, new Uint8Array(MAX_RANGE_SIZE / 2));
-    expect(await draft.getRange(ALL)).toMatchObject({ rows: [{}], isComplete: false });
+    expect(await draft.getRange(ALL)).toMatchObject({ entries: [{}], isComplete: false });
     const { draft: large } = draftOf(3, new Uint8Array(MAX_OMAP_VALUE_SIZE));
-    expect(await large.getRange(ALL)).toMatchObject({ rows: [{}], isComplete: false });
+    expect(await large.getRange(ALL)).toMatchObject({ entries: [{}], isComplete: false });
   });
 
   test("of an inverted range does not read the store", async () => {
     const { draft, calls } = draftOf(3);
     const range = { from: key(2), until: key(1), limit: 5 };
-    expect(await draft.getRange(range)).toEqual({ rows: [], isComplete: true });
+    expect(await draft.getRange(range)).toEqual({ entries: [], isComplete: true });
     draft.removeRange(range);
-    expect(draft.finish()).toEqual({ removedRanges: [], rows: [], omapBytes: 18 });
+    expect(draft.finish()).toEqual({ removedRanges: [], omapEntries: [], omapBytes: 18 });
     expect(calls).toEqual([]);
   });
 });
@@ -92,23 +92,23 @@ test("only keys that the operation has not changed are read from the store", asy
   draft.set(key(0), undefined);
   draft.set(key(7), Buffer.from("new"));
   draft.removeRange({ from: key(2), until: key(3) });
-  expect(await draft.getRows([0, 2, 7].map(key))).toEqual([
+  expect(await draft.getOmapValues([0, 2, 7].map(key))).toEqual([
     undefined,
     undefined,
     Buffer.from("new"),
   ]);
   expect(calls).toEqual([]);
-  expect(await draft.getRows([0, 1, 9].map(key))).toEqual([undefined, value, undefined]);
-  expect(calls).toEqual(["2 rows"]);
+  expect(await draft.getOmapValues([0, 1, 9].map(key))).toEqual([undefined, value, undefined]);
+  expect(calls).toEqual(["2 entries"]);
 });
 
 test("a cleared omap is empty", async () => {
   const { draft, calls } = draftOf(5);
   draft.set(key(7), value);
   draft.clear();
-  expect(await draft.getRows([key(1), key(7)])).toEqual([undefined, undefined]);
-  expect(await draft.getRange(ALL)).toEqual({ rows: [], isComplete: true });
-  expect(draft.finish()).toEqual({ removedRanges: [], rows: [], omapBytes: 0 });
+  expect(await draft.getOmapValues([key(1), key(7)])).toEqual([undefined, undefined]);
+  expect(await draft.getRange(ALL)).toEqual({ entries: [], isComplete: true });
+  expect(draft.finish()).toEqual({ removedRanges: [], omapEntries: [], omapBytes: 0 });
   expect(calls).toEqual([]);
 });
 
@@ -119,7 +119,7 @@ describe("omap limits", () => {
     const { draft } = draftOf(0);
     draft.set(longKey.subarray(1), new Uint8Array(MAX_OMAP_VALUE_SIZE));
     expect(() => draft.set(longKey, value)).toThrow("omap key too long: 4097 bytes");
-    await expect(draft.getRows([longKey])).rejects.toThrow("omap key too long: 4097 bytes");
+    await expect(draft.getOmapValues([longKey])).rejects.toThrow("omap key too long: 4097 bytes");
     const long = new Uint8Array(MAX_OMAP_VALUE_SIZE + 1);
     expect(() => draft.set(key(1), long)).toThrow("omap value too large: 1048577 bytes");
   });
@@ -166,10 +166,12 @@ describe("omap limits", () => {
   test("on lookups, including misses", async () => {
     const { draft } = draftOf(0);
     const keys = Array.from({ length: 10_000 }, (_, number) => key(number));
-    for (let times = 0; times < 4; times++) await draft.getRows(keys);
-    await expect(draft.getRows(keys)).rejects.toThrow("omap read too large: 40001 omap entries");
+    for (let times = 0; times < 4; times++) await draft.getOmapValues(keys);
+    await expect(draft.getOmapValues(keys)).rejects.toThrow(
+      "omap read too large: 40001 omap entries",
+    );
     const { draft: other } = draftOf(17, new Uint8Array(MAX_OMAP_VALUE_SIZE));
-    await expect(other.getRows(keys)).rejects.toThrow("omap read too large: 17825792 bytes");
+    await expect(other.getOmapValues(keys)).rejects.toThrow("omap read too large: 17825792 bytes");
   });
 });
 
@@ -195,8 +197,8 @@ test("a range removal is limited in size, but clearing the omap is not", async (
 
 test("pages through a range whose omap entries together exceed the read limit", async () => {
   const { draft } = draftOf(60, new Uint8Array(330_000));
-  const { rows, isComplete } = await draft.getRange({ from: key(0), limit: 100 });
-  expect([rows.length, isComplete]).toEqual([3, false]);
+  const { entries, isComplete } = await draft.getRange({ from: key(0), limit: 100 });
+  expect([entries.length, isComplete]).toEqual([3, false]);
 });
 
 /** "bd" is the range [b, d), and "b" is everything from b onwards. */
@@ -272,7 +274,10 @@ describe("the omap's size", () => {
   });
 
   test("is not negative after removing entries that an older store did not count", async () => {
-    const object = { ...EMPTY_OBJECT, rows: new Map([[toHex(key(1)), new Uint8Array(100)]]) };
+    const object = {
+      ...EMPTY_OBJECT,
+      omapEntries: new Map([[toHex(key(1)), new Uint8Array(100)]]),
+    };
     const opened = openFake(object);
     const head = opened.head && { ...opened.head, omapBytes: 1 };
     const draft = new OmapDraft({ ...opened, head }, fakeStore(object));

@@ -22,7 +22,7 @@ const key = fc.constantFrom("", "a", "b", "ba", "c", "d").map((text) => Buffer.f
 const name = fc.constantFrom("x", "y", "z");
 const value = fc.uint8Array({ maxLength: 1 });
 const keys = fc.array(key, { maxLength: 4 });
-const row = fc.record({ key, value });
+const entry = fc.record({ key, value });
 const until = fc.option(key, { nil: undefined });
 const maybeValue = fc.option(value, { nil: undefined });
 
@@ -35,14 +35,14 @@ const condition: fc.Arbitrary<ObjectStep> = fc.oneof(
   }),
   fc.record({ type: fc.constant("assertMinSize" as const), size: fc.nat(40) }),
   fc.record({ type: fc.constant("compareAttribute" as const), name, value: maybeValue }),
-  fc.record({ type: fc.constant("compareRow" as const), key, value: maybeValue }),
+  fc.record({ type: fc.constant("compareOmapValue" as const), key, value: maybeValue }),
 );
 
 const query: fc.Arbitrary<ObjectStep> = fc.oneof(
   fc.record({ type: fc.constant("read" as const), offset: position, length: size }),
   fc.record({ type: fc.constant("stat" as const) }),
   fc.record({ type: fc.constant("getAttributes" as const) }),
-  fc.record({ type: fc.constant("getRows" as const), keys }),
+  fc.record({ type: fc.constant("getOmapValues" as const), keys }),
   fc.record({ type: fc.constant("getRange" as const), from: key, until, limit: fc.nat(4) }),
 );
 
@@ -60,8 +60,11 @@ const change: fc.Arbitrary<ObjectStep> = fc.oneof(
     attributes: fc.array(fc.tuple(name, value), { maxLength: 3 }).map((pairs) => new Map(pairs)),
   }),
   fc.record({ type: fc.constant("removeAttributes" as const), names: fc.array(name) }),
-  fc.record({ type: fc.constant("setRows" as const), rows: fc.array(row, { maxLength: 4 }) }),
-  fc.record({ type: fc.constant("removeRows" as const), keys }),
+  fc.record({
+    type: fc.constant("setOmapValues" as const),
+    entries: fc.array(entry, { maxLength: 4 }),
+  }),
+  fc.record({ type: fc.constant("removeOmapKeys" as const), keys }),
   fc.record({ type: fc.constant("removeRange" as const), from: key, until }),
 );
 
@@ -74,7 +77,9 @@ const step = fc.oneof(
 const oldObject: fc.Arbitrary<FakeObject> = fc.record({
   data: fc.uint8Array({ min: 1, max: MAX_INITIAL_BYTE, maxLength: 12 }),
   attributes: fc.array(fc.tuple(name, value)).map((pairs) => new Map(pairs)),
-  rows: fc.array(row).map((rows) => new Map(rows.map((each) => [toHex(each.key), each.value]))),
+  omapEntries: fc
+    .array(entry)
+    .map((entries) => new Map(entries.map((each) => [toHex(each.key), each.value]))),
 });
 
 test("a planned operation matches the reference model", async () => {
@@ -127,13 +132,13 @@ function expectChange(
   expect(end).toBeLessThanOrEqual(change.size);
   if (changedOmapKeys === undefined || after === undefined) return;
   // Apart from the listed omap keys and the xattrs, the object must be unchanged.
-  const rows = new Map(before?.rows);
+  const omapEntries = new Map(before?.omapEntries);
   for (const each of changedOmapKeys.map(toHex)) {
-    const found = after.rows.get(each);
-    if (found === undefined) rows.delete(each);
-    else rows.set(each, found);
+    const found = after.omapEntries.get(each);
+    if (found === undefined) omapEntries.delete(each);
+    else omapEntries.set(each, found);
   }
-  expect(summarize(before && { ...before, attributes: after.attributes, rows })).toEqual(
+  expect(summarize(before && { ...before, attributes: after.attributes, omapEntries })).toEqual(
     summarize(after),
   );
 }
@@ -142,6 +147,6 @@ function summarize(object: FakeObject | undefined): unknown {
   if (object === undefined) return undefined;
   const texts = (map: ReadonlyMap<string, Uint8Array>) =>
     [...map].map(([each, bytes]) => `${each}=${toHex(bytes)}`).sort();
-  const { data, attributes, rows } = object;
-  return { data: toHex(data), attributes: texts(attributes), rows: texts(rows) };
+  const { data, attributes, omapEntries } = object;
+  return { data: toHex(data), attributes: texts(attributes), omapEntries: texts(omapEntries) };
 }

@@ -45,7 +45,7 @@ async function failureOf(
 test("writeFull neither copies the payload nor reads the store", async () => {
   const payload = Uint8Array.of(1, 2, 3);
   const rejectRead = () => Promise.reject(new Error("unexpected read"));
-  const store = { read: rejectRead, getRows: rejectRead, getRange: rejectRead };
+  const store = { read: rejectRead, getOmapValues: rejectRead, getRange: rejectRead };
   const planned = await planFake(undefined, [{ type: "writeFull", length: 3 }], { payload, store });
   expect(planned).toMatchObject({
     type: "change",
@@ -169,7 +169,7 @@ describe("response size limits", () => {
 
 describe("store errors", () => {
   const read: ObjectStep = { type: "read", offset: 0, length: 1 };
-  const getRows: ObjectStep = { type: "getRows", keys: [from] };
+  const getOmapValues: ObjectStep = { type: "getOmapValues", keys: [from] };
   const object = { ...EMPTY_OBJECT, data: Uint8Array.of(1) };
 
   test("corrupt data or omap entries produce a corrupt plan", async () => {
@@ -178,13 +178,13 @@ describe("store errors", () => {
       type: "corrupt",
     });
     const corrupt = () => Promise.reject(new ClusterError("STORE_CORRUPT", "checksum mismatch"));
-    const planned = await planFake(object, [getRows], { store: { getRows: corrupt } });
+    const planned = await planFake(object, [getOmapValues], { store: { getOmapValues: corrupt } });
     expect(planned).toEqual({ type: "corrupt" });
   });
 
   test("a store failure is thrown, not returned to the client", async () => {
     const broken = () => Promise.reject(new ClusterError("STORE_FAILED", "no disk"));
-    const planned = planFake(object, [getRows], { store: { getRows: broken } });
+    const planned = planFake(object, [getOmapValues], { store: { getOmapValues: broken } });
     await expect(planned).rejects.toThrow("no disk");
   });
 });
@@ -199,7 +199,7 @@ describe("a class method", () => {
 
   test("that throws fails only its operation, and the exception is reported", async () => {
     const classes = classOf((context) => {
-      context.setRow(from, from);
+      context.setOmapValue(from, from);
       assert(false, "a bug");
       return from;
     });
@@ -212,30 +212,39 @@ describe("a class method", () => {
 
   test("cannot treat a corrupt omap entry as absent by catching the error", async () => {
     const classes = classOf((context) =>
-      context.getRows([from]).then(
+      context.getOmapValues([from]).then(
         () => from,
         () => from,
       ),
     );
-    const store = { getRows: () => Promise.reject(new ClusterError("STORE_CORRUPT", "bad row")) };
+    const store = {
+      getOmapValues: () => Promise.reject(new ClusterError("STORE_CORRUPT", "bad entry")),
+    };
     expect(await planFake(EMPTY_OBJECT, [call("change")], { classes, store })).toEqual({
       type: "corrupt",
     });
   });
 
-  test.each(["getRows", "getRange"] as const)("does not mask a store error in %s", async (read) => {
-    const classes = classOf(async (context) => {
-      await context.getRows([from]);
-      await context.getRange({ from, limit: 1 });
-      return from;
-    });
-    const planWith = (error: Error) => {
-      const store = { [read]: () => Promise.reject(error) };
-      return planFake(EMPTY_OBJECT, [call("change")], { classes, store, onMethodError: () => {} });
-    };
-    await expect(planWith(new Error("I/O error"))).rejects.toThrow("I/O error");
-    expect(await planWith(new ClusterError("STORE_CORRUPT", "bad row"))).toEqual({
-      type: "corrupt",
-    });
-  });
+  test.each(["getOmapValues", "getRange"] as const)(
+    "does not mask a store error in %s",
+    async (read) => {
+      const classes = classOf(async (context) => {
+        await context.getOmapValues([from]);
+        await context.getRange({ from, limit: 1 });
+        return from;
+      });
+      const planWith = (error: Error) => {
+        const store = { [read]: () => Promise.reject(error) };
+        return planFake(EMPTY_OBJECT, [call("change")], {
+          classes,
+          store,
+          onMethodError: () => {},
+        });
+      };
+      await expect(planWith(new Error("I/O error"))).rejects.toThrow("I/O error");
+      expect(await planWith(new ClusterError("STORE_CORRUPT", "bad entry"))).toEqual({
+        type: "corrupt",
+      });
+    },
+  );
 });

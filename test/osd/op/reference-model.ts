@@ -14,10 +14,14 @@ import { type FakeObject, removeRange, VERSION } from "./fake-object.ts";
 type State = {
   data: Uint8Array;
   attributes: Map<string, Uint8Array>;
-  rows: Map<string, Uint8Array>;
+  omapEntries: Map<string, Uint8Array>;
 };
 
-const blank = (): State => ({ data: new Uint8Array(0), attributes: new Map(), rows: new Map() });
+const blank = (): State => ({
+  data: new Uint8Array(0),
+  attributes: new Map(),
+  omapEntries: new Map(),
+});
 
 export type ModelOutcome =
   | { object: FakeObject | undefined; results: StepResult[]; data: Uint8Array[] }
@@ -54,7 +58,7 @@ class ObjectModel {
     this.object = before && {
       data: before.data,
       attributes: new Map(before.attributes),
-      rows: new Map(before.rows),
+      omapEntries: new Map(before.omapEntries),
     };
   }
 
@@ -72,8 +76,10 @@ class ObjectModel {
         return object.data.length < step.size ? "MISMATCH" : undefined;
       case "compareAttribute":
         return isSame(object?.attributes.get(step.name), step.value) ? undefined : "MISMATCH";
-      case "compareRow":
-        return isSame(object?.rows.get(toHex(step.key)), step.value) ? undefined : "MISMATCH";
+      case "compareOmapValue":
+        return isSame(object?.omapEntries.get(toHex(step.key)), step.value)
+          ? undefined
+          : "MISMATCH";
       case "create":
         if (step.isExclusive && object !== undefined) return "EXISTS";
         this.#getOrCreate();
@@ -93,8 +99,9 @@ class ObjectModel {
           this.#getOrCreate().attributes.set(name, value);
         this.#getOrCreate();
         return undefined;
-      case "setRows":
-        for (const { key, value } of step.rows) this.#getOrCreate().rows.set(toHex(key), value);
+      case "setOmapValues":
+        for (const { key, value } of step.entries)
+          this.#getOrCreate().omapEntries.set(toHex(key), value);
         this.#getOrCreate();
         return undefined;
     }
@@ -113,20 +120,20 @@ class ObjectModel {
         return { type: "stat", size: object.data.byteLength, version: this.#version };
       case "getAttributes":
         return { type: "attributes", attributes: new Map(object.attributes) };
-      case "getRows": {
-        const keys = step.keys.filter((key) => object.rows.has(toHex(key)));
+      case "getOmapValues": {
+        const keys = step.keys.filter((key) => object.omapEntries.has(toHex(key)));
         return {
-          type: "rows",
-          rows: keys.map((key) => rowOf(object, toHex(key))),
+          type: "entries",
+          entries: keys.map((key) => entryOf(object, toHex(key))),
           isComplete: true,
         };
       }
       case "getRange": {
-        const others = new Map(object.rows);
+        const others = new Map(object.omapEntries);
         removeRange(others, step);
-        const keys = [...object.rows.keys()].filter((key) => !others.has(key)).sort();
-        const rows = keys.slice(0, step.limit).map((key) => rowOf(object, key));
-        return { type: "rows", rows, isComplete: keys.length <= step.limit };
+        const keys = [...object.omapEntries.keys()].filter((key) => !others.has(key)).sort();
+        const entries = keys.slice(0, step.limit).map((key) => entryOf(object, key));
+        return { type: "entries", entries, isComplete: keys.length <= step.limit };
       }
       case "zero":
         object.data = object.data.map((byte, at) =>
@@ -142,11 +149,11 @@ class ObjectModel {
       case "removeAttributes":
         for (const name of step.names) object.attributes.delete(name);
         return undefined;
-      case "removeRows":
-        for (const key of step.keys) object.rows.delete(toHex(key));
+      case "removeOmapKeys":
+        for (const key of step.keys) object.omapEntries.delete(toHex(key));
         return undefined;
       case "removeRange":
-        removeRange(object.rows, step);
+        removeRange(object.omapEntries, step);
         return undefined;
     }
     throw new Error(`the reference model does not implement ${step.type}`);
@@ -169,8 +176,8 @@ class ObjectModel {
   }
 }
 
-function rowOf({ rows }: State, key: string): { key: Uint8Array; value: Uint8Array } {
-  return { key: fromHex(key) as Uint8Array, value: rows.get(key) as Uint8Array };
+function entryOf({ omapEntries }: State, key: string): { key: Uint8Array; value: Uint8Array } {
+  return { key: fromHex(key) as Uint8Array, value: omapEntries.get(key) as Uint8Array };
 }
 
 function isSame(left: Uint8Array | undefined, right: Uint8Array | undefined): boolean {

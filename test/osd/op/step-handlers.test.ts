@@ -17,7 +17,7 @@ test.each<ObjectStep>([
   { type: "writeFull", length: 0 },
   { type: "append", length: 0 },
   { type: "setAttributes", attributes: new Map() },
-  { type: "setRows", rows: [] },
+  { type: "setOmapValues", entries: [] },
 ])("$type creates a missing object", async (step) => {
   const planned = await planFake(undefined, [step]);
   expect(planned).toMatchObject({ type: "change", change: { exists: true, size: 0 } });
@@ -28,7 +28,7 @@ test.each<ObjectStep>([
   { type: "truncate", size: 1 },
   { type: "remove" },
   { type: "removeAttributes", names: [] },
-  { type: "removeRows", keys: [] },
+  { type: "removeOmapKeys", keys: [] },
   { type: "removeRange", from },
 ])("$type requires the object to exist", async (step) => {
   expect(await planFake(undefined, [step])).toMatchObject({ failure: { code: "NOT_FOUND" } });
@@ -59,21 +59,21 @@ test("one operation can read the size, xattrs and omap", async () => {
   const key = Buffer.from("k");
   const value = Buffer.from("v");
   const attributes = new Map([["a", value]]);
-  const object = { data: value, attributes, rows: new Map([[key.toString("hex"), value]]) };
+  const object = { data: value, attributes, omapEntries: new Map([[key.toString("hex"), value]]) };
   const planned = await planFake(object, [
     { type: "stat" },
     { type: "getAttributes" },
-    { type: "getRows", keys: [Buffer.from("j"), key] },
+    { type: "getOmapValues", keys: [Buffer.from("j"), key] },
     { type: "getRange", from, limit: 10 },
   ]);
-  const rows = { type: "rows", rows: [{ key, value }], isComplete: true };
+  const entries = { type: "entries", entries: [{ key, value }], isComplete: true };
   expect(planned).toMatchObject({
     type: "read",
     results: [
       { type: "stat", size: 1, version: VERSION },
       { type: "attributes", attributes },
-      rows,
-      rows,
+      entries,
+      entries,
     ],
   });
 });
@@ -88,7 +88,7 @@ test("a stat sees the effect of an earlier write", async () => {
 test.each<ObjectStep>([
   { type: "stat" },
   { type: "getAttributes" },
-  { type: "getRows", keys: [] },
+  { type: "getOmapValues", keys: [] },
   { type: "getRange", from, limit: 1 },
   { type: "read", offset: 0, length: 1 },
 ])("$type of a missing object fails with NOT_FOUND", async (step) => {
@@ -100,14 +100,14 @@ test("omap reads are limited to the maximum number of entries", async () => {
   const keys = Array.from({ length: MAX_OMAP_ENTRIES + 1 }, (_, index) =>
     Buffer.of(index >> 8, index),
   );
-  const rows = new Map(keys.map((key) => [key.toString("hex"), from]));
-  const object = { ...EMPTY_OBJECT, rows };
-  expect(await planFake(object, [{ type: "getRows", keys }])).toMatchObject({
+  const entries = new Map(keys.map((key) => [key.toString("hex"), from]));
+  const object = { ...EMPTY_OBJECT, omapEntries: entries };
+  expect(await planFake(object, [{ type: "getOmapValues", keys }])).toMatchObject({
     failure: { code: "INVALID", detail: "step too large: 10001 omap entries (limit 10000)" },
   });
   const planned = await planFake(object, [{ type: "getRange", from, limit: 2 ** 32 - 1 }]);
   expect(planned).toMatchObject({
-    results: [{ isComplete: false, rows: { length: MAX_OMAP_ENTRIES } }],
+    results: [{ isComplete: false, entries: { length: MAX_OMAP_ENTRIES } }],
   });
 });
 
@@ -115,7 +115,7 @@ const [one, two] = [Buffer.from("1"), Buffer.from("2")];
 const OBJECT = {
   ...EMPTY_OBJECT,
   attributes: new Map([["a", one]]),
-  rows: new Map([[Buffer.from("k").toString("hex"), one]]),
+  omapEntries: new Map([[Buffer.from("k").toString("hex"), one]]),
 };
 const older = { epoch: epoch(3), number: 16 };
 const attribute = (name: string, value?: Uint8Array): ObjectStep => ({
@@ -123,8 +123,8 @@ const attribute = (name: string, value?: Uint8Array): ObjectStep => ({
   name,
   value,
 });
-const row = (key: string, value?: Uint8Array): ObjectStep => ({
-  type: "compareRow",
+const entry = (key: string, value?: Uint8Array): ObjectStep => ({
+  type: "compareOmapValue",
   key: Buffer.from(key),
   value,
 });
@@ -150,11 +150,11 @@ test.each<[ObjectStep, boolean, string | undefined]>([
   [attribute("b", one), true, 'MISMATCH: xattr "b" does not exist'],
   [attribute("b"), true, undefined],
   [attribute("b"), false, undefined],
-  [row("k", one), true, undefined],
-  [row("k", two), true, 'MISMATCH: omap key "k" has a different value'],
-  [row("k"), true, 'MISMATCH: omap key "k" already exists'],
-  [row("l", one), false, 'MISMATCH: omap key "l" does not exist'],
-  [row("l"), false, undefined],
+  [entry("k", one), true, undefined],
+  [entry("k", two), true, 'MISMATCH: omap key "k" has a different value'],
+  [entry("k"), true, 'MISMATCH: omap key "k" already exists'],
+  [entry("l", one), false, 'MISMATCH: omap key "l" does not exist'],
+  [entry("l"), false, undefined],
 ])("condition %j (object exists: %s)", async (step, exists, expected) => {
   const planned = await planFake(exists ? OBJECT : undefined, [step]);
   const failure = planned.type === "failed" ? planned.failure : undefined;

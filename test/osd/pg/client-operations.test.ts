@@ -127,14 +127,14 @@ test("a full OSD refuses a partial overwrite, unless the operation allows it", a
   await cluster.advance(10);
   const execute = (data: string, ...steps: ObjectStep[]) => cluster.execute("a", steps, { data });
   const overwrite = { type: "write", offset: 1, length: 1 } as const;
-  const setRow = {
-    type: "setRows",
-    rows: [{ key: Uint8Array.of(1), value: EMPTY_BYTES }],
+  const setOmapValue = {
+    type: "setOmapValues",
+    entries: [{ key: Uint8Array.of(1), value: EMPTY_BYTES }],
   } as const;
   expect(await execute("x", overwrite)).toMatchObject({ code: "FULL" });
-  expect(await execute("", setRow)).toMatchObject({ code: "FULL" });
+  expect(await execute("", setOmapValue)).toMatchObject({ code: "FULL" });
   const accepted = { type: "operationResult" };
-  expect(await execute("", setRow, ALLOW_WHEN_FULL)).toMatchObject(accepted);
+  expect(await execute("", setOmapValue, ALLOW_WHEN_FULL)).toMatchObject(accepted);
   expect(await execute("", { type: "zero", offset: 3, length: 2 })).toMatchObject(accepted);
   expect(await execute("one", { type: "writeFull", length: 3 })).toMatchObject(accepted);
   expect(await execute("w", overwrite, ALLOW_WHEN_FULL)).toMatchObject(accepted);

@@ -168,7 +168,7 @@ async function damageLog(cluster: PgCluster, osd: OsdId, kind = "corrupt info") 
   const key = kind.endsWith("info") ? keys.info : Uint8Array.from(keys.entry(2));
   if (kind.startsWith("missing")) {
     await cluster.waitFor(
-      cluster.osd(osd).store.commit({ sequencer: "test", rows: [{ type: "delete", key }] }),
+      cluster.osd(osd).store.commit({ sequencer: "test", records: [{ type: "delete", key }] }),
     );
   }
   await cluster.flushJournal(osd);
@@ -338,7 +338,7 @@ describe("O13: an object that is corrupt on every replica", () => {
   test("does not lose its omap to a full write", async () => {
     const { cluster } = await withLostObject();
     const key = Uint8Array.of(1);
-    await cluster.execute("a", [{ type: "setRows", rows: [{ key, value: key }] }]);
+    await cluster.execute("a", [{ type: "setOmapValues", entries: [{ key, value: key }] }]);
     await cluster.get("a");
     const response = await cluster.execute("a", [{ type: "writeFull", length: 0 }]);
     expect(response).toMatchObject({ code: "UNFOUND" });

@@ -98,12 +98,12 @@ test("the missing set is returned in full, in pages that fit in a message", asyn
 
 test("a pull returns the requested version or nothing", async () => {
   const context = await createContext();
-  await putObject(context.store, "o", { rows: { a: "1", b: "2" }, version: v("1'5") });
+  await putObject(context.store, "o", { omapEntries: { a: "1", b: "2" }, version: v("1'5") });
   const pull = (overrides: Partial<OsdMessageOf<"pull">>) =>
     readRecoveryChunk(context, { ...PULL, ...overrides });
-  expect((await pull({}))?.chunk.change.rows).toHaveLength(2);
+  expect((await pull({}))?.chunk.change.omapEntries).toHaveLength(2);
   const partial = await pull({ have: v("1'4"), omapKeys: [utf8("b")] });
-  expect(partial?.chunk.change.rows).toHaveLength(1);
+  expect(partial?.chunk.change.omapEntries).toHaveLength(1);
   expect(await pull({ need: v("1'4") })).toBeUndefined();
   expect(await pull({ object: "p" })).toBeUndefined();
 });

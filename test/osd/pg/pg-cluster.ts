@@ -558,8 +558,8 @@ export function publishEpoch(before: OsdMap, edited: OsdMap): PublishedMap | und
   if (diff === undefined) return undefined;
   const { map, changes } = diff;
   const metadata = { wallMs: 0, controller: "", causes: [], requests: [] };
-  const rows = toIncremental(changes);
-  return { map, record: { ...metadata, epoch: map.epoch, digest: map.digest, rows } };
+  const entries = toIncremental(changes);
+  return { map, record: { ...metadata, epoch: map.epoch, digest: map.digest, entries } };
 }
 
 function withOsd(map: OsdMap, id: OsdId, overrides: Partial<OsdInfo>): OsdMap {

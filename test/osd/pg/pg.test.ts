@@ -69,7 +69,7 @@ async function countRemaining(cluster: PgCluster, id: OsdId): Promise<number> {
   const { store } = cluster.osd(id);
   const objects = await store.list({ pool: cluster.pg.pool, limit: 1_000 });
   let count = objects.length;
-  for await (const _ of store.scanRows(ALL_PG_KEYS)) count += 1;
+  for await (const _ of store.scanRecords(ALL_PG_KEYS)) count += 1;
   return count;
 }
 

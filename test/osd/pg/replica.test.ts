@@ -54,10 +54,13 @@ describe("a delayed duplicate", () => {
 });
 
 /** Concurrently sets one omap entry of object "a" per key. */
-function setRows(cluster: PgCluster, keys: string, client = "client.a"): Promise<unknown> {
+function setOmapValues(cluster: PgCluster, keys: string, client = "client.a"): Promise<unknown> {
   const writes = Array.from(keys, (key, index) => {
-    const rows = [{ key: utf8(key), value: utf8(key) }];
-    return cluster.operate("a", [{ type: "setRows", rows }], { client, sequence: 100 + index });
+    const entries = [{ key: utf8(key), value: utf8(key) }];
+    return cluster.operate("a", [{ type: "setOmapValues", entries }], {
+      client,
+      sequence: 100 + index,
+    });
   });
   return Promise.all(writes);
 }
@@ -65,9 +68,9 @@ function setRows(cluster: PgCluster, keys: string, client = "client.a"): Promise
 async function omapKeysOn(cluster: PgCluster, osd: OsdId): Promise<string> {
   const { store } = cluster.osd(osd);
   const object = await cluster.waitFor(store.open(cluster.keyOf("a")));
-  const rows = await cluster.waitFor(store.getRange(object, { from: EMPTY_BYTES, limit: 99 }));
+  const records = await cluster.waitFor(store.getRange(object, { from: EMPTY_BYTES, limit: 99 }));
   object.close();
-  return Buffer.concat(rows.map(({ key }) => key)).toString();
+  return Buffer.concat(records.map(({ key }) => key)).toString();
 }
 
 describe("a replica", () => {
@@ -81,7 +84,7 @@ describe("a replica", () => {
       return false;
     };
     const commit = vi.spyOn(cluster.osd(second).store, "commit");
-    await cluster.waitFor(setRows(cluster, "abcde"));
+    await cluster.waitFor(setOmapValues(cluster, "abcde"));
     expect([batchSizes, commit.mock.calls.length]).toEqual([[5], 1]);
     cluster.stop(second);
     await cluster.restart(second);
@@ -99,9 +102,9 @@ describe("a replica", () => {
       if (numbers[0] === 2) received.push(numbers);
       return numbers[0] !== 2;
     };
-    const first = setRows(cluster, "ab");
+    const first = setOmapValues(cluster, "ab");
     await cluster.advance(10);
-    const later = setRows(cluster, "cd", "client.b");
+    const later = setOmapValues(cluster, "cd", "client.b");
     await cluster.until("a resend", () => received.length === 2);
     await cluster.advance(10);
     expect(received).toEqual([

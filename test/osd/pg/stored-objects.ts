@@ -11,7 +11,7 @@ import { hashOf, v } from "./entries.ts";
 export interface ObjectSpec {
   readonly data?: Uint8Array;
   readonly attributes?: Readonly<Record<string, string>>;
-  readonly rows?: Readonly<Record<string, string>>;
+  readonly omapEntries?: Readonly<Record<string, string>>;
   readonly version?: ObjectVersion;
 }
 
@@ -22,7 +22,12 @@ export function keyOf(name: string): ObjectKey {
 }
 
 /** Returns the change that creates the object. */
-export function changeOf({ data, attributes, rows, version = v("1'1") }: ObjectSpec): ObjectChange {
+export function changeOf({
+  data,
+  attributes,
+  omapEntries,
+  version = v("1'1"),
+}: ObjectSpec): ObjectChange {
   const size = data?.byteLength ?? 0;
   return {
     ...EMPTY_CHANGE,
@@ -34,7 +39,7 @@ export function changeOf({ data, attributes, rows, version = v("1'1") }: ObjectS
       name,
       value: utf8(value),
     })),
-    rows: Object.entries(rows ?? {}).map(([key, value]) => ({
+    omapEntries: Object.entries(omapEntries ?? {}).map(([key, value]) => ({
       key: utf8(key),
       value: utf8(value),
     })),
@@ -58,7 +63,7 @@ export async function getObject(store: ObjectStore, name: string): Promise<objec
   if (head === undefined) return undefined;
   const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
   const data = await store.read(object, 0, head.size);
-  const rows = await store.getRange(object, { from: new Uint8Array(0), limit: 1_000_000 });
+  const entries = await store.getRange(object, { from: new Uint8Array(0), limit: 1_000_000 });
   object.close();
   if (data === "corrupt") throw new Error("the object's data is corrupt");
   return {
@@ -67,7 +72,7 @@ export async function getObject(store: ObjectStore, name: string): Promise<objec
     attributes: Object.fromEntries(
       Array.from(head.attributes, ([key, value]) => [key, text(value)]),
     ),
-    rows: Object.fromEntries(rows.map(({ key, value }) => [text(key), text(value)])),
+    omapEntries: Object.fromEntries(entries.map(({ key, value }) => [text(key), text(value)])),
     version: head.version,
   };
 }
@@ -79,7 +84,7 @@ export function corruptStore(): ObjectStore {
   return {
     openNow: () => undefined,
     open: rejectCorrupt,
-    getRows: rejectCorrupt,
+    getOmapValues: rejectCorrupt,
     getRange: rejectCorrupt,
   } as Partial<ObjectStore> as ObjectStore;
 }

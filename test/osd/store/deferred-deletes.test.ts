@@ -13,7 +13,7 @@ function put(key: Uint8Array): Write {
   return { type: "put", key, value: Buffer.of(0) };
 }
 
-async function countRows(store: KvStore): Promise<number> {
+async function countRecords(store: KvStore): Promise<number> {
   let count = 0;
   for await (const _ of store.iterate({})) count += 1;
   return count;
@@ -42,15 +42,15 @@ class Fixture {
   }
 
   /** Stores extents and omap entries, and queues a delete list for them. */
-  async addDeleteList(number: number, extentCount: number, rowCount = 0): Promise<void> {
+  async addDeleteList(number: number, extentCount: number, recordCount = 0): Promise<void> {
     const extents = Array.from({ length: extentCount }, (_, index) => number * 1000 + index);
     await this.extents.batch(extents.map((extent) => put(blobKey(extent))));
-    const rows = Array.from({ length: rowCount }, (_, index) =>
+    const records = Array.from({ length: recordCount }, (_, index) =>
       omapKey(number, Buffer.of(index, index >> 8)),
     );
-    const list = { extents, omaps: rowCount > 0 ? [number] : [] };
+    const list = { extents, omaps: recordCount > 0 ? [number] : [] };
     const key = numberedKey("l", number);
-    await this.meta.batch([...rows.map(put), putDeleteList(key, list)], { durable: true });
+    await this.meta.batch([...records.map(put), putDeleteList(key, list)], { durable: true });
     this.deferredDeletes.add(key, list);
   }
 }
@@ -60,10 +60,10 @@ test("does not start a sweep while the blob store has a compaction backlog", asy
   fixture.isBacklogged = true;
   await fixture.addDeleteList(1, 600);
   await new Promise(setImmediate);
-  expect(await countRows(fixture.extents)).toBe(600);
+  expect(await countRecords(fixture.extents)).toBe(600);
   fixture.isBacklogged = false;
   await fixture.addDeleteList(2, 1);
-  await expect.poll(() => countRows(fixture.extents)).toBe(0);
+  await expect.poll(() => countRecords(fixture.extents)).toBe(0);
 });
 
 test("a compaction backlog postpones only a bounded number of deletes", () => {
@@ -85,7 +85,7 @@ test("a sweep deletes the data in the delete lists and the lists themselves, and
   await fixture.extents.batch([put(blobKey(7))]);
   await fixture.addDeleteList(2, 3, 2500);
   await fixture.deferredDeletes.sweep();
-  expect([await countRows(fixture.meta), await countRows(fixture.extents)]).toEqual([2, 1]);
+  expect([await countRecords(fixture.meta), await countRecords(fixture.extents)]).toEqual([2, 1]);
 });
 
 test("a sweep deletes corrupt omap entries too", async () => {
@@ -93,14 +93,14 @@ test("a sweep deletes corrupt omap entries too", async () => {
   await fixture.addDeleteList(1, 0, 3);
   await fixture.metaDisk.batch([put(omapKey(1, Buffer.of(1, 0)))]);
   await fixture.deferredDeletes.sweep();
-  expect(await countRows(fixture.meta)).toBe(0);
+  expect(await countRecords(fixture.meta)).toBe(0);
 });
 
 test("a transient bit flip during a sweep does not leak an extent", async () => {
   const fixture = new Fixture();
   const value = encodeOmapValue(new Uint8Array(2000), () => 5).stored;
-  const row = { type: "put", key: omapKey(2, Buffer.of(1)), value } as const;
-  await fixture.meta.batch([row], { durable: true });
+  const record = { type: "put", key: omapKey(2, Buffer.of(1)), value } as const;
+  await fixture.meta.batch([record], { durable: true });
   await fixture.extents.batch([put(blobKey(5))]);
   await fixture.addDeleteList(2, 0, 1);
   const { iterate } = fixture.metaDisk;
@@ -110,18 +110,18 @@ test("a transient bit flip during a sweep does not leak an extent", async () => 
     }
   };
   await fixture.deferredDeletes.sweep();
-  expect(await countRows(fixture.extents)).toBe(0);
+  expect(await countRecords(fixture.extents)).toBe(0);
 });
 
 test("a sweep starts by itself once enough deletes are pending", async () => {
   const fixture = new Fixture();
   for (let number = 1; number <= 10; number++) await fixture.addDeleteList(number, 100);
   await fixture.deferredDeletes.sweep();
-  expect(await countRows(fixture.extents)).toBe(0);
+  expect(await countRecords(fixture.extents)).toBe(0);
   let peak = 0;
   for (let number = 11; number <= 60; number++) {
     await fixture.addDeleteList(number, 100);
-    peak = Math.max(peak, await countRows(fixture.extents));
+    peak = Math.max(peak, await countRecords(fixture.extents));
   }
   expect(peak).toBeLessThan(1500);
 });
@@ -132,10 +132,10 @@ test("a sweep waits for earlier reads", async () => {
   await fixture.addDeleteList(1, 1);
   const swept = fixture.deferredDeletes.sweep();
   for (let turn = 0; turn < 20; turn++) await Promise.resolve();
-  expect(await countRows(fixture.extents)).toBe(1);
+  expect(await countRecords(fixture.extents)).toBe(1);
   fixture.readTracker.end(read);
   await swept;
-  expect(await countRows(fixture.extents)).toBe(0);
+  expect(await countRecords(fixture.extents)).toBe(0);
 });
 
 test("pending deletes resume after a restart", async () => {
@@ -143,11 +143,11 @@ test("pending deletes resume after a restart", async () => {
   await fixture.addDeleteList(1, 2, 3);
   await fixture.deferredDeletes.close();
   await fixture.deferredDeletes.sweep();
-  expect(await countRows(fixture.extents)).toBe(2);
+  expect(await countRecords(fixture.extents)).toBe(2);
   const next = fixture.open();
   await next.load();
   await next.sweep();
-  expect([await countRows(fixture.meta), await countRows(fixture.extents)]).toEqual([0, 0]);
+  expect([await countRecords(fixture.meta), await countRecords(fixture.extents)]).toEqual([0, 0]);
 });
 
 test("a wait for reads in flight ignores reads that start later", async () => {

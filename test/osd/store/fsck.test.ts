@@ -41,15 +41,15 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
     journal = storedJournalFile(new MemoryStore());
 
     store = await openStore();
-    const rows = [{ key: utf8("row"), value: utf8("1") }];
+    const omapEntries = [{ key: utf8("record"), value: utf8("1") }];
     for (const [name, size] of Object.entries({ small: 100, large: 600_000, gone: 600_000 })) {
       const object = await store.open(keyOf(name));
-      await writeFull(store, object, patternOf(size, 1), { rows });
+      await writeFull(store, object, patternOf(size, 1), { omapEntries });
       object.close();
     }
     await store.commit({
       sequencer: "1",
-      rows: [{ type: "put", key: utf8("log"), value: utf8("1") }],
+      records: [{ type: "put", key: utf8("log"), value: utf8("1") }],
     });
     const removedObject = await store.open(keyOf("gone"));
     const removal = {
@@ -103,8 +103,8 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
 
   test("a partly deleted temporary object is not reported", async () => {
     const temporary = store.openTemporary(keyOf("large"));
-    const rows = [{ key: utf8("row"), value: patternOf(2000, 1) }];
-    await writeFull(store, temporary, patternOf(600_000, 1), { rows });
+    const omapEntries = [{ key: utf8("record"), value: patternOf(2000, 1) }];
+    await writeFull(store, temporary, patternOf(600_000, 1), { omapEntries });
     await flushJournal();
     expect(await runFsck()).toEqual([]);
     await blobs.delete([7], DURABLE);
@@ -149,9 +149,9 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
     test("corrupt database records of each kind", async () => {
       for (const kind of ["r", "c", "l"] as const) await flipBit(meta, await firstKey(kind));
       expect((await runFsck()).map((text) => text.replace(/"[cl].*"/, "X"))).toEqual([
-        "row: deferred-delete list X is corrupt",
-        'object: object "small" in pool 1: omap entry "row" is corrupt',
-        "row: PG metadata row X is corrupt",
+        "record: deferred-delete list X is corrupt",
+        'object: object "small" in pool 1: omap entry "record" is corrupt',
+        "record: PG metadata record X is corrupt",
         "unnamed: 3 orphaned extents",
         "unnamed: 1 orphaned omap entries",
       ]);
@@ -176,8 +176,8 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
 
     test("a missing synced batch", async () => {
       for (const value of [1, 2]) {
-        const row = { type: "put", key: utf8("log"), value: Buffer.of(value) } as const;
-        await store.commit({ sequencer: "1", rows: [row] });
+        const record = { type: "put", key: utf8("log"), value: Buffer.of(value) } as const;
+        await store.commit({ sequencer: "1", records: [record] });
         await flushJournal();
       }
       for (const database of [meta, witness])
@@ -215,7 +215,7 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
       await store.sweep();
       await flipBit(meta, await firstKey("r"));
       expect(await repair()).toEqual([
-        'object: object "small" in pool 1: omap entry "row" is corrupt',
+        'object: object "small" in pool 1: omap entry "record" is corrupt',
         ...ORPHANS,
       ]);
     });

@@ -73,11 +73,11 @@ test("IDs are not reused across restarts", async () => {
 
 test("rejects a store in the version 1 format", async () => {
   const fixture = new Fixture();
-  const row = encode(versioned(1, record({ nextId: u53, lowWaterMark: u53 })), {
+  const stored = encode(versioned(1, record({ nextId: u53, lowWaterMark: u53 })), {
     nextId: 7,
     lowWaterMark: 9,
   });
-  await fixture.meta.batch([{ type: "put", key: ALLOCATOR_KEY, value: row }], DURABLE);
+  await fixture.meta.batch([{ type: "put", key: ALLOCATOR_KEY, value: stored }], DURABLE);
   await expect(fixture.restart()).rejects.toMatchObject({ code: "UNKNOWN_VERSION" });
 });
 
@@ -114,19 +114,19 @@ test("startup ignores an extent key with a flipped high bit", async () => {
 test("records of applied extent ranges accumulate only while an earlier transaction is unapplied", async () => {
   const fixture = new Fixture();
   const allocator = await fixture.restart();
-  const rowCount = async () => (await keysOf(fixture.meta, kindRange("n"))).length;
+  const recordCount = async () => (await keysOf(fixture.meta, kindRange("n"))).length;
   for (let index = 0; index < 1000; index++) {
     await fixture.apply(allocator, await fixture.write(allocator, 1));
-    expect(await rowCount()).toBeLessThan(64);
+    expect(await recordCount()).toBeLessThan(64);
   }
   const slow = await fixture.write(allocator, 1);
   for (let index = 0; index < 200; index++) {
     await fixture.apply(allocator, await fixture.write(allocator, 1));
   }
   expect((await readAllocatorState(fixture.meta)).lowWaterMark).toBe(slow.first);
-  expect(await rowCount()).toBe(200);
+  expect(await recordCount()).toBe(200);
   await fixture.apply(allocator, slow);
-  expect(await rowCount()).toBe(0);
+  expect(await recordCount()).toBe(0);
 });
 
 /** Parses "3-4 5-6" as the ranges [3, 4) and [5, 6). */

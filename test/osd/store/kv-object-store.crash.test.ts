@@ -79,7 +79,7 @@ class CrashRound {
 
 async function countCommitted(store: KvObjectStore, workload: RandomWorkload): Promise<number> {
   const key = utf8(workload.name);
-  for await (const [, value] of store.scanRows({ gte: key, lte: key }))
+  for await (const [, value] of store.scanRecords({ gte: key, lte: key }))
     return Number(value && decodeUtf8(value));
   return 0;
 }

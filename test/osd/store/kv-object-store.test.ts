@@ -40,8 +40,8 @@ async function writeAndRestart(bytes: Uint8Array) {
   const host = new SimStoreHost(1);
   const before = await host.open();
   const object = await host.waitFor(before.open(keyOf("a")));
-  const rows = [{ key: utf8("x"), value: utf8("1") }];
-  await host.waitFor(writeFull(before, object, bytes, { rows }));
+  const omapEntries = [{ key: utf8("x"), value: utf8("1") }];
+  await host.waitFor(writeFull(before, object, bytes, { omapEntries }));
   host.disk.crash();
   return { host, store: await host.open() };
 }
@@ -92,12 +92,12 @@ describe("corruption (invariant R4)", () => {
     const object = await host.waitFor(store.open(keyOf("a")));
     host.disk.setFaults({ ...NO_DISK_FAULTS, readErrorChance: 1 });
     await expect(host.waitFor(store.open(keyOf("b")))).rejects.toMatchObject(corrupt);
-    const rows = store.getRows(object, [utf8("x")]);
-    await expect(host.waitFor(rows)).rejects.toMatchObject(corrupt);
+    const records = store.getOmapValues(object, [utf8("x")]);
+    await expect(host.waitFor(records)).rejects.toMatchObject(corrupt);
     const range = store.getRange(object, { from: EMPTY_BYTES, limit: 1 });
     await expect(host.waitFor(range)).rejects.toMatchObject(corrupt);
     host.disk.setFaults(NO_DISK_FAULTS);
-    expect(await host.waitFor(store.getRows(object, [utf8("x")]))).toEqual([utf8("1")]);
+    expect(await host.waitFor(store.getOmapValues(object, [utf8("x")]))).toEqual([utf8("1")]);
   });
 
   test("retries a read after a transient bit flip", async () => {
@@ -107,8 +107,8 @@ describe("corruption (invariant R4)", () => {
     for (let round = 0; round < 200; round++) {
       const object = await host.waitFor(store.open(keyOf("a")));
       const read = await host.waitFor(store.read(object, 0, 10));
-      const rows = host.waitFor(store.getRows(object, [utf8("x")]));
-      if (read === "corrupt" || (await rows.catch(() => undefined)) === undefined) failures += 1;
+      const records = host.waitFor(store.getOmapValues(object, [utf8("x")]));
+      if (read === "corrupt" || (await records.catch(() => undefined)) === undefined) failures += 1;
       object.close();
     }
     // About 8 of the 400 reads fail once. Failing twice has a chance of one in thousands.
@@ -145,7 +145,7 @@ test("a small transaction waits for a large one only in the same sequencer", asy
   const host = new SimStoreHost(1, { writeMsMean: 0, syncMsMean: 1 });
   const store = await host.open();
   const object = await host.waitFor(store.open(keyOf("a")));
-  const row: Write = { type: "put", key: utf8("row"), value: EMPTY_BYTES };
+  const record: Write = { type: "put", key: utf8("row"), value: EMPTY_BYTES };
   const ended: string[] = [];
   const note = (what: string, durable: Promise<void>) => durable.then(() => ended.push(what));
   const payload = patternOf(3 << 20, 1);
@@ -154,8 +154,8 @@ test("a small transaction waits for a large one only in the same sequencer", asy
   await host.waitFor(
     Promise.all([
       note("large", store.commit({ sequencer: "1", changes: [{ object, change, payload }] })),
-      note("same sequencer", store.commit({ sequencer: "1", rows: [row] })),
-      note("other sequencer", store.commit({ sequencer: "2", rows: [row] })),
+      note("same sequencer", store.commit({ sequencer: "1", records: [record] })),
+      note("other sequencer", store.commit({ sequencer: "2", records: [record] })),
     ]),
   );
   expect(ended).toEqual(["other sequencer", "large", "same sequencer"]);
@@ -187,12 +187,12 @@ describe("sequencers and the throttle", () => {
   test("a range delete removes both applied and unapplied entries", async () => {
     const store = await createMemoryObjectStore();
     const object = await store.open(keyOf("a"));
-    const rows = ["a", "b", "c"].map((key) => ({ key: utf8(key), value: utf8(key) }));
+    const records = ["a", "b", "c"].map((key) => ({ key: utf8(key), value: utf8(key) }));
     const commit = (change: ReturnType<typeof changeOf>): Promise<void> =>
       store.commit({ sequencer: "1", changes: [{ object, change, payload: EMPTY_BYTES }] });
-    await commit(changeOf(1, { size: 0, rows: rows.slice(0, 2) }));
+    await commit(changeOf(1, { size: 0, omapEntries: records.slice(0, 2) }));
     await store.list({ pool: keyOf("a").pool, limit: 1 });
-    await commit(changeOf(2, { size: 0, rows: rows.slice(2) }));
+    await commit(changeOf(2, { size: 0, omapEntries: records.slice(2) }));
     const removedRanges = [{ from: utf8("b") }];
     await commit(changeOf(3, { size: 0, removedRanges }));
     const found = await store.getRange(object, { from: EMPTY_BYTES, limit: 10 });

@@ -31,21 +31,21 @@ test("reads overlay pending entries and range deletes on the stored ones", async
         const expected = new Map(stored.map((key) => [key, "disk"]));
         const isIn = (key: string, { from, until }: { from: string; until: string | undefined }) =>
           key >= from && (until === undefined || key < until);
-        const rows = new PendingOmap();
+        const entries = new PendingOmap();
         if (removed !== undefined) {
           const { from, until } = removed;
-          rows.removeRange(
+          entries.removeRange(
             { from: utf8(from), until: until === undefined ? until : utf8(until) },
             1,
           );
           for (const key of stored) if (isIn(key, removed)) expected.delete(key);
         }
         for (const [key, isSet] of Object.entries(pending)) {
-          rows.set(utf8(key), isSet ? utf8("new") : undefined, 2);
+          entries.set(utf8(key), isSet ? utf8("new") : undefined, 2);
           if (isSet) expected.set(key, "new");
           else expected.delete(key);
         }
-        if (!rows.isEmpty) omaps.pending.set(NUMBER, rows);
+        if (!entries.isEmpty) omaps.pending.set(NUMBER, entries);
         const { from, until } = range;
         const bounds = { from: utf8(from), until: until === undefined ? until : utf8(until) };
         const found = await omaps.getRange(NUMBER, { ...bounds, limit });
@@ -53,7 +53,7 @@ test("reads overlay pending entries and range deletes on the stored ones", async
         expect(found.map(({ key, value }) => [decodeUtf8(key), decodeUtf8(value)])).toEqual(
           all.slice(0, limit),
         );
-        const single = await omaps.getRows(NUMBER, KEYS.map(utf8));
+        const single = await omaps.getOmapValues(NUMBER, KEYS.map(utf8));
         expect(single.map((value) => value && decodeUtf8(value))).toEqual(
           KEYS.map((key) => expected.get(key)),
         );
@@ -74,20 +74,20 @@ test("pending entries do not enlarge the database read", async () => {
     }
   })();
   const omaps = new OmapStore(await openChecksummedStore(inner, { name: "x", remedy: "y" }));
-  const rows = new PendingOmap();
-  for (let index = 0; index < 100; index++) rows.set(utf8(`${100 + index}`), utf8("new"), 1);
-  rows.set(utf8("100"), undefined, 1);
-  omaps.pending.set(NUMBER, rows);
+  const entries = new PendingOmap();
+  for (let index = 0; index < 100; index++) entries.set(utf8(`${100 + index}`), utf8("new"), 1);
+  entries.set(utf8("100"), undefined, 1);
+  omaps.pending.set(NUMBER, entries);
   const found = await omaps.getRange(NUMBER, { from: utf8(""), limit: 3 });
   expect(found.map(({ key }) => decodeUtf8(key))).toEqual(["101", "102", "103"]);
   // One more than the limit, because the pending delete may hide a stored entry.
   expect(limits).toEqual([4]);
 });
 
-function texts(rows: PendingOmap, from = ""): string[] {
+function texts(entries: PendingOmap, from = ""): string[] {
   const found: string[] = [];
-  const view = rows.view({ from: utf8(from) });
-  for (let next = view.rows.next(); !next.done; next = view.rows.next()) {
+  const view = entries.view({ from: utf8(from) });
+  for (let next = view.entries.next(); !next.done; next = view.entries.next()) {
     const [key, { value }] = next.value;
     found.push(`${decodeUtf8(key)}=${value === undefined ? "" : decodeUtf8(value)}`);
   }
@@ -95,31 +95,31 @@ function texts(rows: PendingOmap, from = ""): string[] {
 }
 
 test("the latest pending change of a key wins until it is applied", () => {
-  const rows = new PendingOmap();
-  rows.set(utf8("a"), utf8("1"), 1);
-  rows.set(utf8("b"), undefined, 1);
-  rows.set(utf8("a"), utf8("2"), 2);
-  expect(texts(rows)).toEqual(["a=2", "b="]);
-  rows.dropApplied([utf8("a"), utf8("b")], 1);
-  expect(texts(rows)).toEqual(["a=2"]);
-  expect(rows.get(utf8("b"))).toBeUndefined();
-  rows.dropApplied([utf8("a")], 2);
-  expect(rows.isEmpty).toBe(true);
+  const entries = new PendingOmap();
+  entries.set(utf8("a"), utf8("1"), 1);
+  entries.set(utf8("b"), undefined, 1);
+  entries.set(utf8("a"), utf8("2"), 2);
+  expect(texts(entries)).toEqual(["a=2", "b="]);
+  entries.dropApplied([utf8("a"), utf8("b")], 1);
+  expect(texts(entries)).toEqual(["a=2"]);
+  expect(entries.get(utf8("b"))).toBeUndefined();
+  entries.dropApplied([utf8("a")], 2);
+  expect(entries.isEmpty).toBe(true);
 });
 
 test("a range delete removes pending entries and hides stored ones", () => {
-  const rows = new PendingOmap();
-  for (const key of ["a", "b", "c"]) rows.set(utf8(key), utf8("1"), 1);
-  const keys = rows.removeRange({ from: utf8("b"), until: utf8("d") }, 2);
+  const entries = new PendingOmap();
+  for (const key of ["a", "b", "c"]) entries.set(utf8(key), utf8("1"), 1);
+  const keys = entries.removeRange({ from: utf8("b"), until: utf8("d") }, 2);
   expect(keys.map(decodeUtf8)).toEqual(["b", "c"]);
-  rows.set(utf8("c"), utf8("3"), 3);
-  expect(texts(rows, "b")).toEqual(["b=", "c=3"]);
-  expect(rows.get(utf8("bb"))).toEqual({ value: undefined });
-  expect(rows.get(utf8("d"))).toBeUndefined();
-  const { hides } = rows.view({ from: EMPTY_BYTES });
-  rows.dropApplied(["a", "b", "c"].map(utf8), 1);
-  rows.dropApplied(keys, 2);
+  entries.set(utf8("c"), utf8("3"), 3);
+  expect(texts(entries, "b")).toEqual(["b=", "c=3"]);
+  expect(entries.get(utf8("bb"))).toEqual({ value: undefined });
+  expect(entries.get(utf8("d"))).toBeUndefined();
+  const { hides } = entries.view({ from: EMPTY_BYTES });
+  entries.dropApplied(["a", "b", "c"].map(utf8), 1);
+  entries.dropApplied(keys, 2);
   // An earlier view still reads an old database snapshot, so it must keep hiding the range.
-  expect([hides(utf8("bb")), rows.hidesRanges]).toEqual([true, false]);
-  expect(texts(rows)).toEqual(["c=3"]);
+  expect([hides(utf8("bb")), entries.hidesRanges]).toEqual([true, false]);
+  expect(texts(entries)).toEqual(["c=3"]);
 });

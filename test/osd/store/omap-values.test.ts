@@ -55,15 +55,15 @@ test("finds replaced extents both in the database and within the batch", async (
 });
 
 test("an unreadable entry can still be overwritten", async () => {
-  const rows = new MemoryStore();
-  const meta = await openMeta(rows);
+  const entries = new MemoryStore();
+  const meta = await openMeta(entries);
   const [bad, good] = ["bad", "good"].map((key) => omapKey(1, utf8(key))) as [Buffer, Buffer];
   const value = encodeOmapValue(LARGE, () => 5).stored;
   const writes = [bad, good].map((key) => ({ type: "put", key, value }) as const);
   await meta.batch(writes, { durable: true });
   const failed = new ClusterError("STORE_FAILED", "a bad sector");
-  vi.spyOn(rows, "getMany").mockRejectedValue(failed);
-  vi.spyOn(rows, "get").mockRejectedValueOnce(failed);
+  vi.spyOn(entries, "getMany").mockRejectedValue(failed);
+  vi.spyOn(entries, "get").mockRejectedValueOnce(failed);
   expect(await findReplacedExtents(meta, writes)).toEqual([5]);
 });
 
@@ -79,17 +79,17 @@ async function open(cacheBytes?: number): Promise<void> {
   object = await store.open(keyOf("a"));
 }
 
-function write(rows: readonly { key: Uint8Array; value: Uint8Array | undefined }[]) {
-  const change = changeOf(1, { size: 0, rows });
+function write(omapEntries: readonly { key: Uint8Array; value: Uint8Array | undefined }[]) {
+  const change = changeOf(1, { size: 0, omapEntries });
   return store.commit({
     sequencer: SEQUENCER,
     changes: [{ object, change, payload: EMPTY_BYTES }],
   });
 }
 
-async function count(rows: KvStore): Promise<number> {
+async function count(entries: KvStore): Promise<number> {
   let found = 0;
-  for await (const _ of rows.iterate({})) found += 1;
+  for await (const _ of entries.iterate({})) found += 1;
   return found;
 }
 
@@ -97,9 +97,9 @@ test("a value's extent is freed when its omap entry is replaced or removed, or i
   const [a, b, c] = ["a", "b", "c"].map(utf8) as [Uint8Array, Uint8Array, Uint8Array];
   const large = [a, b, c].map((key) => ({ key, value: LARGE }));
   await write(large);
-  expect(await store.getRows(object, [a, c])).toEqual([LARGE, LARGE]);
+  expect(await store.getOmapValues(object, [a, c])).toEqual([LARGE, LARGE]);
   await store.sweep();
-  expect([await count(extents), await store.getRows(object, [b])]).toEqual([3, [LARGE]]);
+  expect([await count(extents), await store.getOmapValues(object, [b])]).toEqual([3, [LARGE]]);
   await write([
     { key: a, value: utf8("small") },
     { key: b, value: undefined },
@@ -163,12 +163,12 @@ test("recently read values are cached", async () => {
   await store.list({ pool: poolId(1), limit: 1 });
   const reads = vi.spyOn(extents, "get");
   const [first, last] = [keys.slice(0, 1), keys.slice(-1)];
-  for (const key of [...keys, ...keys.slice(-1)]) await store.getRows(object, [key]);
+  for (const key of [...keys, ...keys.slice(-1)]) await store.getOmapValues(object, [key]);
   expect(reads).toHaveBeenCalledTimes(keys.length);
-  expect(await store.getRows(object, last)).toEqual([value]);
+  expect(await store.getOmapValues(object, last)).toEqual([value]);
   expect(reads).toHaveBeenCalledTimes(keys.length);
   // The values total more than the 16 MiB cache, so the first one was evicted.
-  expect(await store.getRows(object, first)).toEqual([value]);
+  expect(await store.getOmapValues(object, first)).toEqual([value]);
   expect(reads).toHaveBeenCalledTimes(keys.length + 1);
   // Range reads bypass the cache.
   await store.getRange(object, { from: last[0] ?? EMPTY_BYTES, limit: 1 });
@@ -182,7 +182,7 @@ test("a smaller cache holds fewer values", async () => {
   await store.list({ pool: poolId(1), limit: 1 });
   const reads = vi.spyOn(extents, "get");
   for (const key of [...keys, ...keys.slice(1), ...keys.slice(0, 1)]) {
-    await store.getRows(object, [key]);
+    await store.getOmapValues(object, [key]);
   }
   expect(reads).toHaveBeenCalledTimes(keys.length + 1);
 });
@@ -192,10 +192,10 @@ test("a pending value is not cached, because it would pin its network buffer", a
   const key = utf8("a");
   await write([{ key, value: message.subarray(0, LARGE.byteLength) }]);
   const reads = vi.spyOn(extents, "get");
-  await store.getRows(object, [key]);
+  await store.getOmapValues(object, [key]);
   expect(reads).not.toHaveBeenCalled();
   await store.list({ pool: poolId(1), limit: 1 });
-  await store.getRows(object, [key]);
+  await store.getOmapValues(object, [key]);
   expect(reads).toHaveBeenCalledTimes(1);
 });
 

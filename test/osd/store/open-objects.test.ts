@@ -4,7 +4,7 @@ import { AssertionError } from "../../../cluster/base/assert.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
-import { encodeHead, NO_OMAP } from "../../../osd/store/head-row.ts";
+import { encodeHead, NO_OMAP } from "../../../osd/store/head-record.ts";
 import { NO_DATA } from "../../../osd/store/object-data.ts";
 import {
   type Cached,
@@ -15,7 +15,7 @@ import {
 } from "../../../osd/store/open-objects.ts";
 
 const KEY = { pool: poolId(1), hash: 7, name: "photo" };
-const ROW = encodeHead({
+const RECORD = encodeHead({
   version: VERSION_ZERO,
   size: 0,
   attributes: new Map(),
@@ -24,7 +24,10 @@ const ROW = encodeHead({
   data: NO_DATA,
 });
 
-function createObjects(readNow: HeadReader["readNow"], read: HeadReader["read"] = async () => ROW) {
+function createObjects(
+  readNow: HeadReader["readNow"],
+  read: HeadReader["read"] = async () => RECORD,
+) {
   return new OpenObjects({ read, readNow }, 1 << 20);
 }
 
@@ -36,7 +39,7 @@ test("every open returns the same object and reads its metadata once", async () 
   let reads = 0;
   const objects = createObjects(() => {
     reads += 1;
-    return ROW;
+    return RECORD;
   });
   const object = objects.openNow(KEY, false);
   expect(object?.head?.size).toBe(0);
@@ -114,7 +117,7 @@ function objectWith(inline: Uint8Array): { object: StoredObject; releases: () =>
   const object = new StoredObject({
     key: KEY,
     id: "a",
-    rowKey: Buffer.of(1),
+    recordKey: Buffer.of(1),
     onReleased: () => {
       count += 1;
     },

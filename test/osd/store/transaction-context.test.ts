@@ -31,11 +31,11 @@ beforeEach(async () => {
 });
 
 function objectOf(name: string): StoredObject {
-  const rowKey = objectKey(poolId(1), utf8(name));
+  const recordKey = objectKey(poolId(1), utf8(name));
   return new StoredObject({
     key: { pool: poolId(1), hash: 1, name },
     id: name,
-    rowKey,
+    recordKey,
     onReleased: () => {},
   });
 }
@@ -59,7 +59,7 @@ function write(context: TransactionContext, object: StoredObject, size: number):
   const change = changeOf(1, {
     size,
     writes: [{ offset: 0, length: size }],
-    rows: [{ key: utf8("a"), value: utf8("1") }],
+    omapEntries: [{ key: utf8("a"), value: utf8("1") }],
   });
   context.change(object, change, new Uint8Array(size));
 }

@@ -123,7 +123,7 @@ test("the journal is applied automatically once enough has accumulated", async (
   expect(await stored("500")).toBe("500");
 });
 
-test("startup replays unapplied rows and extents", async () => {
+test("startup replays unapplied records and extents", async () => {
   await put("a", "old");
   const first = await putWithExtent("a", "new");
   await restart();

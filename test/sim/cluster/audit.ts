@@ -264,9 +264,13 @@ async function readContent(store: ObjectStore, { key }: ListedObject): Promise<s
     if (head === undefined) return "nothing";
     const data = await store.read(object, 0, head.size);
     if (data === "corrupt") return "corrupt data";
-    const rows = await store.getRange(object, { from: utf8(""), limit: MAX_OMAP_ENTRIES });
+    const entries = await store.getRange(object, { from: utf8(""), limit: MAX_OMAP_ENTRIES });
     const attributes = [...head.attributes].map(([name, value]) => [name, asciiOf(value)] as const);
-    const content = { data: asciiOf(data), attributes: new Map(attributes), rows: toOmap(rows) };
+    const content = {
+      data: asciiOf(data),
+      attributes: new Map(attributes),
+      entries: toOmap(entries),
+    };
     return `${formatVersion(head.version)} ${describeContent(content)}`;
   } catch (error) {
     if (!isClusterError(error, "STORE_CORRUPT")) throw error;

@@ -6,7 +6,7 @@
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
 import type { Epoch, OsdId, PeerName } from "../../../cluster/base/ids.ts";
-import { verifyChecksum } from "../../../cluster/kv/row-checksum.ts";
+import { verifyChecksum } from "../../../cluster/kv/record-checksum.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
@@ -21,10 +21,10 @@ import { type Codec, decode } from "../../../cluster/wire/codec.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { blobKey } from "../../../osd/blob/kv-blob-store.ts";
 import type { OsdMessage, OsdMessageOf } from "../../../osd/message/peer-messages.ts";
-import { entryRow, infoRow } from "../../../osd/pg/state/local-pg.ts";
+import { entryCodec, infoCodec } from "../../../osd/pg/state/local-pg.ts";
 import type { PgInfo } from "../../../osd/pg/state/pg-info.ts";
 import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
-import { decodeHead, type StoredHead } from "../../../osd/store/head-row.ts";
+import { decodeHead, type StoredHead } from "../../../osd/store/head-record.ts";
 import { allocatorState } from "../../../osd/store/id-allocator.ts";
 import { findEntries } from "../../../osd/store/journal.ts";
 import { ALLOCATOR_KEY, callerKey, objectKey } from "../../../osd/store/meta-keys.ts";
@@ -296,11 +296,11 @@ class DurableState {
   }
 
   info(pg: PgId): PgInfo | undefined {
-    return decodeValue(infoRow, this.#read(callerKey(new PgKeys(pg).info)));
+    return decodeValue(infoCodec, this.#read(callerKey(new PgKeys(pg).info)));
   }
 
   logEntry(pg: PgId, number: number): LogEntry | undefined {
-    return decodeValue(entryRow, this.#read(callerKey(new PgKeys(pg).entry(number))));
+    return decodeValue(entryCodec, this.#read(callerKey(new PgKeys(pg).entry(number))));
   }
 
   isMissing(pg: PgId, { object }: ObjectRef): boolean {

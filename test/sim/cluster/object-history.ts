@@ -25,7 +25,13 @@ const NO_EFFECT_ERRORS = new Set(["FULL", "UNFOUND"]);
  */
 const MAX_CONFIGURATIONS = 500_000;
 const REVERT: ModelOperation = { steps: [], payload: "", isMutation: true };
-const UNCONDITIONAL_STEPS = new Set(["write", "writeFull", "append", "setAttributes", "setRows"]);
+const UNCONDITIONAL_STEPS = new Set([
+  "write",
+  "writeFull",
+  "append",
+  "setAttributes",
+  "setOmapValues",
+]);
 /** Errors that this workload must never cause. */
 const UNEXPECTED_ERRORS = new Set(["INVALID", "NO_CLASS", "CLASS_REFUSED", "BLOCKED"]);
 

@@ -1,7 +1,7 @@
 /**
  * Reference model of a single object, for the linearizability checker. For simplicity it uses
  * strings instead of bytes, and immutable values. A step is a sub-operation (Ceph's OSDOp), and a
- * row is an omap entry.
+ * entry is an omap entry.
  *
  * Responses carry versions, which must increase. They tell the checker between which writes an
  * operation ran, which keeps the search tractable with dozens of unknown outcomes. A linearization
@@ -27,7 +27,7 @@ import type { Model } from "../checker/linearizability.ts";
 export interface Content {
   readonly data: string;
   readonly attributes: ReadonlyMap<string, string>;
-  readonly rows: ReadonlyMap<string, string>;
+  readonly entries: ReadonlyMap<string, string>;
 }
 
 export interface ObjectState {
@@ -58,7 +58,7 @@ export type ModelOutcome =
     }
   | { readonly type: "failed"; readonly code: OperationFailure; readonly step: number };
 
-const EMPTY_CONTENT: Content = { data: "", attributes: new Map(), rows: new Map() };
+const EMPTY_CONTENT: Content = { data: "", attributes: new Map(), entries: new Map() };
 /** Longer data is shown as its length and hash. */
 const MAX_SHOWN_LENGTH = 120;
 
@@ -190,15 +190,15 @@ function formatResult(result: Exclude<StepResult, { readonly type: "data" }>): s
       return formatPairs(
         new Map([...result.attributes].map(([name, value]) => [name, asciiOf(value)])),
       );
-    case "rows":
-      return formatPairs(toOmap(result.rows)) + (result.isComplete ? "" : " and more");
+    case "entries":
+      return formatPairs(toOmap(result.entries)) + (result.isComplete ? "" : " and more");
     case "output":
       return asciiOf(result.output);
   }
 }
 
-export function toOmap(rows: readonly OmapEntry[]): ReadonlyMap<string, string> {
-  return new Map(rows.map(({ key, value }) => [asciiOf(key), asciiOf(value)]));
+export function toOmap(entries: readonly OmapEntry[]): ReadonlyMap<string, string> {
+  return new Map(entries.map(({ key, value }) => [asciiOf(key), asciiOf(value)]));
 }
 
 /** Invalid bytes become replacement characters, which match no written value. */
@@ -206,8 +206,8 @@ export function asciiOf(bytes: Uint8Array): string {
   return decodeUtf8Lossy(bytes);
 }
 
-export function describeContent({ data, attributes, rows }: Content): string {
-  return `${abbreviate(data)} {${formatPairs(attributes)}} [${formatPairs(rows)}]`;
+export function describeContent({ data, attributes, entries }: Content): string {
+  return `${abbreviate(data)} {${formatPairs(attributes)}} [${formatPairs(entries)}]`;
 }
 
 function matchesVersion(
@@ -237,15 +237,15 @@ function checkPrecondition(
       return isVersion(step.version) ? undefined : "MISMATCH";
     case "compareAttribute":
       return matchesValue(content?.attributes.get(step.name), step.value) ? undefined : "MISMATCH";
-    case "compareRow":
-      return matchesValue(content?.rows.get(asciiOf(step.key)), step.value)
+    case "compareOmapValue":
+      return matchesValue(content?.entries.get(asciiOf(step.key)), step.value)
         ? undefined
         : "MISMATCH";
     case "write":
     case "writeFull":
     case "append":
     case "setAttributes":
-    case "setRows":
+    case "setOmapValues":
       return undefined;
     default:
       return content === undefined ? "NOT_FOUND" : undefined;
@@ -256,7 +256,7 @@ function matchesValue(found: string | undefined, expected: Uint8Array | undefine
   return found === (expected && asciiOf(expected));
 }
 
-function readStep({ data, attributes, rows }: Content, step: ObjectStep): string {
+function readStep({ data, attributes, entries }: Content, step: ObjectStep): string {
   switch (step.type) {
     case "read":
       return data.slice(step.offset, step.offset + step.length);
@@ -264,12 +264,12 @@ function readStep({ data, attributes, rows }: Content, step: ObjectStep): string
       return `${data.length} bytes`;
     case "getAttributes":
       return formatPairs(attributes);
-    case "getRows": {
+    case "getOmapValues": {
       const keys = new Set(step.keys.map(asciiOf));
-      return formatPairs(new Map([...rows].filter(([key]) => keys.has(key))));
+      return formatPairs(new Map([...entries].filter(([key]) => keys.has(key))));
     }
     case "getRange": {
-      const found = [...rows].filter(([key]) => isWithin(key, step)).sort(byKey);
+      const found = [...entries].filter(([key]) => isWithin(key, step)).sort(byKey);
       const more = found.length > step.limit ? " and more" : "";
       return formatPairs(new Map(found.slice(0, step.limit))) + more;
     }
@@ -283,41 +283,41 @@ function applyStep(
   step: ObjectStep,
   take: (length: number) => string,
 ): Content | undefined {
-  const { data, attributes, rows } = content ?? EMPTY_CONTENT;
+  const { data, attributes, entries } = content ?? EMPTY_CONTENT;
   switch (step.type) {
     case "create":
-      return { data, attributes, rows };
+      return { data, attributes, entries };
     case "write":
-      return { data: splice(data, step.offset, take(step.length)), attributes, rows };
+      return { data: splice(data, step.offset, take(step.length)), attributes, entries };
     case "writeFull":
-      return { data: take(step.length), attributes, rows };
+      return { data: take(step.length), attributes, entries };
     case "append":
-      return { data: data + take(step.length), attributes, rows };
+      return { data: data + take(step.length), attributes, entries };
     case "zero": {
       const length = Math.max(0, Math.min(step.length, data.length - step.offset));
-      return { data: splice(data, step.offset, "\0".repeat(length)), attributes, rows };
+      return { data: splice(data, step.offset, "\0".repeat(length)), attributes, entries };
     }
     case "truncate":
-      return { data: data.slice(0, step.size).padEnd(step.size, "\0"), attributes, rows };
+      return { data: data.slice(0, step.size).padEnd(step.size, "\0"), attributes, entries };
     case "remove":
       return undefined;
     case "setAttributes": {
       const set = [...step.attributes].map(([name, value]) => [name, asciiOf(value)] as const);
-      return { data, attributes: new Map([...attributes, ...set]), rows };
+      return { data, attributes: new Map([...attributes, ...set]), entries };
     }
     case "removeAttributes": {
       const remaining = [...attributes].filter(([name]) => !step.names.includes(name));
-      return { data, attributes: new Map(remaining), rows };
+      return { data, attributes: new Map(remaining), entries };
     }
-    case "setRows":
-      return { data, attributes, rows: new Map([...rows, ...toOmap(step.rows)]) };
-    case "removeRows": {
+    case "setOmapValues":
+      return { data, attributes, entries: new Map([...entries, ...toOmap(step.entries)]) };
+    case "removeOmapKeys": {
       const keys = new Set(step.keys.map(asciiOf));
-      return { data, attributes, rows: new Map([...rows].filter(([key]) => !keys.has(key))) };
+      return { data, attributes, entries: new Map([...entries].filter(([key]) => !keys.has(key))) };
     }
     case "removeRange": {
-      const remaining = [...rows].filter(([key]) => !isWithin(key, step));
-      return { data, attributes, rows: new Map(remaining) };
+      const remaining = [...entries].filter(([key]) => !isWithin(key, step));
+      return { data, attributes, entries: new Map(remaining) };
     }
     default:
       return content;

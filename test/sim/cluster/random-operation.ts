@@ -98,12 +98,12 @@ const CHANGES: readonly ((prng: Prng, text: string) => Change)[] = [
     return { step: { type: "setAttributes", attributes } };
   },
   (prng) => ({ step: { type: "removeAttributes", names: [randomPick(prng, NAMES)] } }),
-  (prng, token) => ({ step: { type: "setRows", rows: [randomRow(prng, token)] } }),
+  (prng, token) => ({ step: { type: "setOmapValues", entries: [randomEntry(prng, token)] } }),
   (prng, token) => {
-    const rows = [randomRow(prng, token), randomRow(prng, `${token}.`)];
-    return { step: { type: "setRows", rows } };
+    const entries = [randomEntry(prng, token), randomEntry(prng, `${token}.`)];
+    return { step: { type: "setOmapValues", entries } };
   },
-  (prng) => ({ step: { type: "removeRows", keys: [randomKey(prng)] } }),
+  (prng) => ({ step: { type: "removeOmapKeys", keys: [randomKey(prng)] } }),
   (prng) => ({ step: { type: "removeRange", from: randomKey(prng), until: randomKey(prng) } }),
   (prng) => ({ step: { type: "create", isExclusive: randomChance(prng, 0.7) } }),
 ];
@@ -114,7 +114,7 @@ function randomCondition(prng: Prng, { version, writer }: LastSeen): ObjectStep 
     { type: "assertExists" },
     { type: "assertAbsent" },
     { type: "compareAttribute", name: WRITER, value },
-    { type: "compareRow", key: randomKey(prng), value: undefined },
+    { type: "compareOmapValue", key: randomKey(prng), value: undefined },
   ];
   if (version !== undefined) conditions.push({ type: "assertVersion", version });
   return randomPick(prng, conditions);
@@ -128,7 +128,7 @@ function partialRead(prng: Prng): ModelOperation {
       offset: randomBetween(prng, 0, MAX_OFFSET),
       length: randomBetween(prng, 1, 60),
     },
-    { type: "getRows", keys: [randomKey(prng), utf8("none")] },
+    { type: "getOmapValues", keys: [randomKey(prng), utf8("none")] },
     { type: "getRange", from: randomKey(prng), until: undefined, limit: 1 },
   ];
   return { steps, payload: "", isMutation: false };
@@ -140,7 +140,7 @@ function randomPayload(prng: Prng, token: string): string {
   return token.repeat(Math.ceil(size / token.length)).slice(0, size);
 }
 
-function randomRow(prng: Prng, token: string): { key: Uint8Array; value: Uint8Array } {
+function randomEntry(prng: Prng, token: string): { key: Uint8Array; value: Uint8Array } {
   return { key: randomKey(prng), value: utf8(token) };
 }
 

@@ -34,8 +34,8 @@ function countMovedPgs(
   if (before === undefined || after === undefined || undoRecord?.causes.length !== 1)
     return undefined;
   const between = records.slice(changeEpoch, undoEpoch - 1);
-  const hasOtherChanges = between.some(({ rows }) =>
-    rows.some(({ section }) => sectionOf(section).isUndoable),
+  const hasOtherChanges = between.some(({ entries }) =>
+    entries.some(({ section }) => sectionOf(section).isUndoable),
   );
   if (hasOtherChanges || !haveSameOsdState(before, after)) return undefined;
   let movedCount = 0;
@@ -140,10 +140,10 @@ export class CommandChecker {
     if (command.type === "undo") {
       // Later epochs may already have reverted the change, so only an immediate undo can be
       // checked.
-      const rows = records[command.epoch - 1]?.rows ?? [];
+      const entries = records[command.epoch - 1]?.entries ?? [];
       return (
         acknowledgedEpoch !== command.epoch ||
-        !rows.some(({ section }) => sectionOf(section).isUndoable)
+        !entries.some(({ section }) => sectionOf(section).isUndoable)
       );
     }
     // Another command in the same epoch may have masked this one.
@@ -190,7 +190,7 @@ export class CommandChecker {
       force: false,
       stats: { reports: () => [], remappedAt: map.epoch },
       settings: this.#settings,
-      findUndoRows: () => undefined,
+      findUndoEntries: () => undefined,
     });
     return result.type === "edit" ? result.map : undefined;
   }

@@ -140,7 +140,7 @@ export class MapChecker {
         this.#options.reportViolation(`epoch ${record.epoch} follows ${map.epoch}`);
         return maps;
       }
-      const next = applyIncremental(map, record.rows);
+      const next = applyIncremental(map, record.entries);
       this.#checkEpoch(map, next, record);
       maps.push(next);
       map = next;

@@ -295,7 +295,7 @@ class AccessWorkload implements Workload {
 /** Whether the step changes an object or a bucket setting. */
 function isCommit(step: ObjectStep): boolean {
   if (step.type === "call") return COMMIT_METHODS.includes(step.method);
-  return step.type === "setRows" || step.type === "removeRows";
+  return step.type === "setOmapValues" || step.type === "removeOmapKeys";
 }
 
 function expiredKey([step]: readonly ObjectStep[]): string {

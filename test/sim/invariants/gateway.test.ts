@@ -5,7 +5,7 @@
  */
 import { describe, expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { BucketIndex, firstShardName } from "../../../gateway/store/bucket-index.ts";
 import { callIndex, type OsdClient } from "../../../gateway/store/operation.ts";

@@ -85,8 +85,8 @@ describe("R4: everything read from disk is verified", () => {
     const machine = new SimStoreHost(seed);
     const before = await machine.open();
     for (const entry of ["1", "2", "3"]) {
-      const row = { type: "put", key: utf8(entry), value: utf8("an entry") } as const;
-      await machine.waitFor(before.commit({ sequencer: "a PG", rows: [row] }));
+      const record = { type: "put", key: utf8(entry), value: utf8("an entry") } as const;
+      await machine.waitFor(before.commit({ sequencer: "a PG", records: [record] }));
       // For even seeds, flush the journal so that the database has the batches too.
       if (seed % 2 === 0) await machine.waitFor(before.list({ pool: poolId(1), limit: 1 }));
     }
@@ -95,7 +95,7 @@ describe("R4: everything read from disk is verified", () => {
     const found: string[] = [];
     const read = async (): Promise<void> => {
       const store = await machine.startOpen();
-      for await (const [key, value] of store.scanRows({ gte: utf8("1") }))
+      for await (const [key, value] of store.scanRecords({ gte: utf8("1") }))
         found.push(value === undefined ? "corrupt" : decodeUtf8(key));
     };
     const outcome = await machine.waitFor(read().catch((error: unknown) => error));

@@ -191,7 +191,7 @@ describe("O6: a PG is trusted only up to lastBackfill", () => {
 });
 
 describe("O7: recovery copies only the omap entries that changed", () => {
-  const ROWS = Array.from({ length: 500 }, (_, index) => utf8(`${index}`.padStart(4, "0")));
+  const RECORDS = Array.from({ length: 500 }, (_, index) => utf8(`${index}`.padStart(4, "0")));
 
   const ROLES = [
     ["primary", 0],
@@ -202,18 +202,18 @@ describe("O7: recovery copies only the omap entries that changed", () => {
     // A member misses a write to one omap entry.
     const cluster = await PgCluster.start({ osds: 3 });
     const set = (keys: readonly Uint8Array[], value: string) => {
-      const rows = keys.map((key) => ({ key, value: utf8(value) }));
-      return cluster.waitFor(cluster.operate("index", [{ type: "setRows", rows }]));
+      const entries = keys.map((key) => ({ key, value: utf8(value) }));
+      return cluster.waitFor(cluster.operate("index", [{ type: "setOmapValues", entries }]));
     };
-    await set(ROWS, "old");
+    await set(RECORDS, "old");
     const osd = (cluster.acting as ThreeOsds)[position];
     cluster.stop(osd);
-    await set(ROWS.slice(7, 8), "new");
+    await set(RECORDS.slice(7, 8), "new");
     let count = 0;
     cluster.shouldDrop = (message) => {
       const chunk =
         message.type === "push" || message.type === "pulled" ? message.chunk : undefined;
-      count += chunk?.change.rows.length ?? 0;
+      count += chunk?.change.omapEntries.length ?? 0;
       return false;
     };
     await cluster.restart(osd);

@@ -257,9 +257,9 @@ describe("M6: a snapshot transfer contains exactly one applied slot", () => {
       let range = options;
       for (;;) {
         let last: Uint8Array | undefined;
-        for await (const row of super.iterate({ ...range, limit: 512 })) {
-          last = row[0];
-          yield row;
+        for await (const record of super.iterate({ ...range, limit: 512 })) {
+          last = record[0];
+          yield record;
         }
         if (last === undefined) return;
         range = options.lt === undefined ? { gt: last } : { gt: last, lt: options.lt };
@@ -291,7 +291,7 @@ describe("M6: a snapshot transfer contains exactly one applied slot", () => {
       close: () => Promise.resolve(),
       async request(_, { message, payload }) {
         assert(payload instanceof Uint8Array, "expected a single payload buffer");
-        for (const row of decodeSnapshotChunk(payload)) loader.add(row);
+        for (const record of decodeSnapshotChunk(payload)) loader.add(record);
         if (message.index === 0) await append([{ session: 1, request: COUNT + 1 }]);
         return { from: peerName("mon.2"), message, payload: new Uint8Array(0) };
       },

@@ -125,7 +125,7 @@ describe("B1: a write is acknowledged only when its map entry is durable", {
 }, () => {
   test("the write survives a power failure at its acknowledgement", () =>
     runOnCluster(async ({ stage, interceptor, holder, disk }) => {
-      const isCommit = ({ steps }: Operate) => steps.some(({ type }) => type === "removeRows");
+      const isCommit = ({ steps }: Operate) => steps.some(({ type }) => type === "removeOmapKeys");
       const held = interceptor.hold(isCommit);
       const writing = disk.write({ offset: OBJECT_SIZE, length: 512 }).then(() => "acknowledged");
       const commit = await held;

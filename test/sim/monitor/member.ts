@@ -6,7 +6,7 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import { randomBytes, randomInt } from "../../../cluster/base/prng.ts";
 import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
-import { stripChecksum } from "../../../cluster/kv/row-checksum.ts";
+import { stripChecksum } from "../../../cluster/kv/record-checksum.ts";
 import type { Transport } from "../../../cluster/net/transport.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";

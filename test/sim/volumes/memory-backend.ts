@@ -34,7 +34,7 @@ const REQUEST_FAULTS = ["crash", "pause", "timeout", "unfound"] as const;
 const READ_STEPS: ReadonlySet<ObjectStep["type"]> = new Set([
   "read",
   "getRange",
-  "getRows",
+  "getOmapValues",
   "getAttributes",
   "stat",
   "assertExists",

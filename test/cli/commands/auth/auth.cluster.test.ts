@@ -8,11 +8,11 @@ import { newLayout } from "../../../../agent/layout/layout.ts";
 import { EXIT_CODE } from "../../../../cli/args/errors.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { requestAgent } from "../../../../cluster/coordination/agent-requests.ts";
+import { unlockKeyring } from "../../../../cluster/coordination/credential-renewal.ts";
 import {
   CredentialStore,
   readCredential,
 } from "../../../../cluster/coordination/credential-store.ts";
-import { unlockKeyring } from "../../../../cluster/coordination/credential-upkeep.ts";
 import { DIRECTORIES, PATHS } from "../../../../cluster/coordination/paths.ts";
 import { BackupDownload } from "../../../../monitor/backup/backup-service.ts";
 import { decodeSnapshot } from "../../../../monitor/backup/snapshot-file.ts";
@@ -160,7 +160,7 @@ test("one of several concurrent changes to a name wins, and other names are kept
   expect(names.map((name) => listed.has(name))).toEqual([false, false, false, true, true]);
 });
 
-test("a snapshot opens only for the cluster key and the admins of its time", async () => {
+test("a snapshot opens only for the cluster key and the admins that existed when it was taken", async () => {
   const takeSnapshot = () =>
     buffer(new BackupDownload({ ...cluster.owner, coordinator: cluster.coordinator }));
   const readersOf = async (snapshot: Buffer): Promise<string> => {
@@ -183,7 +183,7 @@ test("a snapshot opens only for the cluster key and the admins of its time", asy
   await cluster.issue("carol", "admin");
   expect(await readersOf(older)).toBe("key alice alice.old bob");
   expect(await readersOf(await takeSnapshot())).toBe("key alice carol");
-  // The old key still connects during the grace period, but its escrow is gone.
+  // The old key still connects during the grace period, but its wrapped key is gone.
   expect((await run("auth ls", "alice.old")).err).toContain("was revoked or replaced");
   const session = { client: cluster.owner.client, keyring: await cluster.open("bob") };
   await expectRejection(unlockKeyring(session), "FORBIDDEN");

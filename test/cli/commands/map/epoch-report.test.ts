@@ -6,14 +6,14 @@ import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { EpochRecord } from "../../../../cluster/map/epoch-record.ts";
 import {
   diffMaps,
-  mapRows,
+  mapEntries,
   sectionOf,
   toIncremental,
 } from "../../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { SECTIONS } from "../../../../cluster/map/osd-map-sections.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
-import { selectUndoRows } from "../../../../cluster/map/undo.ts";
+import { selectUndoEntries } from "../../../../cluster/map/undo.ts";
 import { setDeviceClass } from "../../../../crush/map/builder.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import {
@@ -32,10 +32,10 @@ function reportOf(edited: OsdMap, { hasUndo = true, all = false } = {}): string 
     controller: "controller.a",
     causes: [{ author: "root@admin", what: "change something" }],
     requests: ["cli-1"],
-    rows: toIncremental(changes),
+    entries: toIncremental(changes),
     digest: map.digest,
   };
-  const undo = hasUndo ? { epoch: map.epoch, undoRows: selectUndoRows(changes) } : undefined;
+  const undo = hasUndo ? { epoch: map.epoch, undoEntries: selectUndoEntries(changes) } : undefined;
   return formatEpochReport(buildEpochReport(record, undo), { all }).join("");
 }
 
@@ -119,8 +119,8 @@ const FULL: OsdMap = {
 };
 
 const first = (section: string): readonly [string, unknown] => {
-  const row = [...mapRows(FULL)].find(({ section: id }) => sectionOf(id).name === section);
-  const found = assertDefined(row, section);
+  const entry = [...mapEntries(FULL)].find(({ section: id }) => sectionOf(id).name === section);
+  const found = assertDefined(entry, section);
   return [formatEntryName(found), decodeEntry(found, found.value)];
 };
 
@@ -153,8 +153,8 @@ describe("decoding a map entry", () => {
   });
 
   test("returns undefined for an absent or undecodable entry", () => {
-    const row = assertDefined([...mapRows(FULL)][0], "a row");
-    expect(decodeEntry(row, undefined)).toBeUndefined();
-    expect(decodeEntry(row, new Uint8Array([1, 2]))).toBeUndefined();
+    const entry = assertDefined([...mapEntries(FULL)][0], "an entry");
+    expect(decodeEntry(entry, undefined)).toBeUndefined();
+    expect(decodeEntry(entry, new Uint8Array([1, 2]))).toBeUndefined();
   });
 });

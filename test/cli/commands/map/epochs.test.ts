@@ -54,7 +54,7 @@ const RECORD: EpochRecord = {
     { author: "osd.4", what: "osd.4 booted on h1" },
   ],
   requests: [],
-  rows: [],
+  entries: [],
   digest: 2n ** 60n,
 };
 

@@ -18,7 +18,7 @@ const CHANGE = {
   writes: [{ offset: 0, length: 100_000 }],
   attributes: [],
   removedRanges: [],
-  rows: [],
+  omapEntries: [],
 };
 
 describe("kelp osd mkfs and fsck", () => {

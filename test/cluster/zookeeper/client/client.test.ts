@@ -11,7 +11,7 @@ import {
   type CreateMode,
   createOp,
   isSequential,
-  Transaction,
+  MultiTransaction,
 } from "../../../../cluster/zookeeper/client/transaction.ts";
 import { OPEN_ACL, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import type { MultiOp } from "../../../../cluster/zookeeper/protocol/multi-records.ts";
@@ -477,7 +477,7 @@ describe("StatusFeed", () => {
 
 test("a transaction commits its operations in order", async () => {
   let committed: readonly MultiOp[] = [];
-  const transaction = new Transaction(async (ops) => {
+  const transaction = new MultiTransaction(async (ops) => {
     committed = ops;
     return [];
   });

@@ -2,7 +2,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-values.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import { parsePublicUrl } from "../../../../gateway/s3/protocol/request.ts";
 import { BLOCK_BYTES } from "../../../../gateway/service/data-key.ts";

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-values.ts";
 import {
   attributesXml,
   readAttributesRequest,

@@ -4,12 +4,12 @@ import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
-import { positionOfKey, rowKey } from "../../../../client/class/bucket-index/index-keys.ts";
+import { omapKey, positionOfKey } from "../../../../client/class/bucket-index/index-keys.ts";
 import {
   MAX_PARTS,
   NO_COUNTS,
   shardHeader,
-} from "../../../../client/class/bucket-index/index-rows.ts";
+} from "../../../../client/class/bucket-index/index-values.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
@@ -17,8 +17,8 @@ import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import { versioned } from "../../../../cluster/wire/versioned.ts";
 import { UploadBody } from "../../../../gateway/s3/body/upload-body.ts";
 import { firstShardName } from "../../../../gateway/store/bucket-index.ts";
-import { callIndex, rowsOf } from "../../../../gateway/store/operation.ts";
-import { partRow } from "../../../../osd/class/bucket-index/uploads.ts";
+import { callIndex, omapEntriesOf } from "../../../../gateway/store/operation.ts";
+import { partCodec } from "../../../../osd/class/bucket-index/uploads.ts";
 import { DATA_POOL, INDEX_POOL } from "../../store/fake-cluster.ts";
 import { DAY_MS, ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 import { completionXml } from "./s3-caller.ts";
@@ -157,37 +157,40 @@ async function startLargestUpload(key: string) {
   const bucket = await buckets.get({ tenant: "", name: "bucket" });
   const shard = { pool: INDEX_POOL, object: firstShardName(bucket.id) };
   const readHeader = async () => (await callIndex(client, shard, indexClass.header, {})).header;
-  const readRows = async (from: string) => {
+  const readEntries = async (from: string) => {
     const found = await client.operate(shard, [{ type: "getRange", from: utf8(from), limit: 1 }]);
-    return rowsOf(found.type === "done" ? found.results[0] : undefined);
+    return omapEntriesOf(found.type === "done" ? found.results[0] : undefined);
   };
-  const last = decode(partRow, assertDefined((await readRows("p"))[0], "the part row").value);
+  const last = decode(
+    partCodec,
+    assertDefined((await readEntries("p"))[0], "the part entry").value,
+  );
   const position = positionOfKey(key);
-  const rows = PART_NUMBERS.slice(0, -1).map((number) => {
+  const entries = PART_NUMBERS.slice(0, -1).map((number) => {
     // Stripe IDs have 25 characters in production.
     const part = { ...last.part, size: PART_BYTES, stripes: String(number).padStart(25, "0") };
     const suffix = Uint8Array.of(number >> 8, number & 0xff);
     return {
-      key: rowKey("p", position, utf8(id), suffix),
-      value: encode(partRow, { ...last, part }),
+      key: omapKey("p", position, utf8(id), suffix),
+      value: encode(partCodec, { ...last, part }),
     };
   });
   const header = await readHeader();
   const counts = { ...header.counts };
-  for (const row of rows) {
+  for (const entry of entries) {
     counts.bytes += PART_BYTES;
-    counts.rows += 1;
-    counts.rowBytes += row.key.byteLength + row.value.byteLength;
+    counts.entries += 1;
+    counts.entryBytes += entry.key.byteLength + entry.value.byteLength;
   }
-  while (rows.length > 0)
-    await client.operate(shard, [{ type: "setRows", rows: rows.splice(0, 1_000) }]);
+  while (entries.length > 0)
+    await client.operate(shard, [{ type: "setOmapValues", entries: entries.splice(0, 1_000) }]);
   const attributes = new Map([["shard", encode(versioned(1, shardHeader), { ...header, counts })]]);
   await client.operate(shard, [{ type: "setAttributes", attributes }]);
 
   const expectCollected = async () => {
     await fixture.collectAfter(DAY_MS);
     expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
-    expect([(await readHeader()).counts, await readRows("")]).toEqual([NO_COUNTS, []]);
+    expect([(await readHeader()).counts, await readEntries("")]).toEqual([NO_COUNTS, []]);
   };
   return { alice, path, upload: `${path}?uploadId=${id}`, etag: last.part.etag, expectCollected };
 }

@@ -14,7 +14,7 @@ import { MAP_FLAGS, type OsdMap } from "../../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { SECTIONS } from "../../../../cluster/map/osd-map-sections.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
-import { selectUndoRows, type UndoRows, undo } from "../../../../cluster/map/undo.ts";
+import { selectUndoEntries, type UndoEntries, undo } from "../../../../cluster/map/undo.ts";
 import { validateMap } from "../../../../cluster/map/validate.ts";
 import { type Command, commandCodec } from "../../../../cluster/message/command.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
@@ -198,7 +198,7 @@ const runs = fc.record({
 function checkRuns(inspect: (before: OsdMap, command: Command, after: OsdMap) => void): void {
   fc.assert(
     fc.property(runs, ({ start, steps }) => {
-      const history = new Map<Epoch, UndoRows>();
+      const history = new Map<Epoch, UndoEntries>();
       let published = start;
       let pending = start;
       for (const { command, isPublished } of steps) {
@@ -206,7 +206,7 @@ function checkRuns(inspect: (before: OsdMap, command: Command, after: OsdMap) =>
           force: true,
           settings: { poolDefaultSize: 3, poolDeleteAllowed: true, pgsPerOsdMax: 250 },
           stats: { reports: () => cleanReports(published), remappedAt: published.epoch },
-          findUndoRows: (of) => history.get(of),
+          findUndoEntries: (of) => history.get(of),
         });
         // Round-trip through the codec, so only commands that an operator can send are tested.
         const sent = decode(commandCodec, encode(commandCodec, command));
@@ -216,7 +216,7 @@ function checkRuns(inspect: (before: OsdMap, command: Command, after: OsdMap) =>
         pending = after;
         const edit = isPublished ? diffMaps(published, pending) : undefined;
         if (edit === undefined) continue;
-        history.set(edit.map.epoch, selectUndoRows(edit.changes));
+        history.set(edit.map.epoch, selectUndoEntries(edit.changes));
         published = edit.map;
         pending = edit.map;
       }
@@ -321,7 +321,7 @@ test("an immediate undo restores all operator-set configuration", () => {
   checkRuns((before, { type }, after) => {
     const edit = diffMaps(before, after);
     if (edit === undefined) return;
-    const result = undo(edit.map, selectUndoRows(edit.changes));
+    const result = undo(edit.map, selectUndoEntries(edit.changes));
     if (result.type === "rejected") {
       expect(IRREVERSIBLE).toContain(type);
       return;

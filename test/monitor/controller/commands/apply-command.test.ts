@@ -9,7 +9,7 @@ import { placementMapOf, placementOf } from "../../../../cluster/map/osd-map-pla
 import { formatPgId } from "../../../../cluster/map/pg-id.ts";
 import { pgEntries, pgTable } from "../../../../cluster/map/pg-table.ts";
 import type { PoolSettings } from "../../../../cluster/map/pool-info.ts";
-import { selectUndoRows, type UndoRows } from "../../../../cluster/map/undo.ts";
+import { selectUndoEntries, type UndoEntries } from "../../../../cluster/map/undo.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
 import { setDeviceClass } from "../../../../crush/map/builder.ts";
 import {
@@ -231,22 +231,22 @@ test("rejects invalid blocklist addresses and durations", () => {
 
 describe("undo", () => {
   /** Publishes a command. Returns the new map and the epoch's undo information. */
-  function publishedBy(map: OsdMap, command: Command): { map: OsdMap; undoRows: UndoRows } {
+  function publishedBy(map: OsdMap, command: Command): { map: OsdMap; undoEntries: UndoEntries } {
     const edit = diffMaps(map, runCommand(map, command).map);
     if (edit === undefined) throw new Error("nothing changed");
-    return { map: edit.map, undoRows: selectUndoRows(edit.changes) };
+    return { map: edit.map, undoEntries: selectUndoEntries(edit.changes) };
   }
 
   const undo = (target: number): Command => ({ type: "undo", epoch: epoch(target) });
   const OUT: Command = { type: "osdOut", osds: osds(3) };
 
   test("reverts the configuration changes of an epoch", () => {
-    const { map, undoRows } = publishedBy(MAP, OUT);
+    const { map, undoEntries } = publishedBy(MAP, OUT);
     const requested: number[] = [];
     const context = {
-      findUndoRows: (target: number) => {
+      findUndoEntries: (target: number) => {
         requested.push(target);
-        return undoRows;
+        return undoEntries;
       },
     };
     const { map: undone, description } = runCommand(map, undo(2), context);
@@ -257,9 +257,9 @@ describe("undo", () => {
   });
 
   test("fails if a map entry has changed since", () => {
-    const { map, undoRows } = publishedBy(MAP, OUT);
+    const { map, undoEntries } = publishedBy(MAP, OUT);
     const later = runCommand(map, { type: "osdIn", osds: osds(3) }).map;
-    expect(runRejected(later, undo(2), { findUndoRows: () => undoRows })).toEqual({
+    expect(runRejected(later, undo(2), { findUndoEntries: () => undoEntries })).toEqual({
       code: "IN_USE",
       message: "cannot undo epoch 2: weight of osd 3 has changed since",
     });
@@ -267,7 +267,7 @@ describe("undo", () => {
 
   test("does not revert an OSD going down or a pool creation", () => {
     const down = publishedBy(MAP, { type: "osdDown", osds: osds(3) });
-    expect(runNoOp(down.map, undo(2), { findUndoRows: () => down.undoRows })).toBe(
+    expect(runNoOp(down.map, undo(2), { findUndoEntries: () => down.undoEntries })).toBe(
       "epoch 2 changed nothing that can be undone",
     );
     const created = publishedBy(MAP, {
@@ -277,7 +277,7 @@ describe("undo", () => {
       confirm: false,
     });
     expect(
-      runRejected(created.map, undo(2), { findUndoRows: () => created.undoRows }).message,
+      runRejected(created.map, undo(2), { findUndoEntries: () => created.undoEntries }).message,
     ).toContain("pool 3 has no settings");
   });
 
@@ -291,7 +291,7 @@ describe("undo", () => {
       size: 2,
       confirm: false,
     }).map;
-    expect(runRejected(narrow, undo(2), { findUndoRows: () => removal.undoRows })).toEqual({
+    expect(runRejected(narrow, undo(2), { findUndoEntries: () => removal.undoEntries })).toEqual({
       code: "IN_USE",
       message:
         "cannot undo epoch 2: " + "upmap of PG 1.0 has 3 OSDs, but the pool would have size 2",
@@ -303,7 +303,7 @@ describe("undo", () => {
     const mapping = osds(0, 2, 4);
     const upmapped = runCommand(widened.map, { type: "upmapSet", pg: pg(2, 0), osds: mapping }).map;
     expect(
-      runRejected(upmapped, undo(2), { findUndoRows: () => widened.undoRows }).message,
+      runRejected(upmapped, undo(2), { findUndoEntries: () => widened.undoEntries }).message,
     ).toContain("upmap of PG 2.0 has 3 OSDs, but the pool would have size 2");
   });
 
@@ -318,10 +318,10 @@ describe("undo", () => {
   });
 
   test("fails on undo information written by another version", () => {
-    const undoRows: UndoRows = [
+    const undoEntries: UndoEntries = [
       { section: 255, key: new Uint8Array(), before: undefined, after: undefined },
     ];
-    expect(runRejected(MAP, undo(1), { findUndoRows: () => undoRows }).message).toContain(
+    expect(runRejected(MAP, undo(1), { findUndoEntries: () => undoEntries }).message).toContain(
       "it was written by a different version of Kelp",
     );
   });

@@ -34,7 +34,7 @@ export function makeContext(given: Partial<CommandContext> = {}): CommandContext
     force: false,
     stats: { reports: () => [], remappedAt: epoch(0) },
     settings: { poolDefaultSize: 3, poolDeleteAllowed: false, pgsPerOsdMax: 250 },
-    findUndoRows: () => undefined,
+    findUndoEntries: () => undefined,
     ...given,
   };
 }

@@ -3,7 +3,7 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { diffMaps } from "../../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { selectUndoRows } from "../../../../cluster/map/undo.ts";
+import { selectUndoEntries } from "../../../../cluster/map/undo.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
 import { printText } from "../../../../crush/format/text-printer.ts";
 import { MAP, makeContext, osds, runCommand, runRejected } from "./fixture.ts";
@@ -56,7 +56,7 @@ test("refuses to undo the repair of a pool", () => {
     diffMaps(broken, runCommand(broken, setRule("one-rack")).map),
     "edit",
   );
-  const context = { findUndoRows: () => selectUndoRows(changes) };
+  const context = { findUndoEntries: () => selectUndoEntries(changes) };
   expect(runRejected(map, { type: "undo", epoch: map.epoch }, context).code).toBe("UNSAFE");
 });
 

@@ -65,7 +65,7 @@ function eventsOf<Type extends ControllerEvent["type"]>(
 function publish(running: RunningTerm): void {
   const { elected } = running;
   const { map, record, undo } = changeHost(elected.map, { host: `h${elected.map.epoch}` });
-  running.term.perform({ type: "publish", map, record, undoRows: undo.undoRows });
+  running.term.perform({ type: "publish", map, record, undoEntries: undo.undoEntries });
   running.elected.map = map;
 }
 

@@ -31,7 +31,10 @@ test("stripes commit at most once, and never after their intent is abandoned (in
     { id: "s2", count: 2 },
     { id: "s1", count: 2 },
   ]);
-  await fixture.call(indexClass.deleted, { bucket, deletes: deletes.map(({ row }) => row) });
+  await fixture.call(indexClass.deleted, {
+    bucket,
+    deletes: deletes.map(({ omapKey }) => omapKey),
+  });
   expect(await stripes(0)).toEqual([]);
   // Abandoned stripes are deleted a second time, in case their writer was still running.
   fixture.wallMs += 3_600_000;
@@ -45,7 +48,7 @@ test("the second delete is still scheduled if two collectors finish the first", 
   const { intents } = await fixture.callOk(indexClass.oldIntents, query);
   await fixture.call(indexClass.abandon, { bucket, intents });
   const found = await fixture.callOk(indexClass.oldDeletes, query);
-  const deletes = found.deletes.map(({ row }) => row);
+  const deletes = found.deletes.map(({ omapKey }) => omapKey);
   for (let times = 0; times < 2; times++)
     await fixture.call(indexClass.deleted, { bucket, deletes });
   fixture.wallMs += 3_600_000;
@@ -55,7 +58,7 @@ test("the second delete is still scheduled if two collectors finish the first", 
 
 // Regression: index entries moved by a split were counted twice, which made the counters negative
 // and crashed the OSD.
-test("garbage collection ignores rows that a split has moved", async () => {
+test("garbage collection ignores entries that a split has moved", async () => {
   const bucket = BUCKET;
   const query = { bucket, limit: 10, ageMs: 0 };
   for (const key of ["a", "b"]) await fixture.put(key, key);
@@ -65,7 +68,7 @@ test("garbage collection ignores rows that a split has moved", async () => {
   await fixture.recordIntent("b", "s2");
   const found = await fixture.callOk(indexClass.oldDeletes, query);
   const { intents } = await fixture.callOk(indexClass.oldIntents, query);
-  const deletes = found.deletes.map(({ row }) => row);
+  const deletes = found.deletes.map(({ omapKey }) => omapKey);
   expect([deletes.length, intents.length]).toEqual([1, 1]);
   const split = { bucket, token: "t" };
   const { at } = await fixture.callOk(indexClass.beginSplit, {
@@ -77,7 +80,7 @@ test("garbage collection ignores rows that a split has moved", async () => {
   const next = await IndexFixture.start(header);
   for (let after: Uint8Array | undefined, isDone = false; !isDone; isDone = after === undefined) {
     const page = await fixture.callOk(indexClass.readMoving, { ...split, after });
-    await next.call(indexClass.fill, { ...split, rows: page.rows });
+    await next.call(indexClass.fill, { ...split, entries: page.entries });
     after = page.after;
   }
   await fixture.call(indexClass.freeze, split);

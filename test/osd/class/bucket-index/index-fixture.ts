@@ -12,7 +12,7 @@ import {
   type ObjectData,
   type ShardHeader,
   type VersionSummary,
-} from "../../../../client/class/bucket-index/index-rows.ts";
+} from "../../../../client/class/bucket-index/index-values.ts";
 import { decodeListedItems } from "../../../../client/class/bucket-index/listed-items.ts";
 import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
 import type { TypeOf } from "../../../../cluster/wire/codec.ts";

@@ -3,14 +3,14 @@ import { expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import {
   noncurrentSuffix,
+  omapKey,
   positionOfKey,
-  rowKey,
 } from "../../../../client/class/bucket-index/index-keys.ts";
-import { versionSummary } from "../../../../client/class/bucket-index/index-rows.ts";
+import { versionSummary } from "../../../../client/class/bucket-index/index-values.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
 import { encode, record, type TypeOf, u53 } from "../../../../cluster/wire/codec.ts";
-import { entryRow } from "../../../../osd/class/bucket-index/key-versions.ts";
+import { entryCodec } from "../../../../osd/class/bucket-index/key-versions.ts";
 import { isDeleteMarker, sliceListedFields } from "../../../../osd/class/bucket-index/listings.ts";
 import { AUTHORIZED, BUCKET, IndexFixture, listObjects, NO_DETAILS } from "./index-fixture.ts";
 
@@ -144,7 +144,7 @@ const listed = record({ summary: versionSummary, sequence: u53, modifiedAtMs: u5
 test("the fields needed for a listing can be sliced from an index entry without decoding it", () => {
   fc.assert(
     fc.property(anyVersion, number, (version, noncurrentCount) => {
-      const entry = encode(entryRow, { version, noncurrentCount, nullSequence: undefined });
+      const entry = encode(entryCodec, { version, noncurrentCount, nullSequence: undefined });
       expect(Buffer.compare(sliceListedFields(entry), encode(listed, version))).toBe(0);
       expect(isDeleteMarker(entry)).toBe(version.isDeleteMarker);
     }),
@@ -180,18 +180,21 @@ test("a version listing that hits the scan limit resumes without duplicates", as
   const fixture = await IndexFixture.start({ versioning: "enabled" });
   for (const etag of ["old", "new"]) await fixture.put("a", etag);
   const object = assertDefined(fixture.object, "the shard");
-  const entryOf = (key: string) => toHex(rowKey("e", positionOfKey(key)));
-  const olderOf = (key: string) => toHex(rowKey("v", positionOfKey(key), noncurrentSuffix(1)));
-  const entry = assertDefined(object.rows.get(entryOf("a")), "the current version's row");
-  const older = assertDefined(object.rows.get(olderOf("a")), "the noncurrent version's row");
-  const rows = new Map<string, Uint8Array>();
+  const entryOf = (key: string) => toHex(omapKey("e", positionOfKey(key)));
+  const olderOf = (key: string) => toHex(omapKey("v", positionOfKey(key), noncurrentSuffix(1)));
+  const entry = assertDefined(object.omapEntries.get(entryOf("a")), "the current version's entry");
+  const older = assertDefined(
+    object.omapEntries.get(olderOf("a")),
+    "the noncurrent version's entry",
+  );
+  const entries = new Map<string, Uint8Array>();
   for (let index = 10_000; index < 20_200; index++) {
-    rows.set(entryOf(`${Math.floor(index / 30)}/${index}`), entry);
+    entries.set(entryOf(`${Math.floor(index / 30)}/${index}`), entry);
   }
   for (let index = 0; index < 400; index++) {
-    rows.set(entryOf(`key${index}`), entry).set(olderOf(`key${index}`), older);
+    entries.set(entryOf(`key${index}`), entry).set(olderOf(`key${index}`), older);
   }
-  fixture.object = { ...object, rows };
+  fixture.object = { ...object, omapEntries: entries };
   const listed = await listAll(fixture, "listVersions", { delimiter: "/" });
   const found = listed.map((item) => item.replace("!", ""));
   const count = 341 + 2 * 400;

@@ -47,7 +47,7 @@ test("the ACL and tags can be replaced independently", async () => {
   }
   await fixture.remove("a", sequence(1));
   await fixture.remove("a", sequence(2));
-  expect(await fixture.header()).toMatchObject({ counts: { rows: 0, rowBytes: 0 } });
+  expect(await fixture.header()).toMatchObject({ counts: { entries: 0, entryBytes: 0 } });
 });
 
 describe("preconditions are checked atomically", () => {

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
-import { NO_COUNTS, type ShardCounts } from "../../../../client/class/bucket-index/index-rows.ts";
+import { NO_COUNTS, type ShardCounts } from "../../../../client/class/bucket-index/index-values.ts";
 import { BUCKET, HEADER, IndexFixture } from "./index-fixture.ts";
 
 const SPLIT = { bucket: BUCKET, token: "t" };
@@ -65,14 +65,14 @@ test("writes during a split are not lost, and counters stay exact", async () => 
       let after: Uint8Array | undefined;
       do {
         const page = await source.callOk(indexClass.readMoving, { ...SPLIT, after });
-        await target.callOk(indexClass.fill, { ...SPLIT, rows: page.rows });
+        await target.callOk(indexClass.fill, { ...SPLIT, entries: page.entries });
         after = page.after;
       } while (after !== undefined);
       await apply(late);
       await source.callOk(indexClass.freeze, SPLIT);
       const changed = await source.callOk(indexClass.readChanged, { ...SPLIT, after: 0 });
       expect(changed.remaining).toBe(0);
-      await target.callOk(indexClass.fill, { ...SPLIT, rows: changed.rows });
+      await target.callOk(indexClass.fill, { ...SPLIT, entries: changed.entries });
       const { counts: moved } = await target.header();
       const { sequence } = await source.callOk(indexClass.closeSplit, { ...SPLIT, moved });
       await target.callOk(indexClass.openFilled, { ...SPLIT, sequence });
@@ -82,7 +82,7 @@ test("writes during a split are not lost, and counters stay exact", async () => 
       }
       expect(await contentOf(source, target)).toEqual(await contentOf(unsplit));
       const { counts } = await source.header();
-      expect(source.object?.rows.size).toBe(counts.rows);
+      expect(source.object?.omapEntries.size).toBe(counts.entries);
     }),
     { numRuns: 60 },
   );

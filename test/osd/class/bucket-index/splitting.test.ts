@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../../../client/class/bucket-index/index-keys.ts";
-import { NO_COUNTS } from "../../../../client/class/bucket-index/index-rows.ts";
+import { NO_COUNTS } from "../../../../client/class/bucket-index/index-values.ts";
 import { EMPTY_BYTES, equalBytes } from "../../../../cluster/base/bytes.ts";
 import { EMPTY_OBJECT, omapBytesOf } from "../../op/fake-object.ts";
 import { BUCKET, IndexFixture } from "./index-fixture.ts";

@@ -1,11 +1,11 @@
 import { beforeEach, expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
-import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-rows.ts";
+import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-values.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, fromHex, utf8 } from "../../../../cluster/base/bytes.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
 import { MAX_SINGLE_REMOVALS } from "../../../../osd/class/bucket-index/shard.ts";
-import { partRow } from "../../../../osd/class/bucket-index/uploads.ts";
+import { partCodec } from "../../../../osd/class/bucket-index/uploads.ts";
 import {
   AUTHORIZED,
   BUCKET,
@@ -80,16 +80,16 @@ test("the latest copy of each part counts towards the shard's bytes until the up
 
 test("removing an uncounted part from an older release leaves the counters at zero", async () => {
   await putPart(1, "s1", 0);
-  const rows = [...(fixture.object?.rows.keys() ?? [])].map((row) =>
-    assertDefined(fromHex(row), "a row"),
+  const entries = [...(fixture.object?.omapEntries.keys() ?? [])].map((entry) =>
+    assertDefined(fromHex(entry), "an entry"),
   );
   const key = assertDefined(
-    rows.find((row) => row[0] === utf8("p")[0]),
-    "the part's row",
+    entries.find((entry) => entry[0] === utf8("p")[0]),
+    "the part's entry",
   );
   const part = { size: 6, etag: "s1", checksum: EMPTY_BYTES, stripes: "s1" };
-  const value = encode(partRow, { part, isCounted: false, modifiedAtMs: 0 });
-  await fixture.operate([{ type: "setRows", rows: [{ key, value }] }]);
+  const value = encode(partCodec, { part, isCounted: false, modifiedAtMs: 0 });
+  await fixture.operate([{ type: "setOmapValues", entries: [{ key, value }] }]);
   expect(await fixture.call(indexClass.abortUpload, request)).toEqual({});
   expect((await fixture.header()).counts.bytes).toBe(0);
 });
@@ -102,7 +102,7 @@ test("parts are listed in number order, page by page", async () => {
   expect(await page(2)).toMatchObject({ parts: [{ number: 300 }], isComplete: true });
 });
 
-test("an aborted upload leaves no rows after garbage collection", async () => {
+test("an aborted upload leaves no entries after garbage collection", async () => {
   await putPart(1, "s1");
   await fixture.call(indexClass.abortUpload, request);
   expect(await putPart(2, "s2")).toBe("NO_UPLOAD");
@@ -114,11 +114,11 @@ test("an aborted upload leaves no rows after garbage collection", async () => {
   // Abandoned stripes are deleted twice.
   for (let time = 0; time < 2; time++) {
     const found = await fixture.callOk(indexClass.oldDeletes, query);
-    const deletes = found.deletes.map(({ row }) => row);
+    const deletes = found.deletes.map(({ omapKey }) => omapKey);
     await fixture.call(indexClass.deleted, { bucket, deletes });
     fixture.wallMs += 3_600_000;
   }
-  expect(await fixture.header()).toMatchObject({ counts: { rows: 0, rowBytes: 0 } });
+  expect(await fixture.header()).toMatchObject({ counts: { entries: 0, entryBytes: 0 } });
 });
 
 async function putManyParts(): Promise<void> {

@@ -43,8 +43,10 @@ describe("PgWriter", () => {
     const local = new LocalPg(PG);
     const writer = new PgWriter(store, local, fail);
     const order: string[] = [];
-    const first = writer.apply([keyOf("o")], () => ({ rows: [] })).then(() => order.push("first"));
-    const second = writer.write([local.infoRow()]).then(() => order.push("second"));
+    const first = writer
+      .apply([keyOf("o")], () => ({ records: [] }))
+      .then(() => order.push("first"));
+    const second = writer.write([local.infoWrite()]).then(() => order.push("second"));
     open();
     await Promise.all([first, second]);
     expect(order).toEqual(["first", "second"]);
@@ -55,12 +57,12 @@ describe("PgWriter", () => {
     const { store, open } = withDelayedOpen(memory);
     const local = new LocalPg(PG);
     const writer = new PgWriter(store, local, fail);
-    await memory.commit({ sequencer: local.name, rows: [local.infoRow()] });
-    const waiting = writer.apply([keyOf("o")], () => ({ rows: [] }));
+    await memory.commit({ sequencer: local.name, records: [local.infoWrite()] });
+    const waiting = writer.apply([keyOf("o")], () => ({ records: [] }));
     const updated = writer.updateInfo({ lastIntervalStarted: epoch(7) });
     for (let number = 1; number <= 200; number++) {
-      const rows = [local.append(entry(`1'${number}`), 0), ...local.trimTo(number - 50, 0)];
-      void memory.commit({ sequencer: local.name, rows });
+      const records = [local.append(entry(`1'${number}`), 0), ...local.trimTo(number - 50, 0)];
+      void memory.commit({ sequencer: local.name, records });
     }
     open();
     await Promise.all([waiting, updated]);
@@ -71,7 +73,7 @@ describe("PgWriter", () => {
 
   test("corruption is fatal only for a transaction that needs the old object", async () => {
     const memory = await createMemoryObjectStore();
-    await putObject(memory, "o", { rows: { a: "1" } });
+    await putObject(memory, "o", { omapEntries: { a: "1" } });
     const store: Partial<ObjectStore> = {
       ...corruptStore(),
       openForReplace: (key) => memory.openForReplace(key),
@@ -82,7 +84,7 @@ describe("PgWriter", () => {
       failures.push(error),
     );
     const seen: (readonly OpenObject[])[] = [];
-    await writer.apply([keyOf("o")], (objects) => ({ rows: [], seen: seen.push(objects) }), {
+    await writer.apply([keyOf("o")], (objects) => ({ records: [], seen: seen.push(objects) }), {
       onCorrupt: () => {},
     });
     expect(seen[0]?.[0]?.head).toBeUndefined();

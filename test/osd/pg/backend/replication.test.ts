@@ -273,7 +273,11 @@ describe("batching", () => {
 
   /** Queues writes that set an omap entry of an existing object. */
   function push(writes: number, overrides: Overrides = {}): void {
-    const change = { ...changeOf({ rows: { k: "v" } }), resetsObject: false, ...overrides.change };
+    const change = {
+      ...changeOf({ omapEntries: { k: "v" } }),
+      resetsObject: false,
+      ...overrides.change,
+    };
     const fields = { omapKeys: [], sizeDelta: 2, ...overrides.entry };
     for (let index = 0; index < writes; index++) {
       stream.push(
@@ -283,8 +287,8 @@ describe("batching", () => {
     }
   }
 
-  const rowOfSize = (size: number): Overrides => ({
-    change: { rows: [{ key: EMPTY_BYTES, value: new Uint8Array(size) }] },
+  const recordOfSize = (size: number): Overrides => ({
+    change: { omapEntries: [{ key: EMPTY_BYTES, value: new Uint8Array(size) }] },
   });
 
   test.each([
@@ -316,7 +320,7 @@ describe("batching", () => {
     ["size", 5, 100 << 10, [2, 2]],
     ["size with one write", 2, MIB, [1, 1]],
   ])("a batch that is full by %s does not wait for an ack", (_, writes, size, expected) => {
-    push(writes, rowOfSize(size));
+    push(writes, recordOfSize(size));
     stream.flush();
     expect(batches.map(({ length }) => length)).toEqual(expected);
   });

@@ -40,8 +40,9 @@ test("backfill copies and removes objects, including those that change meanwhile
 
 test("backfill throttles omap data and blocks one object with an omap at a time", async () => {
   const cluster = await PgCluster.start({ osds: 4 });
-  const rows = [{ key: Uint8Array.of(1), value: new Uint8Array(10_000) }];
-  for (const name of ["a", "b", "c"]) await cluster.execute(name, [{ type: "setRows", rows }]);
+  const entries = [{ key: Uint8Array.of(1), value: new Uint8Array(10_000) }];
+  for (const name of ["a", "b", "c"])
+    await cluster.execute(name, [{ type: "setOmapValues", entries }]);
   const [primary, , leaving] = cluster.acting as ThreeOsds;
   let chunkCount = 0;
   cluster.shouldDrop = ({ type }) => {

@@ -24,7 +24,7 @@ function bytes(size: number): Uint8Array {
   return Buffer.alloc(size, "arbitrary content");
 }
 
-function rows(count: number, size: number): Record<string, string> {
+function entries(count: number, size: number): Record<string, string> {
   return Object.fromEntries(
     Array.from({ length: count }, (_, index) => [`${1e6 + index}`, "x".repeat(size)]),
   );
@@ -59,22 +59,22 @@ async function push(
 describe("a push reproduces an object", () => {
   test.each<readonly [string, ObjectSpec, number]>([
     ["that is empty", {}, 1],
-    ["that is small", { data: bytes(9), attributes: { a: "1" }, rows: rows(3, 5) }, 1],
+    ["that is small", { data: bytes(9), attributes: { a: "1" }, omapEntries: entries(3, 5) }, 1],
     [
       "with several chunks of data",
-      { data: bytes(8 * MIB + 1), attributes: { a: "1" }, rows: rows(3, 5) },
+      { data: bytes(8 * MIB + 1), attributes: { a: "1" }, omapEntries: entries(3, 5) },
       3,
     ],
     ["with exactly one chunk of data", { data: bytes(4 * MIB) }, 1],
-    ["with many omap entries", { data: bytes(7), rows: rows(2_500, 5) }, 3],
-    ["with only large omap entries", { rows: rows(5, 700_000) }, 3],
+    ["with many omap entries", { data: bytes(7), omapEntries: entries(2_500, 5) }, 3],
+    ["with only large omap entries", { omapEntries: entries(5, 700_000) }, 3],
   ])("%s", async (_, spec, chunkCount) => {
     const [from, to] = [await createMemoryObjectStore(), await createMemoryObjectStore()];
     await putObject(from, "o", spec);
     await putObject(to, "o", {
       data: bytes(3 * MIB),
       attributes: { old: "1" },
-      rows: { old: "1" },
+      omapEntries: { old: "1" },
     });
     expect(await push(from, to, "o")).toBe(chunkCount);
     expect(await getObject(to, "o")).toEqual(await getObject(from, "o"));
@@ -85,13 +85,13 @@ describe("a push reproduces an object", () => {
     const before = {
       data: bytes(2 * MIB),
       attributes: { gone: "1", b: "old" },
-      rows: { x: "1", y: "2", z: "3" },
+      omapEntries: { x: "1", y: "2", z: "3" },
     };
     await putObject(to, "o", before);
     await putObject(from, "o", {
       ...before,
       attributes: { b: "new" },
-      rows: { x: "1", y: "4" },
+      omapEntries: { x: "1", y: "4" },
       version: v("1'2"),
     });
     const local = new LocalPg({ pool: POOL, seed: 0 });
@@ -103,11 +103,11 @@ describe("a push reproduces an object", () => {
 
   test("in full if the changed omap entries do not fit in one chunk", async () => {
     const [from, to] = [await createMemoryObjectStore(), await createMemoryObjectStore()];
-    await putObject(to, "o", { rows: rows(6, 1) });
-    await putObject(from, "o", { rows: rows(6, 900_000), version: v("1'2") });
+    await putObject(to, "o", { omapEntries: entries(6, 1) });
+    await putObject(from, "o", { omapEntries: entries(6, 900_000), version: v("1'2") });
     const local = new LocalPg({ pool: POOL, seed: 0 });
     local.addMissing(
-      entry("1'2", { prior: v("1'1"), omapKeys: Object.keys(rows(6, 1)).map(utf8) }),
+      entry("1'2", { prior: v("1'1"), omapKeys: Object.keys(entries(6, 1)).map(utf8) }),
     );
     expect(await push(from, to, "o", local)).toBe(4);
     expect(await getObject(to, "o")).toEqual(await getObject(from, "o"));
@@ -116,7 +116,7 @@ describe("a push reproduces an object", () => {
 
 test("an unreadable object is reported as corrupt without throwing", async () => {
   const store = await createMemoryObjectStore();
-  await putObject(store, "o", { rows: rows(3, 5) });
+  await putObject(store, "o", { omapEntries: entries(3, 5) });
   const object = await store.open(keyOf("o"));
   const corrupt = corruptStore();
   expect(await buildRecoveryChunk(corrupt, object, undefined, undefined)).toBe("corrupt");

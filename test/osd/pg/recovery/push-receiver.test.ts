@@ -22,26 +22,27 @@ beforeEach(async () => {
     throw error;
   });
   receiver = new PushReceiver(store, local, writer);
-  await putObject(store, "o", { rows: { a: "old" } });
+  await putObject(store, "o", { omapEntries: { a: "old" } });
   local.addMissing(entry("1'5", { prior: v("1'1") }));
 });
 
 /** Builds a push chunk with one omap entry. The first chunk resets the object. */
 function pushChunk(
   version: string,
-  row: string,
+  entry: string,
   { isFirst = false, isLast = false, isPartial = false } = {},
 ): RecoveryChunkWithPayload {
   const change = {
-    ...changeOf({ rows: { [row]: version }, version: v(version) }),
+    ...changeOf({ omapEntries: { [entry]: version }, version: v(version) }),
     resetsObject: isFirst,
   };
-  const next: RecoveryChunk["next"] = isLast ? undefined : { offset: 0, omapKey: utf8(row) };
+  const next: RecoveryChunk["next"] = isLast ? undefined : { offset: 0, omapKey: utf8(entry) };
   const chunk = { object: "o", hash: hashOf("o"), change, next, isPartial };
   return { chunk, payload: EMPTY_BYTES };
 }
 
-const storedOmap = async () => ((await getObject(store, "o")) as { rows: object }).rows;
+const storedOmap = async () =>
+  ((await getObject(store, "o")) as { omapEntries: object }).omapEntries;
 
 describe("a multi-chunk push", () => {
   test("replaces the old object only when it is complete", async () => {
@@ -89,8 +90,8 @@ describe("a multi-chunk push", () => {
       omapKeys: [],
     });
     await receiver.receive(pushChunk("1'5", "half", { isFirst: true }));
-    const rows = pushChunk("1'5", "b", { isLast: true, isPartial: true });
-    expect(await receiver.receive(rows)).toBe("complete");
+    const entries = pushChunk("1'5", "b", { isLast: true, isPartial: true });
+    expect(await receiver.receive(entries)).toBe("complete");
     expect(await storedOmap()).toEqual({ a: "old", b: "1'5" });
   });
 

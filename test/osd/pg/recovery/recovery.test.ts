@@ -28,7 +28,7 @@ describe("a missing object", () => {
     const [, , third] = cluster.acting as ThreeOsds;
     const set = (key: string, value: string) =>
       cluster.execute("index", [
-        { type: "setRows", rows: [{ key: Buffer.from(key), value: Buffer.from(value) }] },
+        { type: "setOmapValues", entries: [{ key: Buffer.from(key), value: Buffer.from(value) }] },
       ]);
     for (let key = 0; key < 20; key++) await set(`${key}`, "old");
     cluster.stop(third);
@@ -37,10 +37,10 @@ describe("a missing object", () => {
     cluster.shouldDrop = (message) => message.type === "push" && pushed.push(message) === 0;
     await cluster.restart(third);
     await cluster.untilClean();
-    const rows = pushed.flatMap((message) =>
-      message.type === "push" ? message.chunk.change.rows : [],
+    const entries = pushed.flatMap((message) =>
+      message.type === "push" ? message.chunk.change.omapEntries : [],
     );
-    expect(rows.map(({ key }) => Buffer.from(key).toString())).toEqual(["7"]);
+    expect(entries.map(({ key }) => Buffer.from(key).toString())).toEqual(["7"]);
   });
 });
 
@@ -229,9 +229,12 @@ describe("repair of an object that a write finds corrupt", () => {
     });
     // Keep the disk busy, so that the writes are committed in one batch.
     const { store } = cluster.osd(third);
-    const row = { type: "put", key: Buffer.from("x"), value: Buffer.from("x") } as const;
+    const entry = { type: "put", key: Buffer.from("x"), value: Buffer.from("x") } as const;
     for (let ms = 0; ms < 12; ms++) {
-      cluster.scheduler.after(ms, () => void store.commit({ sequencer: "other", rows: [row] }));
+      cluster.scheduler.after(
+        ms,
+        () => void store.commit({ sequencer: "other", records: [entry] }),
+      );
     }
     const writes = [
       cluster.operate("a", append, { data: "two," }),
@@ -246,11 +249,11 @@ describe("repair of an object that a write finds corrupt", () => {
   test("turns a partial push into a full one, even across an interval change", async () => {
     const cluster = await PgCluster.start({ osds: 3 });
     const [, , third] = cluster.acting as ThreeOsds;
-    const row = { key: Buffer.from("k"), value: Buffer.from("v") };
+    const entry = { key: Buffer.from("k"), value: Buffer.from("v") };
     await cluster.put("a", "one,");
     await cluster.flushJournal(third);
     cluster.stop(third);
-    await cluster.execute("a", [{ type: "setRows", rows: [row] }]);
+    await cluster.execute("a", [{ type: "setOmapValues", entries: [entry] }]);
     await cluster.corruptMetadata(third, "a");
     cluster.shouldDrop = (message) => message.type === "push" && !message.chunk.isPartial;
     await cluster.restart(third);

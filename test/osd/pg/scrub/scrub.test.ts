@@ -122,7 +122,7 @@ describe("a scrub", () => {
 const OBJECT: ObjectSpec = {
   data: Buffer.from("abc"),
   attributes: { x: "1", y: "2" },
-  rows: { k: "1", l: "2" },
+  omapEntries: { k: "1", l: "2" },
 };
 const LISTED = { key: keyOf("o"), version: v("1'1") };
 
@@ -130,8 +130,8 @@ test.each<readonly [string, ObjectSpec, boolean, boolean]>([
   ["identical objects", OBJECT, true, true],
   ["reordered attributes", { ...OBJECT, attributes: { y: "2", x: "1" } }, true, true],
   ["a different attribute", { ...OBJECT, attributes: { x: "1", y: "3" } }, false, false],
-  ["a different omap entry", { ...OBJECT, rows: { k: "1", l: "3" } }, false, false],
-  ["a missing omap entry", { ...OBJECT, rows: { k: "1" } }, false, false],
+  ["a different omap entry", { ...OBJECT, omapEntries: { k: "1", l: "3" } }, false, false],
+  ["a missing omap entry", { ...OBJECT, omapEntries: { k: "1" } }, false, false],
   ["different data", { ...OBJECT, data: Buffer.from("abd") }, true, false],
   ["a different version", { ...OBJECT, version: v("1'2") }, false, false],
 ])("shallow and deep digests for %s", async (_, other, isSame, isSameDeep) => {
@@ -156,8 +156,16 @@ test("a large omap is read in pages of bounded size, and all of it is compared",
   const digestOf = async (lastValue: string) => {
     const store = await createMemoryObjectStore();
     const large = "x".repeat(1_000_000);
-    const rows = { a: large, b: large, c: large, d: large, e: large, f: large, g: lastValue };
-    await putObject(store, "o", { rows });
+    const omapEntries = {
+      a: large,
+      b: large,
+      c: large,
+      d: large,
+      e: large,
+      f: large,
+      g: lastValue,
+    };
+    await putObject(store, "o", { omapEntries });
     const getRange = vi.spyOn(store, "getRange");
     const { metadataDigest } = await scrubObject(store, LISTED, false);
     expect(getRange.mock.settledResults.map(({ value }) => value.length)).toEqual([5, 2]);

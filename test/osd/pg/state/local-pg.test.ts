@@ -92,7 +92,7 @@ function* applyStep(local: LocalPg, each: Step, index: number): Generator<readon
         nextEntry(local, head.epoch + 1, base.number + offset, base),
       );
       const counts = { objects: 3, bytes: 4 };
-      yield local.mergeLog({ base, entries, counts, duplicates: [] }, index).rows;
+      yield local.mergeLog({ base, entries, counts, duplicates: [] }, index).records;
       return;
     }
     case "addMissing": {
@@ -127,9 +127,9 @@ test("a reloaded PG equals the in-memory PG after every transaction", async () =
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
       const [local, store] = [new LocalPg(PG), new MemoryStore()];
-      await store.batch([local.infoRow()]);
+      await store.batch([local.infoWrite()]);
       for (const [index, each] of steps.entries()) {
-        for (const rows of applyStep(local, each, index)) await store.batch(rows);
+        for (const records of applyStep(local, each, index)) await store.batch(records);
         const [loaded] = await loadIntactPgs(store, index);
         expect(snapshotOf(loaded as LocalPg)).toEqual(snapshotOf(local));
       }
@@ -184,7 +184,7 @@ describe("a request's result is remembered", () => {
 
   test("only until the client confirms that it received the response", async () => {
     const [local, store] = [new LocalPg(PG), new MemoryStore()];
-    await store.batch([local.infoRow()]);
+    await store.batch([local.infoWrite()]);
     for (let number = 1; number <= 200; number++) {
       const confirmedBelow = number === 200 ? 190 : 0;
       const logged = entry(`1'${number}`, { request: request(number, confirmedBelow) });
@@ -206,7 +206,7 @@ test("loads several PGs separately, including those with empty logs", async () =
     local.updateInfo({
       pastIntervals: [{ first: epoch(1), last: epoch(2), acting: [osdId(1)], primary: osdId(1) }],
     });
-    await store.batch([local.infoRow()]);
+    await store.batch([local.infoWrite()]);
   }
   await store.batch([(copies[1] as LocalPg).append(entry("1'1"), 0)]);
   const loaded = await loadIntactPgs(store, 0);
@@ -230,7 +230,7 @@ test("a PG's keys parse back to its ID and lie only in its own range", () => {
   fc.assert(
     fc.property(id, id, fc.string(), fc.nat(), (pg, other, name, number) => {
       const keys = new PgKeys(pg);
-      const rows = [
+      const records = [
         [keys.info, PG_KEY_KINDS.info],
         [keys.entry(number), PG_KEY_KINDS.entry],
         [keys.missing(name), PG_KEY_KINDS.missing],
@@ -240,7 +240,7 @@ test("a PG's keys parse back to its ID and lie only in its own range", () => {
         ],
       ] as const;
       const isOther = other.pool !== pg.pool || other.seed !== pg.seed;
-      for (const [key, kind] of rows) {
+      for (const [key, kind] of records) {
         expect(parsePgKey(key)).toEqual({ pg, kind });
         expect(isWithin(key, keys.range) && isWithin(key, ALL_PG_KEYS)).toBe(true);
         if (isOther) expect(isWithin(key, new PgKeys(other).range)).toBe(false);
@@ -252,12 +252,12 @@ test("a PG's keys parse back to its ID and lie only in its own range", () => {
 test("keys sort with the info first and the log entries in order", () => {
   const keys = new PgKeys({ pool: poolId(1), seed: 0 });
   const numbers = [1, 2, 255, 256, 65_536, 2 ** 40];
-  const rows = [keys.info, ...numbers.map((number) => keys.entry(number))];
-  expect([...rows].reverse().sort(compareBytes)).toEqual(rows);
+  const records = [keys.info, ...numbers.map((number) => keys.entry(number))];
+  expect([...records].reverse().sort(compareBytes)).toEqual(records);
 });
 
 async function loadIntactPgs(store: MemoryStore, nowMs: number): Promise<readonly LocalPg[]> {
-  const scanRows = () => store.iterate(ALL_PG_KEYS);
+  const scanRecords = () => store.iterate(ALL_PG_KEYS);
   const commit = () => expect.unreachable("a PG was found damaged");
-  return (await loadLocalPgs({ scanRows, commit }, epoch(1), nowMs)).localPgs;
+  return (await loadLocalPgs({ scanRecords, commit }, epoch(1), nowMs)).localPgs;
 }

@@ -49,11 +49,16 @@ const OBJECTS = ["a", "b", "c"];
 
 interface Write {
   readonly object: string;
-  readonly kind: "full" | "rows" | "removal";
+  readonly kind: "full" | "entries" | "removal";
 }
 const write: fc.Arbitrary<Write> = fc.record({
   object: fc.constantFrom(...OBJECTS),
-  kind: fc.constantFrom("full" as const, "rows" as const, "rows" as const, "removal" as const),
+  kind: fc.constantFrom(
+    "full" as const,
+    "entries" as const,
+    "entries" as const,
+    "removal" as const,
+  ),
 });
 const writes = fc.array(write, { maxLength: 6 });
 
@@ -61,7 +66,7 @@ const writes = fc.array(write, { maxLength: 6 });
 interface Content {
   readonly version: ObjectVersion;
   readonly fullWrite: ObjectVersion;
-  readonly rows: Readonly<Record<string, ObjectVersion>>;
+  readonly omapEntries: Readonly<Record<string, ObjectVersion>>;
 }
 type Objects = Map<string, Content>;
 
@@ -75,20 +80,24 @@ class ModelPg {
   write({ object, kind }: Write, epochNumber: number): void {
     const before = this.objects.get(object);
     const version = v(`${epochNumber}'${this.log.head.number + 1}`);
-    const row = `${version.number % 3}`;
-    const isOmapOnly = kind === "rows" && before !== undefined;
+    const omapEntry = `${version.number % 3}`;
+    const isOmapOnly = kind === "entries" && before !== undefined;
     this.log.append(
       entry(`${epochNumber}'${version.number}`, {
         object,
         prior: before?.version ?? VERSION_ZERO,
         isRemoval: kind === "removal",
-        omapKeys: isOmapOnly ? [utf8(row)] : undefined,
+        omapKeys: isOmapOnly ? [utf8(omapEntry)] : undefined,
       }),
     );
     if (kind === "removal") this.objects.delete(object);
     else if (isOmapOnly) {
-      this.objects.set(object, { ...before, version, rows: { ...before.rows, [row]: version } });
-    } else this.objects.set(object, { version, fullWrite: version, rows: {} });
+      this.objects.set(object, {
+        ...before,
+        version,
+        omapEntries: { ...before.omapEntries, [omapEntry]: version },
+      });
+    } else this.objects.set(object, { version, fullWrite: version, omapEntries: {} });
   }
 
   /** Merges another PG's log from the newest shared entry. */
@@ -115,14 +124,14 @@ class ModelPg {
       if (have === undefined) this.objects.set(object, source);
       else {
         expect(local?.version).toEqual(have);
-        const names = omapKeys.map((row) => Buffer.from(row).toString());
+        const names = omapKeys.map((entry) => Buffer.from(entry).toString());
         const pulled = Object.fromEntries(
-          names.map((name) => [name, source.rows[name] as ObjectVersion]),
+          names.map((name) => [name, source.omapEntries[name] as ObjectVersion]),
         );
         this.objects.set(object, {
           ...(local as Content),
           version: need,
-          rows: { ...local?.rows, ...pulled },
+          omapEntries: { ...local?.omapEntries, ...pulled },
         });
       }
       this.missing.delete(object);

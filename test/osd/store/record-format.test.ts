@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { compareBytes, EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { decodeHead, encodeHead, type StoredHead } from "../../../osd/store/head-row.ts";
+import { decodeHead, encodeHead, type StoredHead } from "../../../osd/store/head-record.ts";
 import {
   ALLOCATOR_KEY,
   callerKey,
@@ -53,11 +53,11 @@ test("keys round-trip and stay within the range of their kind", () => {
         expect(numberOfKey(numberedKey(kind, number))).toBe(number);
         expect(isWithin(kind, numberedKey(kind, number))).toBe(true);
       }
-      const row = omapKey(number, bytes);
-      expect([numberOfKey(row), [...stripOmapPrefix(row)]]).toEqual([number, [...bytes]]);
+      const record = omapKey(number, bytes);
+      expect([numberOfKey(record), [...stripOmapPrefix(record)]]).toEqual([number, [...bytes]]);
       const object = objectKey(poolId(number), bytes);
       expect([poolOfKey(object), [...positionOfKey(object)]]).toEqual([number, [...bytes]]);
-      expect([isWithin("r", row), isWithin("o", object)]).toEqual([true, true]);
+      expect([isWithin("r", record), isWithin("o", object)]).toEqual([true, true]);
       const own = callerKey(bytes);
       expect([[...stripCallerPrefix(own)], isWithin("c", own)]).toEqual([[...bytes], true]);
     }),

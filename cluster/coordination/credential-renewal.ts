@@ -17,7 +17,7 @@ import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../zookeeper/recipe/retry.ts";
 import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
-import { escrowsOf, readCredential } from "./credential-store.ts";
+import { readCredential, wrappedKeysOf } from "./credential-store.ts";
 import { loginOf } from "./identity.ts";
 import { CREDENTIALS_PATH } from "./paths.ts";
 
@@ -30,9 +30,10 @@ const MAX_RETRY_DELAY_MS = 600_000;
 /** Gives the session of an admin or monitor credential the owner's access. Throws FORBIDDEN. */
 export async function unlockKeyring({ client, keyring }: ControllerAccess): Promise<void> {
   const { credential } = keyring;
-  if (keyring.hasClusterKey || credential === undefined || credential.escrowKeys.size === 0) return;
+  if (keyring.hasClusterKey || credential === undefined || credential.wrappingKeys.size === 0)
+    return;
   const stored = await readCredential(client, credential.principal.name);
-  keyring.unlock(stored === undefined ? [] : escrowsOf(stored.record));
+  keyring.unlock(stored === undefined ? [] : wrappedKeysOf(stored.record));
   if (!keyring.hasClusterKey) {
     const subject = describePrincipal(credential.principal);
     throw new ClusterError("FORBIDDEN", `${subject} was revoked or replaced`);
@@ -75,7 +76,7 @@ export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
   return true;
 }
 
-export interface UpkeepOptions {
+export interface RenewalOptions {
   readonly keyring: Keyring;
   readonly log: Log;
   readonly shutdown: Pick<Shutdown, "register">;
@@ -83,9 +84,9 @@ export interface UpkeepOptions {
 }
 
 /** Keeps a daemon's keyring current. Resolves once it is unlocked and has the revocation list. */
-export async function startKeyringUpkeep(
+export async function startCredentialRenewal(
   client: ZooKeeperClient,
-  { keyring, log, shutdown, fail }: UpkeepOptions,
+  { keyring, log, shutdown, fail }: RenewalOptions,
 ): Promise<void> {
   const session = { client, keyring };
   let onLoaded = (): void => {};
@@ -110,7 +111,7 @@ export async function startKeyringUpkeep(
 
 function startRenewal(
   session: ControllerAccess,
-  { log, fail }: Pick<UpkeepOptions, "log" | "fail">,
+  { log, fail }: Pick<RenewalOptions, "log" | "fail">,
 ): Timer {
   const { keyring, client } = session;
   const { clock } = client;

@@ -1,6 +1,6 @@
 /**
  * On-disk encoding of an object's head, the equivalent of BlueStore's onode: version, size, xattrs,
- * omap ID and size, and either the extent map or the inline data. Each head is one record ("row")
+ * omap ID and size, and either the extent map or the inline data. Each head is one record
  * in the metadata database.
  */
 import { objectVersion } from "../../cluster/message/object-version.ts";
@@ -46,7 +46,7 @@ const extentMapEntry = record({ offset: u32, extent: u53, length: u32, checksum:
 type ExtentMapEntry = TypeOf<typeof extentMapEntry>;
 const EMPTY_EXTENT_MAP: readonly ExtentMapEntry[] = [];
 
-export const headRow = versioned(
+export const headRecord = versioned(
   3,
   record({
     version: objectVersion,
@@ -68,7 +68,7 @@ export function encodeHead(head: StoredHead): Uint8Array {
   const isInline = "inline" in data;
   const inline = isInline ? data.inline : undefined;
   const extentMap = isInline ? EMPTY_EXTENT_MAP : toExtentMapEntries(data.extentMap);
-  headRow.encode(out, { version, size, omap, omapBytes, attributes, extentMap, inline });
+  headRecord.encode(out, { version, size, omap, omapBytes, attributes, extentMap, inline });
   return out.finish();
 }
 
@@ -82,9 +82,9 @@ function toExtentMapEntries(extentMap: readonly Chunk[]): ExtentMapEntry[] {
   return entries;
 }
 
-/** Throws CodecError on malformed input. The result shares memory with `row`. */
-export function decodeHead(row: Uint8Array): StoredHead {
-  const { extentMap: entries, inline, ...head } = decode(headRow, row);
+/** Throws CodecError on malformed input. The result shares memory with `record`. */
+export function decodeHead(record: Uint8Array): StoredHead {
+  const { extentMap: entries, inline, ...head } = decode(headRecord, record);
   if (inline !== undefined) return { ...head, data: { inline } };
   const chunkCount = Math.ceil(head.size / EXTENT_BYTES);
   const extentMap = new Array<Chunk>(chunkCount).fill(HOLE);

@@ -1,4 +1,4 @@
-/** The omap values ("rows") of a bucket index shard. The OSD does not parse headers or ACLs. */
+/** The omap values of a bucket index shard. The OSD does not parse headers or ACLs. */
 import {
   bool,
   bytes,
@@ -95,7 +95,7 @@ const versionFields = {
   isNull: bool,
   isDeleteMarker: bool,
   isStriped: bool,
-  /** Size of the version's details row. */
+  /** Size of the version's details entry. */
   detailsSize: u32,
 } as const;
 export const indexedVersionV1 = record(versionFields);
@@ -112,7 +112,7 @@ const noncurrentFields = {
   nullSequence: optional(u53),
 } as const;
 export const keyEntryV1 = record({ version: indexedVersionV1, ...noncurrentFields });
-/** The entry row of a key: its current version and a summary of the noncurrent ones. */
+/** The current entry of a key: its current version and a summary of the noncurrent ones. */
 export const keyEntry = record({ version: indexedVersion, ...noncurrentFields });
 export type KeyEntry = TypeOf<typeof keyEntry>;
 
@@ -123,7 +123,7 @@ export type VersionDetails = TypeOf<typeof versionDetails>;
 /** A delete marker has neither details nor data. */
 export const storedDetails = record({ details: versionDetails, data: objectData });
 export type StoredDetails = TypeOf<typeof storedDetails>;
-export const detailsRow = versioned(1, storedDetails);
+export const detailsCodec = versioned(1, storedDetails);
 
 export const uploadFields = {
   owner: str,
@@ -171,12 +171,12 @@ export const shardCounts = record({
   objects: u53,
   /** Size of all versions and of the parts of incomplete uploads. */
   bytes: u53,
-  rows: u53,
-  rowBytes: u53,
+  entries: u53,
+  entryBytes: u53,
 });
 export type ShardCounts = TypeOf<typeof shardCounts>;
 
-export const NO_COUNTS: ShardCounts = { keys: 0, objects: 0, bytes: 0, rows: 0, rowBytes: 0 };
+export const NO_COUNTS: ShardCounts = { keys: 0, objects: 0, bytes: 0, entries: 0, entryBytes: 0 };
 
 /** The state of a split in progress, kept by its source shard (invariant G3). */
 const shardSplit = record({

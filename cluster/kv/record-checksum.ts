@@ -1,5 +1,5 @@
 /**
- * Checksums of key-value records ("rows"). Each stored value ends in an xxh64 of the key and the
+ * Checksums of key-value records. Each stored value ends in an xxh64 of the key and the
  * value, which detects both a changed value and a value returned for the wrong key:
  *
  *   | value | u64 xxh64(key, value) |
@@ -18,14 +18,14 @@ const scratchView = new DataView(scratch.buffer);
  * key is copied in before the value, so that the hash input is contiguous.
  */
 const SLAB_SIZE = 256 << 10;
-const MAX_SLAB_ROW_SIZE = SLAB_SIZE >> 3;
+const MAX_SLAB_RECORD_SIZE = SLAB_SIZE >> 3;
 let slab = new Uint8Array(SLAB_SIZE);
 let slabView = new DataView(slab.buffer);
 let slabUsed = 0;
 
 export function appendChecksum(key: Uint8Array, value: Uint8Array): Uint8Array {
   const size = key.byteLength + value.byteLength;
-  if (size > MAX_SLAB_ROW_SIZE) return appendChecksumLarge(key, value);
+  if (size > MAX_SLAB_RECORD_SIZE) return appendChecksumLarge(key, value);
   if (slabUsed + size + CHECKSUM_SIZE > SLAB_SIZE) {
     slab = new Uint8Array(SLAB_SIZE);
     slabView = new DataView(slab.buffer);

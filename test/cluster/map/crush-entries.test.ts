@@ -11,7 +11,7 @@ import {
   crushSlot,
   sortedMap,
   withCrushHeader,
-} from "../../../cluster/map/crush-rows.ts";
+} from "../../../cluster/map/crush-entries.ts";
 import { EMPTY_CRUSH } from "../../../cluster/map/osd-map.ts";
 import { type Codec, decode, encode, i64, u32 } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
@@ -113,8 +113,8 @@ describe("the CRUSH header", () => {
   });
 
   test("restores the CRUSH map together with the bucket and rule entries", () => {
-    const rows = { ...EMPTY_CRUSH, chooseArgs: new Map([[3, used]]) };
-    expect(withCrushHeader(rows, crushHeaderOf(map))).toEqual(map);
+    const entries = { ...EMPTY_CRUSH, chooseArgs: new Map([[3, used]]) };
+    expect(withCrushHeader(entries, crushHeaderOf(map))).toEqual(map);
   });
 
   test("truncates arrays and drops unlisted empty choose_args", () => {

@@ -1,7 +1,7 @@
 /**
- * Codecs for storing a CRUSH map as key-value rows (see section.ts). The CRUSH map of 10,000 OSDs
- * takes a megabyte, while an edit changes only a few buckets. Buckets, rules and choose_args reuse
- * Ceph's binary encoding.
+ * Codecs for storing a CRUSH map as key-value entries (see section.ts). The CRUSH map of 10,000
+ * OSDs takes a megabyte, while an edit changes only a few buckets. Buckets, rules and choose_args
+ * reuse Ceph's binary encoding.
  */
 
 import { bucketArgsCodec, bucketCodec, ruleCodec } from "../../crush/format/binary.ts";
@@ -73,7 +73,7 @@ export function sortedMap<V>(
   };
 }
 
-/** The parts of a CRUSH map that have no rows of their own: tunables and array lengths. */
+/** The parts of a CRUSH map that have no entries of their own: tunables and array lengths. */
 export const crushHeader = record({
   slotCount: boundedU32(MAX_BUCKETS),
   ruleCount: boundedU32(MAX_RULES),
@@ -103,7 +103,7 @@ export function crushHeaderOf(map: CrushMap): CrushHeader {
   };
 }
 
-/** Applies the header. Call this after applying the other rows. */
+/** Applies the header. Call this after applying the other entries. */
 export function withCrushHeader(map: CrushMap, header: CrushHeader): CrushMap {
   const { slotCount, ruleCount, maxDevices, emptyChooseArgs, ...tunables } = header;
   const { buckets, rules } = map;
