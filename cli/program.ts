@@ -27,8 +27,8 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     env: async () => (await import("./commands/s3/env.ts")).registerEnv,
   },
   Hosts: {
-    bootstrap: async () => (await import("./commands/host/bootstrap.ts")).registerBootstrap,
-    join: async () => (await import("./commands/host/join.ts")).registerJoin,
+    bootstrap: async () => (await import("./commands/host/setup.ts")).registerBootstrap,
+    join: async () => (await import("./commands/host/setup.ts")).registerJoin,
     token: async () => (await import("./commands/host/token.ts")).registerToken,
     host: async () => (await import("./commands/host/host.ts")).registerHost,
     agent: async () => (await import("./commands/host/agent.ts")).registerAgent,

@@ -86,6 +86,11 @@ export class CatalogCopier {
     this.#reportDamage = createDamageReporter({ ...context, role: source.role });
   }
 
+  /** Undefined until the backup has been read, and while it is being written. */
+  get backup(): StoredBackup | undefined {
+    return this.#known?.stored;
+  }
+
   /** Copies the object if it has changed, unless it is missing or may have lost entries. */
   async update(): Promise<void> {
     const { client } = this.#context;

@@ -8,7 +8,7 @@ import { toHex } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
-import { enrollOsd } from "../../cluster/coordination/host-osds.ts";
+import { enrollOsd, issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import {
   createHost,
   type HostRecord,
@@ -21,6 +21,7 @@ import {
 } from "../../cluster/coordination/host-store.ts";
 import { findToken, hashSecret } from "../../cluster/coordination/join-tokens.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
 import { DEFAULT_ROOT } from "../../monitor/controller/edit/crush-location.ts";
@@ -63,7 +64,7 @@ async function checkToken({ client }: ControllerAccess, request: JoinRequest, so
   const needed: HostRole[] = [...request.roles, ...(request.disks > 0 ? (["osd"] as const) : [])];
   const denied = needed.find((role) => !token.roles.includes(role));
   if (denied !== undefined) return `the token does not grant the ${denied} role`;
-  // The address goes into the gateway's certificate, so it must be the source of the request.
+  // The address goes into the servers' certificates, so it must be the source of the request.
   if (request.address === source) return undefined;
   return `the request came from ${source}, not from ${request.address}; hosts must not be behind NAT`;
 }
@@ -78,10 +79,13 @@ export async function admitHost(
   if (typeof host === "string") return { type: "refused", message: host };
   const osds = [];
   for (const uuid of host.stores) osds.push(await enrollOsd(context, name, uuid));
-  const store = new CredentialStore(context);
-  const names = hostCredentials(name);
   const hasKey = host.roles.includes("monitor");
-  const hasGateway = host.roles.includes("gateway");
+  const credentials = new Map<"agent" | ServiceRole, string>();
+  if (!hasKey)
+    credentials.set("agent", await new CredentialStore(context).issue(`agent.${name}`, "client"));
+  for (const role of SERVICE_ROLES.filter((each) => host.roles.includes(each))) {
+    credentials.set(role, await issueDaemonCredential(context, role, name, [host.address]));
+  }
   return {
     type: "granted",
     cluster,
@@ -90,8 +94,7 @@ export async function admitHost(
     externalTls,
     authority: (await keyring.authority()).certificate.toString(),
     clusterKey: hasKey ? keyring.clusterKey : undefined,
-    agent: hasKey ? undefined : await store.issue(names.agent, "client"),
-    gateway: hasGateway ? await store.issue(names.gateway, "gateway", [host.address]) : undefined,
+    credentials,
     osds,
   };
 }
@@ -136,7 +139,7 @@ async function findConflict({ client }: ControllerAccess, applicant: Applicant, 
   if (name === DEFAULT_ROOT || findIdByName(crush.itemNames, name) !== undefined) {
     return `the CRUSH map already has an item named ${name}; ${advice}`;
   }
-  for (const credential of Object.values(hostCredentials(name))) {
+  for (const credential of hostCredentials(name)) {
     if ((await readCredential(client, credential)) === undefined) continue;
     return `credential "${credential}" already exists; ${advice}`;
   }

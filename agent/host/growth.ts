@@ -1,4 +1,4 @@
-/** How the monitors and the S3 pools follow the number of hosts. */
+/** How the monitors and the built-in pools follow the number of hosts. */
 
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -15,8 +15,10 @@ import {
   writeHostTotals,
 } from "../../cluster/coordination/host-store.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import { isInState } from "../../cluster/map/pg-state.ts";
+import { BLOCK_POOL_NAME, FS_POOL_NAME } from "../../cluster/map/pool-info.ts";
 import { MAX_PG_PAGE_SIZE, type PgRow } from "../../cluster/message/query.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
@@ -54,7 +56,7 @@ export function planMonitors(
 }
 
 /**
- * Adds one replica to the S3 pools if another host has OSDs. Returns the size that they have
+ * Adds one replica to the built-in pools if another host has OSDs. Returns the size that they have
  * reached. From three on, their size is left to the operator.
  */
 export async function growPools(access: ControllerAccess): Promise<number> {
@@ -67,7 +69,7 @@ export async function growPools(access: ControllerAccess): Promise<number> {
   const pools = await readRecordedPools(client);
   if (hosts.size <= replicas || pools === undefined) return replicas;
   const size = replicas + 1;
-  for (const pool of [pools.index, pools.data]) {
+  for (const pool of [pools.index, pools.data, ...listServicePools(map)]) {
     const settings = map.poolSettings.get(pool);
     if (settings === undefined || settings.size >= size) continue;
     // The operator may have lowered the size to remove a host, so the pool can be two steps behind.
@@ -83,8 +85,17 @@ export async function growPools(access: ControllerAccess): Promise<number> {
     const setting = { ...POOL_SIZE_SETTING, text: `${size}` };
     await setCentralConfig(client, { controller: controllerConfig }, setting);
   }
+  // A pool that was created in the meantime has the previous default size.
+  if (listServicePools(await readLatestMap(client)).join() !== listServicePools(map).join())
+    return replicas;
   await writeHostTotals(client, { ...totals, replicas: size });
   return size;
+}
+
+/** The pools of volumes and file systems. They are found by name, because they are tagged later. */
+function listServicePools({ poolSettings }: OsdMap): PoolId[] {
+  const names: readonly string[] = [BLOCK_POOL_NAME, FS_POOL_NAME];
+  return [...poolSettings].flatMap(([id, { name }]) => (names.includes(name) ? [id] : []));
 }
 
 function hasTwoReplicas(access: ControllerAccess, pool: PoolId): Promise<boolean> {

@@ -6,39 +6,44 @@
  * All such agents may propose the same membership change; its version check lets one succeed.
  */
 import { rm } from "node:fs/promises";
-import { join } from "node:path";
+import { isIPv6 } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { isExpected } from "../../admin/operations/context.ts";
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
-import { osdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
-import { decodeHosts, type Hosts, hostCredentials } from "../../cluster/coordination/host-store.ts";
+import { decodeHosts, type Hosts } from "../../cluster/coordination/host-store.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
+import type { EnrolledOsd } from "../../cluster/coordination/host-osds.ts";
+import { type HostRecord } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
-import { HOSTS_PATH } from "../../cluster/coordination/paths.ts";
+import { HOSTS_PATH, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { RegistrationWatch, registerDaemon } from "../../cluster/coordination/registration.ts";
-import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
+import { parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
-import { claimDirectory, deleteOsdData } from "../../osd/daemon/data-directory.ts";
-import type { Daemon } from "../layout/daemons.ts";
+import { claimDirectory } from "../../osd/daemon/data-directory.ts";
+import { addressOf, listListeners, portOf, serverLineOf } from "../layout/daemons.ts";
+import { saveCredential, writeConfigFiles } from "../layout/data-directory.ts";
 import {
-  HOST_PORTS,
-  type HostLayout,
-  type HostOsd,
-  hostLayoutPath,
-  listHostDaemons,
-  monitorName,
-  serverLineOf,
-  writeHostLayout,
-} from "../layout/host-layout.ts";
-import { credentialPath, keyPath, tlsDirectory } from "../layout/layout.ts";
+  findEntry,
+  type HostMembership,
+  idOf,
+  type JoinedLayout,
+  keyPath,
+  layoutPath,
+  osdPorts,
+  osdsOf,
+  tlsDirectory,
+  withDaemon,
+  withoutDaemon,
+} from "../layout/layout.ts";
+import { checkDisk, findOsdPort, requireFreePorts } from "../layout/preflight.ts";
 import {
   type AgentResponse,
   DaemonAgent,
@@ -49,21 +54,21 @@ import {
 } from "../supervisor/daemon-agent.ts";
 import { handleJoin } from "./admission.ts";
 import { describeShortfall, growPools, planMonitors, REDUNDANCY } from "./growth.ts";
+import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
-import { checkDisk, findOsdPort } from "./preflight.ts";
 
 const RECONCILE_INTERVAL_MS = 1_000;
 /** Time allowed for closing the session; the monitors may be unreachable. */
 const SESSION_CLOSE_TIMEOUT_MS = 1_000;
 const DELETE = { recursive: true, force: true } as const;
 
-export interface HostAgentOptions extends DaemonAgentOptions<HostLayout> {
+export interface HostAgentOptions extends DaemonAgentOptions<JoinedLayout> {
   readonly version: string;
   readonly log: Log;
   readonly restart: () => void;
 }
 
-export class HostAgent extends DaemonAgent<HostLayout> {
+export class HostAgent extends DaemonAgent<JoinedLayout> {
   readonly #options: HostAgentOptions;
   readonly #client: ZooKeeperClient;
   readonly #upkeep: Shutdown;
@@ -77,8 +82,8 @@ export class HostAgent extends DaemonAgent<HostLayout> {
 
   constructor(options: HostAgentOptions) {
     const { layout, keyring, log } = options;
-    super(options, { uuid: layout.name, address: formatAddress(layout.address, HOST_PORTS.agent) });
-    const { coordinator, name } = layout;
+    super(options);
+    const { coordinator, name } = layout.member;
     this.#options = options;
     this.#client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
     this.#upkeep = new Shutdown(log);
@@ -90,6 +95,10 @@ export class HostAgent extends DaemonAgent<HostLayout> {
     const fail = (error: unknown): void => {
       if (!this.#isClosing) this.#options.fail(error);
     };
+    // A full system disk must not keep the daemons from starting with their existing files.
+    await writeConfigFiles(this.options.directory, this.layout).catch((error: unknown) =>
+      log.warn("cannot regenerate the configuration files", { error }),
+    );
     for (const daemon of this.listDaemons()) supervisor.run(daemon);
     this.#client.followEnsemble();
     startCredentialRenewal(this.#client, { keyring, log, fail, shutdown: this.#upkeep }).catch(
@@ -109,7 +118,7 @@ export class HostAgent extends DaemonAgent<HostLayout> {
   }
 
   protected override async handle(message: AgentMessage): Promise<AgentResponse | PendingStart> {
-    const self = hostCredentials(this.layout.name).agent;
+    const self = `agent.${this.layout.member.name}`;
     switch (message.type) {
       case "addOsd":
         return refuse("an OSD on a host needs a disk; specify --host and --disk");
@@ -117,6 +126,12 @@ export class HostAgent extends DaemonAgent<HostLayout> {
         return await this.enqueue(async () => done(await this.#checkDisk(message.disk)));
       case "addDisk":
         return await this.enqueue(() => this.#addDisk(message));
+      case "checkServer":
+        return await this.enqueue(async () => done((await this.#planServer(message)).name));
+      case "addServer":
+        return await this.enqueue(() => this.#addServer(message));
+      case "removeServer":
+        return await this.enqueue(() => this.#removeServer(`${message.role}.${idOf(self)}`));
       case "leaveCluster":
         return await this.enqueue(() => this.#leave());
       case "queryDaemons": {
@@ -135,63 +150,78 @@ export class HostAgent extends DaemonAgent<HostLayout> {
     }
   }
 
-  protected listDaemons(): Daemon[] {
-    return listHostDaemons(this.layout, this.options.directory);
-  }
-
-  protected async writeLayout(layout: HostLayout): Promise<void> {
-    await writeHostLayout(this.options.directory, layout);
-  }
-
-  protected async prepareOsd(): Promise<void> {}
-
-  /** Keeps the directory, which is usually a mount point. Another disk may be mounted there now. */
-  protected async deleteOsd({ id, disk }: HostOsd): Promise<boolean> {
-    const isDeleted = await deleteOsdData(disk, this.layout.cluster, osdId(id));
-    await rm(credentialPath(this.options.directory, `osd.${id}`), DELETE);
-    return isDeleted;
-  }
-
   #checkDisk(disk: string): Promise<string> {
-    const others = this.layout.osds.map((osd) => osd.disk);
+    const others = this.layout.daemons.flatMap((entry) => entry.disk ?? []);
     return checkDisk(disk, { directory: this.options.directory, others });
   }
 
   async #addDisk(message: Extract<AgentMessage, { type: "addDisk" }>) {
-    const { osd, uuid, credential } = message;
-    const { name: host, address, cluster, osds } = this.layout;
-    if (this.findOsd(osd) !== undefined) return refuse(`${host} already has an osd.${osd}`);
+    const { osd } = message;
+    const { name } = this.layout.member;
+    if (this.findOsd(osd) !== undefined) return refuse(`${name} already has an osd.${osd}`);
     const disk = await this.#checkDisk(message.disk);
-    const taken = osds.map(({ port }) => port);
-    const entry = { id: osd, host, isKilled: false, disk, port: await findOsdPort(address, taken) };
-    await writeDurableFile(credentialPath(this.options.directory, `osd.${osd}`), credential);
-    await claimDirectory(disk, cluster, undefined, uuid);
-    await this.saveLayout({ ...this.layout, osds: [...osds, entry] });
-    return this.launch(`osd.${osd}`, `osd.${osd} added on ${host}`, osd);
+    await this.saveLayout(await installOsd(this.options.directory, this.layout, disk, message));
+    return this.launch(`osd.${osd}`, `osd.${osd} added on ${name}`, osd);
+  }
+
+  /** Returns the layout with the server. Throws if the server could not listen. */
+  async #planServer({ role, listen }: { role: ServiceRole; listen?: string | undefined }) {
+    const name = `${role}.${this.layout.member.name}`;
+    const { host, port } = parseAddress(listen ?? addressOf(this.layout, name));
+    // The server advertises the host's address, so it must be reachable there.
+    const allowed = [this.layout.address, isIPv6(this.layout.address) ? "::" : "0.0.0.0"];
+    if (!allowed.includes(host) || port === 0) {
+      throw usageError(`cannot listen on ${listen}; use a fixed port on ${allowed.join(" or ")}`);
+    }
+    const layout = withDaemon(this.layout, { name, address: host }, { [name]: port });
+    const isHeld = (listener: string) =>
+      findEntry(this.layout, name) && portOf(this.layout, listener) === portOf(layout, listener);
+    const listeners = listListeners(layout, name).filter((each) => !isHeld(each));
+    await requireFreePorts(layout, listeners, (listener) =>
+      role === "nfs" && listener === name ? ", or choose another port with --nfs-listen" : "",
+    );
+    return { name, layout };
+  }
+
+  async #addServer(message: Extract<AgentMessage, { type: "addServer" }>) {
+    const { name, layout } = await this.#planServer(message);
+    await saveCredential(this.options.directory, name, message.credential);
+    const wasRunning = findEntry(this.layout, name) !== undefined;
+    await this.saveLayout(layout);
+    if (wasRunning) await this.options.supervisor.stop(name);
+    return this.launch(name, `${name} started`);
+  }
+
+  async #removeServer(name: string): Promise<AgentResponse> {
+    if (findEntry(this.layout, name) !== undefined) await this.options.supervisor.stop(name);
+    await this.saveLayout(withoutDaemon(this.layout, name));
+    await this.deleteFiles(name);
+    return done(`${name} removed`);
   }
 
   async #leave(): Promise<AgentResponse> {
     const { directory, supervisor, shutdown } = this.options;
-    const { name, osds } = this.layout;
-    const running = osds.find(({ isKilled }) => !isKilled);
-    if (running !== undefined) return refuse(`osd.${running.id} is still running on ${name}`);
+    const { name, id } = this.layout.member;
+    const running = osdsOf(this.layout).find(({ isStopped }) => !isStopped);
+    if (running !== undefined) return refuse(`${running.name} is still running on ${name}`);
     this.#isClosing = true;
     for (const daemon of this.listDaemons().toReversed()) await supervisor.stop(daemon.name);
-    await rm(join(directory, monitorName(this.layout)), DELETE);
-    for (const path of [keyPath, tlsDirectory, hostLayoutPath]) await rm(path(directory), DELETE);
+    await this.deleteFiles(`mon.${id}`);
+    for (const path of [keyPath, tlsDirectory, layoutPath]) await rm(path(directory), DELETE);
     shutdown();
     return done(`stopped the daemons of ${name} and deleted its keys`);
   }
 
   async #startCoordinating(fail: (error: unknown) => void): Promise<void> {
     const { keyring, log, version } = this.#options;
-    const { name, address } = this.layout;
+    const { cluster, address, member } = this.layout;
+    const { name } = member;
     const client = this.#client;
     this.#joinServer = new JoinServer({
       keyring,
       fail,
       admit: async (request, source) => {
-        const { cluster, coordinator, externalTls } = this.layout;
+        const { coordinator, externalTls } = this.layout.member;
         const context = { client, keyring, cluster, coordinator, externalTls };
         const result = await handleJoin(context, request, source);
         const reason = result.type === "granted" ? undefined : result.message;
@@ -199,16 +229,16 @@ export class HostAgent extends DaemonAgent<HostLayout> {
         return result;
       },
     });
-    await this.#joinServer.listen(address, HOST_PORTS.join);
+    await this.#joinServer.listen(address, JOIN_PORT);
     // The registration and the watches end with the session.
-    const own = { address: formatAddress(address, HOST_PORTS.agent), uuid: name, host: name };
+    const own = { address: addressOf(this.layout, "agent"), uuid: name, host: name };
     const daemon = { ...own, nonce: process.pid, version };
     let isRegistered = false;
     const onHosts = (members: Members): void => {
       this.#hosts = decodeHosts(members);
       if (isRegistered) return;
       // A host that was removed while it was down must not displace a successor of the same name.
-      isRegistered = this.#hosts.get(name)?.id === this.layout.id;
+      isRegistered = this.#hosts.get(name)?.id === this.layout.member.id;
       if (isRegistered) registerDaemon({ client, kind: "agent", name, daemon, onFailure: fail });
       else log.warn(`${name} was removed from the cluster; stop it with kelp down`);
     };
@@ -236,9 +266,11 @@ export class HostAgent extends DaemonAgent<HostLayout> {
   }
 
   async #reconcile(): Promise<undefined> {
-    const isExternal = this.layout.externalTls !== undefined;
+    const isExternal = this.layout.member.externalTls !== undefined;
     // The pools must grow even while a membership change keeps failing.
-    await this.#reconcilePools(isExternal ? undefined : this.layout.coordinator.split(",").length);
+    await this.#reconcilePools(
+      isExternal ? undefined : this.layout.member.coordinator.split(",").length,
+    );
     if (!isExternal) await this.#reconcileMonitors();
   }
 
@@ -247,7 +279,7 @@ export class HostAgent extends DaemonAgent<HostLayout> {
     const [hosts, running] = [this.#hosts, this.#running];
     if (hosts === undefined || running === undefined) return;
     const ids = [...hosts].flatMap(([name, { id }]) => (running.has(name) ? [id] : []));
-    if (Math.min(...ids) !== this.layout.id) return this.#alert.clear();
+    if (Math.min(...ids) !== this.layout.member.id) return this.#alert.clear();
     if (this.#replicas < REDUNDANCY) {
       this.#replicas = await growPools({ client: this.#client, keyring: this.options.keyring });
     }
@@ -269,16 +301,17 @@ export class HostAgent extends DaemonAgent<HostLayout> {
     const lines = decodeUtf8Lossy(config)
       .split("\n")
       .filter((line) => line.startsWith("server."));
-    const isCandidate = joining.some(({ id }) => id === this.layout.id);
-    if (isCandidate) lines.push(serverLineOf(this.layout));
-    const serverLines = isCandidate || members.includes(this.layout.id) ? lines : undefined;
+    const lineOf = ({ id, address }: HostRecord) => serverLineOf(`mon.${id}`, address);
+    const candidate = joining.find(({ id }) => id === this.layout.member.id);
+    if (candidate) lines.push(lineOf(candidate));
+    const serverLines = candidate || members.includes(this.layout.member.id) ? lines : undefined;
     const coordinator = servers.flatMap(({ address }) => address ?? []).join(",");
     const failure = await this.enqueue(() => this.#adopt({ coordinator, serverLines }));
     if (failure?.type === "agentError") this.#options.log.warn(failure.message);
     if (joining.length + leaving.length === 0) return;
     // The leader refuses this until the joining monitors have caught up.
     await client.reconfigure({
-      joiningServers: joining.map(serverLineOf).join(",") || undefined,
+      joiningServers: joining.map(lineOf).join(",") || undefined,
       leavingServers: leaving.join(",") || undefined,
       newMembers: undefined,
       curConfigId: version,
@@ -286,19 +319,34 @@ export class HostAgent extends DaemonAgent<HostLayout> {
   }
 
   /** Saves the ensemble, and starts or stops this host's monitor. */
-  async #adopt(ensemble: Pick<HostLayout, "coordinator" | "serverLines">): Promise<undefined> {
-    const { directory, supervisor, notify } = this.options;
-    const before = this.layout;
+  async #adopt(ensemble: Pick<HostMembership, "coordinator" | "serverLines">): Promise<undefined> {
+    const { supervisor, notify } = this.options;
+    const before = this.layout.member;
     const isSame =
       ensemble.coordinator === before.coordinator &&
       ensemble.serverLines?.join() === before.serverLines?.join();
     if (isSame || ensemble.coordinator === "" || this.#isClosing) return;
-    const monitor = monitorName(before);
-    if (before.serverLines === undefined) await rm(join(directory, monitor), DELETE);
+    const monitor = `mon.${before.id}`;
+    if (before.serverLines === undefined) await this.deleteFiles(monitor);
     else if (ensemble.serverLines === undefined) await supervisor.stop(monitor);
-    await this.saveLayout({ ...before, ...ensemble });
+    const layout = withoutDaemon({ ...this.layout, member: { ...before, ...ensemble } }, monitor);
+    await this.saveLayout(ensemble.serverLines ? withDaemon(layout, { name: monitor }) : layout);
     // A running daemon is not restarted. It learns the new addresses from the ensemble.
     for (const daemon of this.listDaemons()) supervisor.run(daemon);
     notify(`the monitors are at ${ensemble.coordinator}`);
   }
+}
+
+/** Initializes the disk and saves the OSD's credential. The caller saves the returned layout. */
+export async function installOsd(
+  directory: string,
+  layout: JoinedLayout,
+  disk: string,
+  { osd, uuid, credential }: EnrolledOsd,
+): Promise<JoinedLayout> {
+  const name = `osd.${osd}`;
+  const port = await findOsdPort(layout);
+  await saveCredential(directory, name, credential);
+  await claimDirectory(disk, layout.cluster, layout.blobStore, uuid);
+  return withDaemon(layout, { name, host: layout.member.name, disk }, osdPorts(osd, port));
 }

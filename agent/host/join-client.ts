@@ -7,10 +7,10 @@ import { toHex } from "../../cluster/base/bytes.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import type { JoinToken } from "../../cluster/coordination/join-tokens.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
-import { HOST_PORTS } from "../layout/host-layout.ts";
 import {
   type Applicant,
   frameMessage,
+  JOIN_PORT,
   type JoinResult,
   joinRequest,
   joinResponse,
@@ -42,7 +42,7 @@ export async function requestJoin(token: JoinToken, applicant: Applicant): Promi
 async function connectToCluster(token: JoinToken, localAddress?: string): Promise<TLSSocket> {
   const problems: string[] = [];
   for (const host of token.servers) {
-    const target = { host, port: HOST_PORTS.join, localAddress };
+    const target = { host, port: JOIN_PORT, localAddress };
     // The server is verified below, against the token instead of a trust store.
     const socket = connect({ ...target, rejectUnauthorized: false, minVersion: "TLSv1.3" });
     socket.on("error", () => {});

@@ -12,6 +12,7 @@ import {
   hashSecret,
   secretCodec as secret,
 } from "../../cluster/coordination/join-tokens.ts";
+import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { osdIdCodec } from "../../cluster/map/osd-info.ts";
 import {
   bytes,
@@ -19,6 +20,8 @@ import {
   checked,
   encode,
   list,
+  map,
+  oneOf,
   optional,
   record,
   str,
@@ -29,6 +32,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 
+export const JOIN_PORT = 6787;
 export const MAX_REQUEST_SIZE = 1 << 10;
 export const MAX_RESPONSE_SIZE = 1 << 20;
 const LENGTH_SIZE = 4;
@@ -46,7 +50,7 @@ const applicant = {
   /** Chosen by the joining host, which must present it again to repeat the join. */
   hostSecret: secret,
 };
-export const joinRequest = versioned(1, record({ token: secret, ...applicant }));
+export const joinRequest = versioned(2, record({ token: secret, ...applicant }));
 export type JoinRequest = TypeOf<typeof joinRequest>;
 export type Applicant = Omit<JoinRequest, "token">;
 
@@ -58,9 +62,8 @@ const grant = record({
   /** The CA's certificate in PEM format. */
   authority: str,
   clusterKey: optional(bytes),
-  /** The agent's and the gateway's credential files, if the host needs them. */
-  agent: optional(str),
-  gateway: optional(str),
+  /** The credential files of the host's agent and servers, as far as its roles need them. */
+  credentials: map(oneOf("agent", ...SERVICE_ROLES), str, { max: 1 + SERVICE_ROLES.length }),
   /** One for each disk, in order. */
   osds: list(record({ osd: osdIdCodec, uuid: str, credential: str }), { max: MAX_DISKS_PER_JOIN }),
 });

@@ -40,7 +40,7 @@ export function kelpProgram(): readonly [string, string] {
 
 const pidPath = (directory: string): string => join(directory, "agent.pid");
 
-export function createHostSupervisor(
+export function createSupervisor(
   directory: string,
   options: Pick<SupervisorOptions, "notify" | "onSpawn">,
 ): Supervisor {
@@ -77,7 +77,7 @@ export async function runService(directory: string): Promise<void> {
       if (child.connected) child.send(reply, () => {});
     });
   };
-  const supervisor = createHostSupervisor(directory, { notify, onSpawn });
+  const supervisor = createSupervisor(directory, { notify, onSpawn });
   const shutdown = new Shutdown(SILENT_LOG);
   const log = { ...SILENT_LOG, error: notify, flush: () => {} };
   exitOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: SERVICE_STOP_TIMEOUT_MS });

@@ -1,65 +1,35 @@
-/** Command lines, zoo.cfg files and memory targets for the daemons of a local cluster. */
+/** The kinds of daemon that an agent runs, and how a layout becomes their command lines. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { DEFAULT_NBD_PORT } from "../../block/nbd/protocol.ts";
+import type { SharedRole } from "../../cluster/coordination/credential-store.ts";
+import { AGENT_PORT } from "../../cluster/coordination/host-store.ts";
+import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import { formatAddress } from "../../cluster/net/tcp.ts";
+import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
 import { MIN_OSD_MEMORY } from "../../osd/config/osd-memory.ts";
 import {
-  addressOf,
-  connectStringOf,
   credentialPath,
-  enabledServers,
-  gatewayIds,
-  hostAddressOf,
+  type DaemonEntry,
+  daemonsOf,
+  findEntry,
+  idOf,
+  type KindName,
   keyPath,
+  kindOf,
   type Layout,
-  monitorIds,
-  type OsdEntry,
-  osdDirectory,
-  type ServerKind,
-  type ServerSwitches,
-  serverName,
-  usesNbdTls,
+  LOOPBACK,
 } from "./layout.ts";
 
 const MIB = 1 << 20;
-/** Memory use measured under full write load. */
-const MONITOR_BYTES = 64 * MIB;
-const GATEWAY_BYTES = 160 * MIB;
 const AGENT_BYTES = 64 * MIB;
-/** Memory of an idle NBD or NFS server. `minimumMemory` omits it, to keep old budgets valid. */
-const SERVER_BYTES = 64 * MIB;
-
-export interface DaemonCounts extends ServerSwitches {
-  readonly monitors: number;
-  readonly gateways: number;
-  readonly osds: readonly unknown[];
-}
-
-/** Returns the smallest workable memory budget for the cluster. */
-export function minimumMemory(counts: DaemonCounts): number {
-  return nonOsdMemory(counts) + counts.osds.length * MIN_OSD_MEMORY;
-}
-
-/**
- * Returns each OSD's share of the memory that the other daemons do not need, and at least
- * MIN_OSD_MEMORY.
- */
-export function osdMemory(budgetBytes: number, counts: DaemonCounts): number {
-  const reserved = nonOsdMemory(counts) + enabledServers(counts).length * SERVER_BYTES;
-  const share = Math.floor((budgetBytes - reserved) / Math.max(1, counts.osds.length));
-  return Math.max(MIN_OSD_MEMORY, share);
-}
-
-function nonOsdMemory({ monitors, gateways }: DaemonCounts): number {
-  return AGENT_BYTES + monitors * MONITOR_BYTES + gateways * GATEWAY_BYTES;
-}
-
-/** ZooKeeper session timeout. A short one detects failures quickly and is safe on loopback. */
+export const S3_PORT = 9000;
+/** Session timeout of a local cluster. A short one detects failures quickly and is safe there. */
 export const SESSION_MS = 4_000;
-const SESSION_TIMEOUT = `${SESSION_MS}ms`;
-
 /** Each layer depends on the lower ones, so the highest layer is stopped first. */
-export const LAYER = { monitor: 0, osd: 1, gateway: 2, agent: 3 } as const;
+export const LAYER = { monitor: 0, osd: 1, server: 2, agent: 3 } as const;
 
+/** A process to supervise. It prints one line when it is ready. */
 export interface Daemon {
   readonly name: string;
   readonly layer: number;
@@ -67,96 +37,238 @@ export interface Daemon {
   readonly args: readonly string[];
 }
 
-/** Lists the daemons that should run, excluding OSDs that were stopped or killed. */
-export function listDaemons(layout: Layout, directory: string): Daemon[] {
-  return [
-    ...monitorIds(layout).map((id) => monitorDaemon(id, directory)),
-    ...layout.osds
-      .filter(({ isKilled }) => !isKilled)
-      .map((osd) => osdDaemon(osd, layout, directory)),
-    ...gatewayIds(layout).map((id) => gatewayDaemon(id, layout, directory)),
-    ...enabledServers(layout).map((kind) => serverDaemon(kind, layout, directory)),
-  ];
+/** Options by name. `true` is a flag without a value, and `false` or undefined omits the option. */
+export type CommandOptions = Readonly<Record<string, string | number | boolean | undefined>>;
+
+interface KindDefinition {
+  readonly command: readonly string[];
+  readonly layer: number;
+  /** Default ports. The listener `main` has the daemon's name, and others are like "mon.1 peers". */
+  readonly ports: Readonly<Record<string, number>>;
+  /**
+   * The role of the daemon's credential. The daemon registers under the same name once it is ready.
+   * Daemons without a role use the cluster key.
+   */
+  readonly role?: SharedRole;
+  /** The daemon's part of a memory budget. OSDs also share what remains. */
+  readonly memoryBytes: number;
+  /** True if a cluster works without it. `kelp up` starts it last, even on a minimal budget. */
+  readonly isOptional?: true;
+  options(entry: DaemonEntry, layout: Layout, directory: string): CommandOptions;
+  /** Configuration files by name, to be written to the daemon's own subdirectory. */
+  files?(entry: DaemonEntry, layout: Layout, directory: string): Record<string, string>;
 }
 
-export function osdDaemon({ id, host }: OsdEntry, layout: Layout, directory: string): Daemon {
-  const name = `osd.${id}`;
-  const dataDirectory = osdDirectory(directory, id);
-  const args = ["osd", "run", "--dir", dataDirectory, "--osd", `${id}`, "--host", host];
-  args.push("--listen", `${hostAddressOf(layout, name)}:0`, ...metricsArgs(name, layout));
-  const { memory, blobStore } = layout;
-  if (blobStore !== undefined) args.push("--blob-store", blobStore);
-  if (memory !== undefined) args.push("--memory", `${osdMemory(memory, layout)}`);
-  return { name, layer: LAYER.osd, args: [...args, ...connectionArgs(name, layout, directory)] };
+export const DAEMON_KINDS: Readonly<Record<KindName, KindDefinition>> = {
+  mon: {
+    command: ["monitor"],
+    layer: LAYER.monitor,
+    ports: { main: 2181, peers: 2888, controller: 6789, dashboard: 9080 },
+    memoryBytes: 64 * MIB,
+    options: ({ name }, _, directory) => ({ config: join(directory, name, "zoo.cfg") }),
+    files: ({ name }, layout, directory) => ({
+      myid: `${idOf(name)}\n`,
+      "zoo.cfg": formatZooCfg(name, layout, directory),
+    }),
+  },
+  controller: {
+    command: ["controller"],
+    layer: LAYER.monitor,
+    ports: { main: 6789, dashboard: 9080 },
+    memoryBytes: 64 * MIB,
+    options: ({ name }, layout, directory) => ({
+      ...commonOptions(name, layout, directory),
+      name: idOf(name),
+      dashboard: addressOf(layout, `${name} dashboard`),
+    }),
+  },
+  osd: {
+    command: ["osd", "run"],
+    layer: LAYER.osd,
+    ports: {},
+    role: "osd",
+    memoryBytes: MIN_OSD_MEMORY,
+    options: ({ name, host, disk }, layout, directory) => ({
+      ...commonOptions(name, layout, directory),
+      "heartbeat-listen":
+        `${name} heartbeat` in layout.ports && addressOf(layout, `${name} heartbeat`),
+      osd: idOf(name),
+      host,
+      dir: disk ?? join(directory, name),
+      // A disk is initialized when it is added, so an empty one is not mounted.
+      existing: disk !== undefined,
+      "blob-store": disk === undefined && layout.blobStore,
+      memory: layout.memory && osdMemory(layout.memory, layout),
+    }),
+  },
+  gateway: {
+    command: ["gateway", "run"],
+    layer: LAYER.server,
+    ports: { main: S3_PORT, admin: S3_PORT + 1 },
+    role: "gateway",
+    memoryBytes: 160 * MIB,
+    options: ({ name }, layout, directory) => ({
+      ...commonOptions(name, layout, directory),
+      tls: layout.tls,
+      admin: !layout.tls && addressOf(layout, `${name} admin`),
+      "keystone-config": [join(directory, "keystone.json")].find(existsSync),
+      "access-log-file": join(directory, "log", `${layout.member ? "gateway" : name}.access.log`),
+    }),
+  },
+  nbd: {
+    command: ["nbd", "run"],
+    layer: LAYER.server,
+    ports: { main: DEFAULT_NBD_PORT },
+    role: "nbd",
+    memoryBytes: 64 * MIB,
+    isOptional: true,
+    options: ({ name }, layout, directory) => ({
+      ...commonOptions(name, layout, directory),
+      tls: usesNbdTls(layout, name),
+    }),
+  },
+  nfs: {
+    command: ["nfs", "run"],
+    layer: LAYER.server,
+    // The HTTP port is fixed, so that a virtual IP can follow /readyz.
+    ports: { main: DEFAULT_NFS_PORT, http: 6786 },
+    role: "nfs",
+    memoryBytes: 64 * MIB,
+    isOptional: true,
+    options: ({ name }, layout, directory) => ({
+      ...commonOptions(name, layout, directory),
+      "public-host": layout.member && layout.address,
+    }),
+  },
+};
+
+export const definitionOf = (name: string): KindDefinition => DAEMON_KINDS[kindOf(name)];
+
+function commonOptions(name: string, layout: Layout, directory: string): CommandOptions {
+  const hasCredential = layout.tls && definitionOf(name).role !== undefined;
+  const httpAddress = layout.member ? layout.address : ipOf(layout, name);
+  return {
+    listen: addressOf(layout, name),
+    // Any free port will do, because daemons advertise it for Prometheus service discovery.
+    http: formatAddress(httpAddress, portOf(layout, `${name} http`)),
+    coordinator: connectStringOf(layout),
+    "key-file": hasCredential ? credentialPath(directory, name) : keyPath(directory),
+  };
 }
 
-function monitorDaemon(id: number, directory: string): Daemon {
-  const name = `mon.${id}`;
-  const args = ["monitor", "--config", join(directory, name, "zoo.cfg")];
-  return { name, layer: LAYER.monitor, args: [...args, "--session-timeout", SESSION_TIMEOUT] };
+export function buildDaemon(
+  entry: DaemonEntry,
+  layout: Layout,
+  directory: string,
+  overrides?: CommandOptions,
+): Daemon {
+  const { command, layer, options } = definitionOf(entry.name);
+  const session = { "session-timeout": !layout.member && `${SESSION_MS}ms` };
+  const args = formatOptions({ ...options(entry, layout, directory), ...session, ...overrides });
+  return { name: entry.name, layer, args: [...command, ...args] };
 }
 
-function gatewayDaemon(id: number, layout: Layout, directory: string): Daemon {
-  const name = `gateway.${id}`;
-  // The admin API needs the cluster key, which a gateway credential does not provide.
-  const extra = layout.tls ? ["--tls"] : ["--admin", addressOf(layout, `${name} admin`)];
-  const listen = ["--listen", addressOf(layout, name), ...extra];
-  const args = ["gateway", "run", ...listen, ...connectionArgs(name, layout, directory)];
-  args.push(...metricsArgs(name, layout), ...keystoneArgs(directory));
-  args.push("--access-log-file", join(directory, "log", `${name}.access.log`));
-  return { name, layer: LAYER.gateway, args };
-}
-
-export function serverDaemon(kind: ServerKind, layout: Layout, directory: string): Daemon {
-  const name = serverName(kind);
-  const args = [kind, "run", "--listen", addressOf(layout, name), ...metricsArgs(name, layout)];
-  if (kind === "nbd" && usesNbdTls(layout)) args.push("--tls");
-  args.push(...connectionArgs(name, layout, directory));
-  return { name, layer: LAYER.gateway, args };
-}
-
-/** The gateways of a data directory use Keystone if the operator has put this file there. */
-export function keystoneArgs(directory: string): string[] {
-  const path = join(directory, "keystone.json");
-  return existsSync(path) ? ["--keystone-config", path] : [];
-}
-
-/** Any free port will do, because daemons advertise it for Prometheus service discovery. */
-function metricsArgs(name: string, layout: Layout): string[] {
-  return ["--http", `${hostAddressOf(layout, name)}:0`];
-}
-
-function connectionArgs(name: string, layout: Layout, directory: string): string[] {
-  const keyFile = layout.tls ? credentialPath(directory, name) : keyPath(directory);
-  const location = ["--coordinator", connectStringOf(layout), "--key-file", keyFile];
-  return [...location, "--session-timeout", SESSION_TIMEOUT];
-}
-
-/** Generates a monitor's zoo.cfg. Each monitor also runs an embedded controller. */
-export function formatZooCfg(id: number, layout: Layout, directory: string): string {
-  const { ports } = layout;
-  const address = hostAddressOf(layout, `mon.${id}`);
-  const servers = monitorIds(layout).map((each) => {
-    const peers = ports[`mon.${each} peers`] ?? 0;
-    const host = hostAddressOf(layout, `mon.${each}`);
-    // ZooKeeper's syntax requires an election port, but Kelp does not use it.
-    return `server.${each}=${host}:${peers}:${peers + 1_000};${addressOf(layout, `mon.${each}`)}`;
+function formatOptions(options: CommandOptions): string[] {
+  return Object.entries(options).flatMap(([name, value = false]) => {
+    if (value === false) return [];
+    return value === true ? [`--${name}`] : [`--${name}`, `${value}`];
   });
+}
+
+/** Lists the daemons that should run, lowest layer first. */
+export function listDaemons(layout: Layout, directory: string): Daemon[] {
+  return layout.daemons
+    .filter(({ isStopped }) => !isStopped)
+    .map((entry) => buildDaemon(entry, layout, directory))
+    .sort((left, right) => left.layer - right.layer);
+}
+
+/** Returns the names of the daemon's listeners that have a default port. */
+export function listListeners({ tls }: Layout, name: string): string[] {
+  // The admin API needs the cluster key, which a gateway with a credential does not have.
+  const keys = Object.keys(definitionOf(name).ports).filter((key) => !tls || key !== "admin");
+  return keys.map((key) => (key === "main" ? name : `${name} ${key}`));
+}
+
+export function portOf({ ports }: Pick<Layout, "ports">, listener: string): number {
+  const [name = "", key = "main"] = listener.split(" ");
+  return ports[listener] ?? (name === "agent" ? AGENT_PORT : (definitionOf(name).ports[key] ?? 0));
+}
+
+export function ipOf(layout: Layout, listener: string): string {
+  return findEntry(layout, listener.split(" ", 1)[0] ?? "")?.address ?? layout.address;
+}
+
+export function addressOf(layout: Layout, listener: string): string {
+  return formatAddress(ipOf(layout, listener), portOf(layout, listener));
+}
+
+export function urlOf(layout: Layout, listener: string): string {
+  return `${layout.tls ? "https" : "http"}://${addressOf(layout, listener)}`;
+}
+
+/** Without TLS, NBD has no authentication, so a server beyond loopback always uses it. */
+function usesNbdTls(layout: Layout, name: string): boolean {
+  return layout.tls || ipOf(layout, name) !== LOOPBACK;
+}
+
+/** Returns the addresses at which clients reach the first server of each kind. */
+export function endpointsOf(layout: Layout) {
+  const [gateway, nbd, nfs] = SERVICE_ROLES.map((kind) => daemonsOf(layout, kind)[0]?.name);
+  return {
+    s3: gateway && urlOf(layout, gateway),
+    nbd: nbd && `${usesNbdTls(layout, nbd) ? "nbds" : "nbd"}://${addressOf(layout, nbd)}`,
+    nfs: nfs && addressOf(layout, nfs),
+  };
+}
+
+export function connectStringOf(layout: Layout): string {
+  const monitors = daemonsOf(layout, "mon").map(({ name }) => addressOf(layout, name));
+  return layout.member?.coordinator ?? monitors.join(",");
+}
+
+export function serverLineOf(name: string, address: string, ports: Layout["ports"] = {}): string {
+  const peerPort = portOf({ ports }, `${name} peers`);
+  // ZooKeeper's syntax requires an election port, but Kelp does not use it.
+  const peers = `${formatAddress(address, peerPort)}:${peerPort + 1_000}`;
+  const client = formatAddress(address, portOf({ ports }, name));
+  return `server.${idOf(name)}=${peers}:participant;${client}`;
+}
+
+/** Each monitor also runs an embedded controller. */
+export function formatZooCfg(name: string, layout: Layout, directory: string): string {
+  const address = ipOf(layout, name);
+  const servers = daemonsOf(layout, "mon").map((each) =>
+    serverLineOf(each.name, ipOf(layout, each.name), layout.ports),
+  );
+  const standalone = [`clientPortAddress=${address}`, `clientPort=${portOf(layout, name)}`];
   return [
-    "# Generated by kelp up on every start. Do not edit.",
-    `dataDir=${join(directory, `mon.${id}`)}`,
+    "# Generated from host.json. Do not edit.",
+    `dataDir=${join(directory, name)}`,
     "4lw.commands.whitelist=ruok,srvr",
+    // Every daemon of a host connects from the same address.
+    "maxClientCnxns=0",
     `kelp.clusterKeyFile=${keyPath(directory)}`,
     ...(layout.tls ? ["kelp.tls=always"] : []),
-    `kelp.controllerAddress=${address}`,
-    `kelp.controllerPort=${ports[`mon.${id} controller`]}`,
-    `kelp.httpAddress=${address}`,
-    "kelp.httpPort=0",
-    `kelp.dashboardAddress=${address}`,
-    `kelp.dashboardPort=${ports[`mon.${id} dashboard`]}`,
-    ...(servers.length > 1
-      ? servers
-      : [`clientPortAddress=${address}`, `clientPort=${ports[`mon.${id}`]}`]),
+    ...["controller", "dashboard", "http"].flatMap((key) => [
+      `kelp.${key}Address=${address}`,
+      `kelp.${key}Port=${portOf(layout, `${name} ${key}`)}`,
+    ]),
+    ...(layout.member?.serverLines ?? (servers.length > 1 ? servers : standalone)),
     "",
   ].join("\n");
+}
+
+function sumMemory(daemons: readonly DaemonEntry[]): number {
+  return daemons.reduce((sum, { name }) => sum + definitionOf(name).memoryBytes, AGENT_BYTES);
+}
+
+/** Returns the smallest workable memory budget. */
+export function minimumMemory({ daemons }: Layout): number {
+  return sumMemory(daemons.filter(({ name }) => !definitionOf(name).isOptional));
+}
+
+export function osdMemory(budgetBytes: number, layout: Layout): number {
+  const spareBytes = Math.max(0, budgetBytes - sumMemory(layout.daemons));
+  return MIN_OSD_MEMORY + Math.floor(spareBytes / daemonsOf(layout, "osd").length);
 }

@@ -1,61 +1,60 @@
-/** Creates, reads and cleans the data directory of `kelp up`. */
+/** Finds, reads and writes the directory that holds a layout (see layout.ts). */
 
-import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync } from "node:fs";
-import { readdir, rm } from "node:fs/promises";
-import { basename, dirname, join, resolve } from "node:path";
-import { ClusterError } from "../../cluster/base/error.ts";
-import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
-import { createDirectory } from "../../cluster/kv/durable-directory.ts";
-import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
-import { formatZooCfg } from "./daemons.ts";
-import { type HostLayout, readHostLayout, resolveHostDirectory } from "./host-layout.ts";
 import {
-  connectStringOf,
-  formatLayout,
+  closeSync,
+  existsSync,
+  fstatSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+} from "node:fs";
+import { readdir, rm } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
+import { renameDurably, writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { connectStringOf, definitionOf } from "./daemons.ts";
+import {
+  caPath,
+  credentialPath,
+  idOf,
+  isJoined,
+  type JoinedLayout,
   keyPath,
+  kindOf,
   type Layout,
   layoutPath,
-  monitorIds,
-  osdDirectory,
   parseLayout,
   RESTORE_ADVICE,
+  tlsDirectory,
 } from "./layout.ts";
 
 export const DIRECTORY_VARIABLE = "KELP_DIR";
 export const DEFAULT_DIRECTORY = ".kelp";
+export const DEFAULT_HOST_DIRECTORY = "/var/lib/kelp";
+export const HOST_DIRECTORY_HELP = `this host's directory (default: $${DIRECTORY_VARIABLE} or ${DEFAULT_HOST_DIRECTORY})`;
 export const DIRECTORY_HELP = `data directory of a local cluster (default: $${DIRECTORY_VARIABLE} or ./${DEFAULT_DIRECTORY})`;
 
 /** Log of `kelp up --detach`. It is opened before the cluster is created, so --fresh keeps it. */
 export const DETACHED_LOG = "up.log";
 const DETACHED_LOGS: readonly string[] = [DETACHED_LOG, `${DETACHED_LOG}.1`];
 
-/** The first monitor's directory. Every cluster has it, and it is created before cluster.json. */
-const FIRST_MONITOR = "mon.1";
+/** The name of the layout in a directory of `kelp up` that has format 1. */
+const oldLayoutPath = (directory: string): string => join(directory, "cluster.json");
 
 const POLL_INTERVAL_MS = 1_000;
 
 /** Returns an absolute path, so that daemons do not depend on the working directory. */
-export function resolveDirectory(dir: string | undefined): string {
+export function resolveDirectory(dir: string | undefined, fallback = DEFAULT_DIRECTORY): string {
   // Usually an unset shell variable; it would resolve to the working directory.
   if (dir === "") throw new OperationError("INVALID", "--dir must not be empty");
-  return resolve(dir ?? (process.env[DIRECTORY_VARIABLE] || DEFAULT_DIRECTORY));
-}
-
-/** True even if cluster.json is corrupt. Throws if cluster.json belongs to another program. */
-export function hasCluster(directory: string): boolean {
-  if (hasMonitorConfig(directory)) return existsSync(layoutPath(directory));
-  return readLayout(directory) !== undefined;
+  return resolve(dir ?? (process.env[DIRECTORY_VARIABLE] || fallback));
 }
 
 /**
- * Other programs also use the names cluster.json, key and log, so check for a monitor's zoo.cfg.
- */
-function hasMonitorConfig(directory: string): boolean {
-  return existsSync(join(directory, FIRST_MONITOR, "zoo.cfg"));
-}
-
-/**
- * Calls `callback` when the directory is deleted or replaced, or its cluster.json is deleted. Other
+ * Calls `callback` when the directory is deleted or replaced, or its host.json is deleted. Other
  * commands could no longer find the running cluster.
  */
 export function onDirectoryRemoved(directory: string, callback: () => void): void {
@@ -80,72 +79,80 @@ function isIntact(directory: string, ino: bigint): boolean {
   }
 }
 
-/**
- * Returns undefined if the directory has no cluster. Throws if cluster.json is unreadable or
- * invalid.
- */
+/** Other programs also use the names host.json, key and log, so this looks for further evidence. */
+export function isKelpDirectory(directory: string): boolean {
+  return [join(directory, "mon.1", "zoo.cfg"), caPath(directory)].some(existsSync);
+}
+
+/** Returns undefined if the directory has no layout. Throws if it is unreadable or invalid. */
 export function readLayout(directory: string): Layout | undefined {
-  const path = layoutPath(directory);
-  let text: string;
+  for (const path of [layoutPath(directory), oldLayoutPath(directory)]) {
+    const text = readIfPresent(path);
+    if (text === undefined) continue;
+    const layout = parseLayout(text);
+    if (typeof layout !== "string") return layout;
+    const message = isKelpDirectory(directory)
+      ? `cannot use ${path}: ${layout}. ${RESTORE_ADVICE}`
+      : `${path} was not created by Kelp; use another directory`;
+    throw new ClusterError("CONFIG_INVALID", message);
+  }
+  return undefined;
+}
+
+function readIfPresent(path: string): string | undefined {
   try {
-    text = readFileSync(path, "utf8");
+    return readFileSync(path, "utf8");
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return undefined;
-    throw directoryError(directory, cause as Error);
+    throw directoryError(path, cause as Error);
   }
-  const layout = parseLayout(text);
-  if (layout !== undefined) return layout;
-  const message = hasMonitorConfig(directory)
-    ? `${path} is corrupt or from another version of Kelp. ${RESTORE_ADVICE}`
-    : `${path} was not created by Kelp; use another directory`;
-  throw new ClusterError("CONFIG_INVALID", message);
 }
 
-/** True if the file is the cluster key in the data directory of `kelp up --tls`. */
-export function isKeyOfTlsCluster(keyFile: string): boolean {
-  const path = resolve(keyFile);
-  const directory = dirname(path);
-  const isLocalKey = path === keyPath(directory) && hasMonitorConfig(directory);
-  return isLocalKey && readLayout(directory)?.tls === true;
-}
-
-export interface LocalLocation {
-  readonly coordinator: string;
-  readonly keyFile: string;
-  readonly remedy: string;
-  /** Set if the directory belongs to a host, rather than to `kelp up`. */
-  readonly host?: HostLayout;
-}
-
-/** Returns this host's directory, unless `dir` or the default selects a cluster of `kelp up`. */
-export function findHost(dir?: string): { directory: string; layout: HostLayout } | undefined {
-  if (existsSync(layoutPath(resolveDirectory(dir)))) return undefined;
-  const directory = resolveHostDirectory(dir);
-  const layout = readHostLayout(directory);
-  return layout && { directory, layout };
-}
-
-/**
- * Returns the connection details of the cluster in `dir` or in the default data directory. If there
- * is no cluster, throws for an explicit `dir` and returns undefined for the default.
- */
-export function findLocalCluster(dir?: string): LocalLocation | undefined {
-  const host = findHost(dir);
-  if (host !== undefined) {
-    const remedy = "Start the daemons of the monitors' hosts with kelp agent.";
-    const { coordinator } = host.layout;
-    return { coordinator, keyFile: keyPath(host.directory), remedy, host: host.layout };
-  }
-  const directory = resolveDirectory(dir);
+/** Like `readLayout`, but throws if the directory belongs to a joined host or has lost its layout. */
+export function readLocalLayout(directory: string): Layout | undefined {
   const layout = readLayout(directory);
-  if (layout === undefined) {
+  if (layout === undefined) requireStateFile(layoutPath(directory));
+  if (layout?.member === undefined) return layout;
+  const problem = `${directory} belongs to host ${layout.member.name}, not to kelp up`;
+  throw usageError(`${problem}; start its daemons with kelp agent`);
+}
+
+/** Like `readLayout`, but throws if the directory belongs to `kelp up`. */
+export function readJoinedLayout(directory: string): JoinedLayout | undefined {
+  const layout = readLayout(directory);
+  if (layout === undefined || isJoined(layout)) return layout;
+  throw usageError(`${directory} holds a cluster of kelp up; choose another --dir`);
+}
+
+/** Looks in `dir` or $KELP_DIR, or else in the default directories of `kelp up` and of hosts. */
+export function findLayout(dir?: string): { directory: string; layout: Layout } | undefined {
+  for (const directory of [resolveDirectory(dir), resolveDirectory(dir, DEFAULT_HOST_DIRECTORY)]) {
+    const layout = readLayout(directory);
+    if (layout !== undefined) return { directory, layout };
+    if (isKelpDirectory(directory)) requireStateFile(layoutPath(directory));
+  }
+  return undefined;
+}
+
+/** If there is no cluster, throws for an explicit `dir` and returns undefined for the default. */
+export function findLocalCluster(dir?: string) {
+  const found = findLayout(dir);
+  if (found === undefined) {
     if (dir === undefined) return undefined;
     const hint = `no cluster exists in ${dir}; create one with kelp up --dir ${dir}`;
     throw new OperationError("FAILED", hint);
   }
-  const remedy = `Run kelp up to start the cluster in ${directory}.`;
-  return { coordinator: connectStringOf(layout), keyFile: keyPath(directory), remedy };
+  const { directory, layout } = found;
+  const remedy = layout.member
+    ? "Start the daemons of the monitors' hosts with kelp agent."
+    : `Run kelp up to start the cluster in ${directory}.`;
+  return {
+    coordinator: connectStringOf(layout),
+    keyFile: keyPath(directory),
+    remedy,
+    host: layout.member,
+  };
 }
 
 /** Runs `work` and converts file system errors into an OperationError that names the directory. */
@@ -160,43 +167,55 @@ export async function withDirectoryErrors<Result>(
   }
 }
 
-function directoryError(directory: string, cause: Error): OperationError {
-  const message = `cannot use ${directory}: ${cause.message}`;
-  return new OperationError("FAILED", message, { cause });
+function directoryError(path: string, cause: NodeJS.ErrnoException): OperationError {
+  const advice = cause.code === "EACCES" ? "; run this command as its owner, or with sudo" : "";
+  return new OperationError("FAILED", `cannot use ${path}: ${cause.message}${advice}`, { cause });
 }
 
-/** Writes cluster.json and regenerates each monitor's zoo.cfg and myid. */
+/** Regenerates the daemons' configuration files, and then writes the layout. */
 export async function writeLayout(directory: string, layout: Layout): Promise<void> {
+  const [path, oldPath] = [layoutPath(directory), oldLayoutPath(directory)];
   await withDirectoryErrors(directory, async () => {
-    for (const id of monitorIds(layout)) {
-      const path = join(directory, `mon.${id}`);
-      await createDirectory(path);
-      await writeDurableFile(join(path, "myid"), `${id}\n`);
-      await writeDurableFile(join(path, "zoo.cfg"), formatZooCfg(id, layout, directory));
-    }
-    await writeDurableFile(layoutPath(directory), formatLayout(layout));
+    await writeConfigFiles(directory, layout);
+    // Renaming first leaves exactly one layout after a crash. Either name may hold format 1.
+    if (!existsSync(path) && existsSync(oldPath)) await renameDurably(oldPath, path);
+    await writeDurableFile(path, `${JSON.stringify(layout, undefined, 2)}\n`);
   });
 }
 
-/** Counts the monitors whose store directory exists. */
-export function countMonitorStores(directory: string, layout: Layout): number {
-  return monitorIds(layout).filter((id) => existsSync(join(directory, `mon.${id}`, "kelp"))).length;
+export async function writeConfigFiles(directory: string, layout: Layout): Promise<void> {
+  for (const entry of layout.daemons) {
+    const files = definitionOf(entry.name).files?.(entry, layout, directory);
+    if (files === undefined) continue;
+    await createDirectory(join(directory, entry.name));
+    for (const [file, text] of Object.entries(files)) {
+      await writeDurableFile(join(directory, entry.name, file), text);
+    }
+  }
 }
 
-export async function removeOsdDirectory(directory: string, osd: number): Promise<void> {
-  const path = osdDirectory(directory, osd);
-  await withDirectoryErrors(path, () => rm(path, { recursive: true, force: true }));
+/** Saves the credential of a daemon, or the CA's certificate if the name is "ca". */
+export function saveCredential(directory: string, name: string, pem: string): Promise<void> {
+  return withDirectoryErrors(directory, async () => {
+    await createDirectory(tlsDirectory(directory));
+    await writeDurableFile(credentialPath(directory, name), pem);
+  });
+}
+
+/** Returns the names of the monitors or OSDs that have a store in the directory. */
+export function listStores(directory: string, kind: "mon" | "osd"): string[] {
+  const store = kind === "mon" ? "kelp" : "store";
+  const names = existsSync(`${directory}/.`) ? readdirSync(directory) : [];
+  return names.filter(
+    (name) =>
+      kindOf(name) === kind && /^\d+$/.test(idOf(name)) && existsSync(join(directory, name, store)),
+  );
 }
 
 /** Throws if a state file is missing beside a store, which a new file would make unusable. */
-export async function requireStateFile(path: string): Promise<void> {
-  const directory = dirname(path);
-  if (existsSync(path) || !existsSync(directory)) return;
-  const names = await withDirectoryErrors(directory, () => readdir(directory));
-  const hasStore = (name: string): boolean =>
-    (/^mon\.\d+$/.test(name) && existsSync(join(directory, name, "kelp"))) ||
-    (/^osd\.\d+$/.test(name) && existsSync(join(directory, name, "store")));
-  const daemon = names.find(hasStore);
+export function requireStateFile(path: string): void {
+  if (existsSync(path)) return;
+  const [daemon] = [...listStores(dirname(path), "mon"), ...listStores(dirname(path), "osd")];
   if (daemon === undefined) return;
   const problem = `${path} is missing, but the directory holds the data of ${daemon}`;
   throw new ClusterError("CONFIG_INVALID", `${problem}. ${RESTORE_ADVICE}`);
@@ -218,19 +237,15 @@ export async function createDataDirectory(directory: string): Promise<void> {
 
 /** Deletes the cluster's files and leaves unrelated ones. */
 export async function emptyDirectory(directory: string): Promise<void> {
-  const names = (await readdir(directory)).filter(isClusterFile);
-  const markers = [FIRST_MONITOR, basename(layoutPath(directory))];
-  // Delete the files that identify a cluster last, so that an interrupted deletion can be retried.
-  for (const name of names.sort((left, right) => markers.indexOf(left) - markers.indexOf(right))) {
-    await rm(join(directory, name), { recursive: true });
+  for (const name of await readdir(directory)) {
+    if (isLeftover(name) || /^(?:osd\.\d+|tls)$/.test(name))
+      await rm(join(directory, name), { recursive: true });
   }
-}
-
-function isClusterFile(name: string): boolean {
-  return isLeftover(name) || /^(?:cluster\.json|osd\.\d+|tls)$/.test(name);
+  // The layout is deleted last, so that an interrupted deletion can be repeated.
+  await rm(existsSync(layoutPath(directory)) ? layoutPath(directory) : oldLayoutPath(directory));
 }
 
 /** Matches files left by an interrupted first start, or by the daemons of a deleted cluster. */
 function isLeftover(name: string): boolean {
-  return /^(?:cluster\.json\.(?:new|[0-9a-f]+)|key(?:\.[0-9a-f]+)?|log|mon\.\d+)$/.test(name);
+  return /^(?:(?:host\.json|cluster\.json|key)\.[0-9a-f]+|key|log|mon\.\d+)$/.test(name);
 }

@@ -2,27 +2,44 @@
 
 import { X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
+import { dirname, resolve } from "node:path";
 import { Keyring, TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
-import { isKeyOfTlsCluster } from "./data-directory.ts";
-import { findHostOfKey } from "./host-layout.ts";
+import { isKelpDirectory, readLayout } from "./data-directory.ts";
+import { credentialPath, type JoinedLayout, keyPath, type Layout, tlsDirectory } from "./layout.ts";
 
 export const TLS_VARIABLE = "KELP_TLS";
 export const COORDINATOR_TLS_VARIABLE = "KELP_COORDINATOR_TLS";
 
 /** `hosts` are extra names for a self-issued certificate. */
 export async function openKeyring(keyFile: string, hosts?: readonly string[]): Promise<Keyring> {
-  const host = findHostOfKey(keyFile);
-  if (host === undefined && !isKeyOfTlsCluster(keyFile)) {
+  const layout = findLayoutOfKey(resolve(keyFile));
+  if (!layout?.tls) {
     return await Keyring.open(keyFile, { ...(await readTlsSettings()), hosts });
   }
-  const keyring = await Keyring.open(keyFile, { ...hostTlsSettings(host?.externalTls), hosts });
+  const keyring = await Keyring.open(keyFile, {
+    ...hostTlsSettings(layout.member?.externalTls),
+    hosts,
+  });
   // Load the X.509 library now, so that this does not count against a connection timeout.
   await keyring.certificate();
   return keyring;
 }
 
-/** Returns the TLS settings of a joined host, given `HostLayout.externalTls`. */
+function findLayoutOfKey(path: string): Layout | undefined {
+  const parent = dirname(path);
+  const directory = path === keyPath(parent) ? parent : dirname(parent);
+  const isOwn = path === keyPath(directory) || parent === tlsDirectory(directory);
+  return isOwn && isKelpDirectory(directory) ? readLayout(directory) : undefined;
+}
+
+/** Without the cluster key, an agent has a credential that can only read the cluster map. */
+export function openAgentKeyring(directory: string, { member }: JoinedLayout): Promise<Keyring> {
+  const credential = credentialPath(directory, `agent.${member.name}`);
+  return openKeyring(member.hasClusterKey ? keyPath(directory) : credential);
+}
+
+/** Returns the TLS settings of a joined host, given `HostMembership.externalTls`. */
 export function hostTlsSettings(externalTls: string | undefined): TlsSettings {
   if (externalTls === undefined) return { mode: "always" };
   return { mode: "always", coordinator: externalTls === "off" ? "off" : { ca: externalTls } };

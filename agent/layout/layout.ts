@@ -1,42 +1,51 @@
 /**
- * The layout of a local cluster: its daemons and their ports, stored in `cluster.json`. The
- * daemons' configuration files are regenerated from it on every start, so the directory can be
- * moved.
+ * The layout of a host: which daemons it runs, and where they listen. `kelp up`, `kelp bootstrap`
+ * and `kelp join` all create the same kind of directory:
  *
- *   .kelp/cluster.json   the layout
- *   .kelp/key            the cluster key
- *   .kelp/tls/           with --tls: the CA's certificate, and the daemons' credentials
- *   .kelp/mon.1/         a monitor's zoo.cfg and store
- *   .kelp/osd.0/         an OSD's data
- *   .kelp/log/osd.0.log  a daemon's log
+ *   host.json      the layout; written last, so it marks the setup as complete
+ *   key            the cluster key, unless the host joined without the monitor role
+ *   tls/           with TLS: the CA's certificate, and the daemons' credentials
+ *   mon.1/         a monitor's store, and its zoo.cfg, which is generated from the layout
+ *   osd.0/         the data of an OSD that has no disk of its own
+ *   log/osd.0.log  a daemon's log
  */
-import { join } from "node:path";
-import { DEFAULT_NBD_PORT } from "../../block/nbd/protocol.ts";
-import { formatQuantity } from "../../cluster/base/format.ts";
-import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
+import { isIP } from "node:net";
+import { isAbsolute, join } from "node:path";
 import type { PgId } from "../../cluster/map/pg-id.ts";
-import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
-import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
+import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
 
-export const HOST = "127.0.0.1";
-export const S3_PORT = 9000;
-/** The optional servers for volumes and file systems. A local cluster has at most one of each. */
-const SERVER_KINDS = ["nbd", "nfs"] as const;
-export type ServerKind = (typeof SERVER_KINDS)[number];
-/** A server runs unless its entry is false. */
-export type ServerSwitches = { readonly [Kind in ServerKind]?: boolean | undefined };
-const SERVER_PORTS = { nbd: DEFAULT_NBD_PORT, nfs: DEFAULT_NFS_PORT };
-const FORMAT = 1;
+export const LAYOUT_FORMAT = 2;
+export const LOOPBACK = "127.0.0.1";
+export const MAX_PORT = 65_535;
 
-export interface OsdEntry {
+/** The prefixes of daemon names. daemons.ts describes each kind. */
+const KIND_NAMES = ["mon", "controller", "osd", "gateway", "nbd", "nfs"] as const;
+export type KindName = (typeof KIND_NAMES)[number];
+
+export interface DaemonEntry {
+  /** The kind and an ID, such as "osd.3". It also names the daemon's credential and log. */
+  readonly name: string;
+  /** The IP address to listen on, if it is not the host's. */
+  readonly address?: string | undefined;
+  /** True if an operator has stopped or killed the daemon. */
+  readonly isStopped?: boolean | undefined;
+  /** An OSD's host in the CRUSH map. `kelp up` simulates several. */
+  readonly host?: string | undefined;
+  /** The mount point of an OSD on a joined host. */
+  readonly disk?: string | undefined;
+}
+
+/** A joined host's place in its cluster. */
+export interface HostMembership {
   readonly id: number;
-  /** Simulated host name, used in the CRUSH map. */
-  readonly host: string;
-  /**
-   * True if an operator stopped the OSD, whether gracefully or by killing it. It stays down until
-   * `kelp osd start`. The name is part of the `cluster.json` format.
-   */
-  readonly isKilled: boolean;
+  readonly name: string;
+  readonly hasClusterKey: boolean;
+  /** The connect string. The agent updates it whenever the monitors change. */
+  readonly coordinator: string;
+  /** Set if the coordinator is not Kelp's monitors: "off", or the PEM CAs of its servers. */
+  readonly externalTls?: string | undefined;
+  /** The server lines of zoo.cfg. Undefined if this host runs no monitor. */
+  readonly serverLines?: readonly string[] | undefined;
 }
 
 /** One OSD's copy of an object. */
@@ -46,158 +55,66 @@ export interface Replica {
   readonly object: string;
 }
 
-export interface Layout extends ServerSwitches {
-  readonly format: typeof FORMAT;
+export interface Layout {
+  readonly format: typeof LAYOUT_FORMAT;
   /** The cluster ID. */
-  readonly id: string;
-  readonly monitors: number;
-  readonly gateways: number;
-  readonly osds: readonly OsdEntry[];
-  /**
-   * Memory budget in bytes for all daemons together. If undefined, each daemon uses its default.
-   */
-  readonly memory?: number | undefined;
-  /** The kind of store that new OSDs get. If undefined, they get the default. */
-  readonly blobStore?: BlobStoreKind | undefined;
-  /** True if every port except the NFS port requires TLS. */
-  readonly tls?: boolean | undefined;
-  /** Keyed by listener name, e.g. "mon.1 peers". 0 means any free port. */
+  readonly cluster: string;
+  readonly address: string;
+  /** True if daemons have credentials, and every port except NFS and metrics requires TLS. */
+  readonly tls: boolean;
+  readonly daemons: readonly DaemonEntry[];
+  /** Overrides default ports, by listener name, such as "mon.1 peers". 0 means any free port. */
   readonly ports: Readonly<Record<string, number>>;
-  /** Host addresses keyed by daemon name, for daemons that are not on loopback. */
-  readonly addresses?: Readonly<Record<string, string>>;
+  /** Undefined if the directory holds the whole cluster, as with `kelp up`. */
+  readonly member?: HostMembership | undefined;
+  /** The kind of store that new OSDs get, if not the default. */
+  readonly blobStore?: BlobStoreKind | undefined;
+  /** Memory budget in bytes for all daemons together. */
+  readonly memory?: number | undefined;
   /** Set by `kelp osd corrupt` until the repair is done, so that a restart resumes the repair. */
   readonly corruptReplica?: Replica | undefined;
 }
 
-/** Requested layout. Omitted fields keep their current or default values. */
-export interface LayoutOptions extends ServerSwitches {
-  readonly monitors?: number | undefined;
-  readonly gateways?: number | undefined;
-  readonly osds?: number | undefined;
-  readonly hosts?: number | undefined;
-  readonly port?: number | undefined;
-  readonly memory?: number | undefined;
-  readonly blobStore?: BlobStoreKind | undefined;
-  readonly tls?: boolean | undefined;
+export type JoinedLayout = Layout & { readonly member: HostMembership };
+
+export const isJoined = (layout: Layout): layout is JoinedLayout => layout.member !== undefined;
+export const kindOf = (name: string) => name.slice(0, name.indexOf(".")) as KindName;
+export const idOf = (name: string): string => name.slice(name.indexOf(".") + 1);
+
+export function daemonsOf({ daemons }: Layout, kind: KindName): DaemonEntry[] {
+  return daemons.filter(({ name }) => kindOf(name) === kind);
 }
 
-export function newLayout(id: string, options: LayoutOptions): Layout {
-  const { monitors = 3, gateways = 1, osds = 4, port = S3_PORT, memory, blobStore } = options;
-  const { hosts = Math.min(osds, 4), tls, nbd, nfs } = options;
-  const entries = Array.from({ length: osds }, (_, osd) => ({
-    id: osd,
-    host: `h${osd % hosts}`,
-    isKilled: false,
+export function osdsOf(layout: Layout) {
+  return daemonsOf(layout, "osd").map((osd) => ({
+    ...osd,
+    id: Number(idOf(osd.name)),
+    host: osd.host ?? "",
   }));
-  const counts = { monitors, gateways, osds: entries } as const;
-  const settings = { memory, blobStore, tls, nbd, nfs };
-  return withPorts({ format: FORMAT, id, ...counts, ...settings, ports: {} }, port);
 }
 
-/** Returns the reason that the options conflict with an existing cluster, or undefined. */
-export function findLayoutConflict(layout: Layout, options: LayoutOptions): string | undefined {
-  const { monitors, osds } = options;
-  const hosts = hostCount(layout);
-  if (monitors !== undefined && monitors !== layout.monitors) {
-    return `it has ${formatQuantity(layout.monitors, "monitor")}, and that number cannot be changed`;
-  }
-  if (osds !== undefined && osds < layout.osds.length) {
-    return `it has ${formatQuantity(layout.osds.length, "OSD")}, and reducing that number would lose data`;
-  }
-  const { blobStore = DEFAULT_BLOB_STORE } = layout;
-  if (options.blobStore !== undefined && options.blobStore !== blobStore) {
-    return `its OSDs use --blob-store ${blobStore}, and that cannot be changed`;
-  }
-  // `newLayout` caps the host count at the OSD count. Apply the same cap, so that the options that
-  // created the cluster are accepted on restart.
-  if (options.hosts !== undefined && Math.min(options.hosts, layout.osds.length) !== hosts) {
-    return `its OSDs are on ${formatQuantity(hosts, "host")}; use kelp osd add --host to add a host`;
-  }
-  return undefined;
+export function findEntry({ daemons }: Layout, name: string): DaemonEntry | undefined {
+  return daemons.find((entry) => entry.name === name);
 }
 
-/**
- * Applies options to an existing layout: more OSDs, or a new gateway count, port, memory budget,
- * TLS, NBD or NFS setting.
- */
-export function updateLayout(layout: Layout, options: LayoutOptions): Layout {
-  const { osds = 0, gateways = layout.gateways, port, memory = layout.memory } = options;
-  const { tls = layout.tls, nbd = layout.nbd, nfs = layout.nfs } = options;
-  let grown: Layout = { ...layout, gateways, memory, tls, nbd, nfs };
-  while (grown.osds.length < osds) grown = withOsd(grown, emptiestHost(grown.osds));
-  return withPorts(grown, port);
-}
-
-export function withOsd(layout: Layout, host: string): Layout {
-  const id = Math.max(-1, ...layout.osds.map((osd) => osd.id)) + 1;
-  return { ...layout, osds: [...layout.osds, { id, host, isKilled: false }] };
-}
-
-export function withoutOsd<L extends Pick<Layout, "osds">>(layout: L, id: number): L {
-  return { ...layout, osds: layout.osds.filter((osd) => osd.id !== id) };
-}
-
-export function withStopped<L extends Pick<Layout, "osds">>(
+/** Adds the entry, or replaces the one with its name. */
+export function withDaemon<L extends Layout>(
   layout: L,
-  id: number,
-  isStopped: boolean,
+  entry: DaemonEntry,
+  ports: Layout["ports"] = {},
 ): L {
-  const osds = layout.osds.map((osd) => (osd.id === id ? { ...osd, isKilled: isStopped } : osd));
-  return { ...layout, osds };
+  const byName = new Map([...layout.daemons, entry].map((each) => [each.name, each]));
+  return { ...layout, daemons: [...byName.values()], ports: { ...layout.ports, ...ports } };
 }
 
-export function hostCount({ osds }: Layout): number {
-  return new Set(osds.map(({ host }) => host)).size;
-}
-
-export function monitorIds({ monitors }: Layout): readonly number[] {
-  return Array.from({ length: monitors }, (_, index) => index + 1);
-}
-
-export function gatewayIds({ gateways }: Layout): readonly number[] {
-  return Array.from({ length: gateways }, (_, index) => index + 1);
-}
-
-export function enabledServers(switches: ServerSwitches): ServerKind[] {
-  return SERVER_KINDS.filter((kind) => switches[kind] !== false);
-}
-
-/** Returns the name of a server, which is also the name of its listener. */
-export const serverName = (kind: ServerKind): string => `${kind}.1`;
-
-/** Without TLS, NBD has no authentication, so a server beyond loopback always uses it. */
-export function usesNbdTls(layout: Layout): boolean {
-  return layout.tls === true || hostAddressOf(layout, serverName("nbd")) !== HOST;
-}
-
-export function nbdUrlOf(layout: Layout): string {
-  return `${usesNbdTls(layout) ? "nbds" : "nbd"}://${addressOf(layout, serverName("nbd"))}`;
-}
-
-export function addressOf(layout: Layout, listener: string): string {
-  return `${hostAddressOf(layout, listener)}:${layout.ports[listener]}`;
-}
-
-export function urlOf(layout: Layout, listener: string): string {
-  return `${layout.tls ? "https" : "http"}://${addressOf(layout, listener)}`;
-}
-
-/** `listener` is a daemon name with an optional suffix, e.g. "mon.1 peers". */
-export function hostAddressOf({ addresses }: Layout, listener: string): string {
-  return addresses?.[listener.split(" ", 1)[0] ?? ""] ?? HOST;
-}
-
-/** Returns the monitors' ZooKeeper connect string. */
-export function connectStringOf(layout: Layout): string {
-  return monitorIds(layout)
-    .map((id) => addressOf(layout, `mon.${id}`))
-    .join(",");
+export function withoutDaemon<L extends Layout>(layout: L, name: string): L {
+  return { ...layout, daemons: layout.daemons.filter((entry) => entry.name !== name) };
 }
 
 export const RESTORE_ADVICE =
   'Keep the directory, and see "Restore a state file" in docs/how-to/disaster-recovery.md.';
 
-export const layoutPath = (directory: string): string => join(directory, "cluster.json");
+export const layoutPath = (directory: string): string => join(directory, "host.json");
 export const osdDirectory = (directory: string, id: number): string => join(directory, `osd.${id}`);
 export const keyPath = (directory: string): string => join(directory, "key");
 export const tlsDirectory = (directory: string): string => join(directory, "tls");
@@ -205,40 +122,107 @@ export const caPath = (directory: string): string => join(tlsDirectory(directory
 export const credentialPath = (directory: string, daemon: string): string =>
   join(tlsDirectory(directory), `${daemon}.pem`);
 
-export function formatLayout(layout: Layout): string {
-  return `${JSON.stringify(layout, undefined, 2)}\n`;
-}
-
-/** Returns undefined if the text is not a layout in the supported format. */
-export function parseLayout(text: string): Layout | undefined {
+/** Returns the layout, or the reason that the text is not one. */
+export function parseLayout(text: string): Layout | string {
   try {
-    const layout = JSON.parse(text);
-    return layout?.format === FORMAT && Array.isArray(layout.osds) ? layout : undefined;
+    const json = JSON.parse(text);
+    if (json.format > LAYOUT_FORMAT) return "it is from a newer version of Kelp";
+    const layout: Layout = json.format === 1 ? upgradeLayout(json) : json;
+    const [field] = Object.entries(checkFields(layout)).find(([, isValid]) => !isValid) ?? [];
+    return field === undefined ? layout : `"${field}" is missing or invalid`;
   } catch {
-    return undefined;
+    return "it is incomplete or malformed";
   }
 }
 
-/**
- * Assigns default ports, keeping existing ones unless a new S3 port is given. Gateway ports come
- * first in the result, so they win any conflict in `assignPorts`.
- */
-function withPorts(layout: Layout, s3?: number): Layout {
-  const defaultPort = (port: number): number => (s3 === 0 ? 0 : port);
-  const gateways: Record<string, number> = {};
-  for (const id of gatewayIds(layout)) {
-    const first = (s3 ?? S3_PORT) + 2 * (id - 1);
-    gateways[`gateway.${id}`] = defaultPort(first);
-    gateways[`gateway.${id} admin`] = defaultPort(first + 1);
+const isText = (value: unknown) => typeof value === "string" && value !== "";
+const isCount = (value: unknown) => Number.isSafeInteger(value) && Number(value) >= 0;
+const isOptional = <T>(value: T | undefined, check: (value: T) => unknown) =>
+  value === undefined || check(value);
+
+/** The layout is unchecked JSON, so this throws if a list or an object is missing. */
+function checkFields(layout: Layout): Record<keyof Layout, unknown> {
+  const { daemons, member, tls } = layout;
+  const hasMonitor = daemonsOf(layout, "mon").length > 0;
+  return {
+    format: layout.format === LAYOUT_FORMAT,
+    cluster: isText(layout.cluster),
+    address: isIP(layout.address),
+    tls: tls === true || (tls === false && member === undefined),
+    member: isOptional(member, isValidMembership),
+    daemons:
+      daemons.every((entry) => isValidEntry(entry, layout)) &&
+      hasMonitor === (member === undefined || member.serverLines !== undefined),
+    ports: Object.values(layout.ports).every((port) => isCount(port) && port <= MAX_PORT),
+    blobStore: isOptional(layout.blobStore, (kind) => BLOB_STORE_KINDS.includes(kind)),
+    memory: isOptional(layout.memory, isCount),
+    corruptReplica: isOptional(
+      layout.corruptReplica,
+      ({ osd, pg, object }) => [osd, pg.pool, pg.seed].every(isCount) && isText(object),
+    ),
+  };
+}
+
+function isValidMembership(member: HostMembership) {
+  const { id, name, hasClusterKey, coordinator, externalTls = "off", serverLines = [] } = member;
+  const hasTexts = [name, coordinator, externalTls].every(isText) && serverLines.every(isText);
+  return hasTexts && isCount(id) && typeof hasClusterKey === "boolean";
+}
+
+function isValidEntry(entry: DaemonEntry, layout: Layout) {
+  const { name, address, isStopped = false, host, disk } = entry;
+  const isOsd = kindOf(name) === "osd";
+  const isNumbered = isOsd || kindOf(name) === "mon" || !isJoined(layout);
+  return (
+    KIND_NAMES.includes(kindOf(name)) &&
+    (isNumbered ? /^[a-z]+\.\d+$/ : /^[a-z]+\.[a-z0-9-]+$/).test(name) &&
+    findEntry(layout, name) === entry &&
+    isOptional(address, isIP) &&
+    typeof isStopped === "boolean" &&
+    isText(host) === isOsd &&
+    (isOsd && isJoined(layout) ? isAbsolute(disk ?? "") : disk === undefined)
+  );
+}
+
+/** Returns the entries KIND.1 to KIND.count. Throws RangeError unless the count is an integer. */
+export function numberedDaemons(kind: KindName, count: number): DaemonEntry[] {
+  return Array.from(new Array(Number(count)), (_, index) => ({ name: `${kind}.${index + 1}` }));
+}
+
+/** Converts format 1, which had one shape for `kelp up` and another for joined hosts. */
+// biome-ignore lint/suspicious/noExplicitAny: the caller validates the result.
+function upgradeLayout(old: any): Layout {
+  const { id, name, roles, coordinator, externalTls, serverLines } = old;
+  const daemons: DaemonEntry[] = [];
+  const ports = { ...old.ports };
+  for (const { id, host, isKilled, disk, port } of old.osds) {
+    daemons.push({ name: `osd.${id}`, host, isStopped: isKilled, disk });
+    if (disk !== undefined) Object.assign(ports, osdPorts(id, port));
   }
-  const ports: Record<string, number> = { ...gateways, agent: defaultPort(6788) };
-  for (const kind of enabledServers(layout))
-    ports[serverName(kind)] = defaultPort(SERVER_PORTS[kind]);
-  for (const id of monitorIds(layout)) {
-    ports[`mon.${id}`] = defaultPort(2180 + id);
-    ports[`mon.${id} peers`] = defaultPort(2887 + id);
-    ports[`mon.${id} controller`] = defaultPort(6788 + id);
-    ports[`mon.${id} dashboard`] = defaultPort(9079 + id);
+  const common = { format: LAYOUT_FORMAT, daemons, ports } as const;
+  if (roles === undefined) {
+    const { tls = false, nbd = true, nfs = true, memory, blobStore, corruptReplica } = old;
+    daemons.push(
+      ...numberedDaemons("mon", old.monitors),
+      ...numberedDaemons("gateway", old.gateways),
+    );
+    daemons.push(...numberedDaemons("nbd", nbd), ...numberedDaemons("nfs", nfs));
+    return { ...common, cluster: id, address: LOOPBACK, tls, memory, blobStore, corruptReplica };
   }
-  return { ...layout, ports: { ...ports, ...layout.ports, ...(s3 !== undefined && gateways) } };
+  const hasClusterKey = roles.includes("monitor");
+  const member = { id, name, hasClusterKey, coordinator, externalTls, serverLines };
+  daemons.push(...coordinatorDaemons(member));
+  if (roles.includes("gateway")) daemons.push({ name: `gateway.${name}` });
+  ports[`gateway.${name}`] = old.s3Port;
+  return { ...common, cluster: old.cluster, address: old.address, tls: true, member };
+}
+
+/** Returns the monitor or the controller that a joined host runs, if any. */
+export function coordinatorDaemons(member: HostMembership): DaemonEntry[] {
+  if (member.serverLines !== undefined) return [{ name: `mon.${member.id}` }];
+  return member.hasClusterKey && member.externalTls ? [{ name: `controller.${member.name}` }] : [];
+}
+
+export function osdPorts(id: number, first: number): Layout["ports"] {
+  return { [`osd.${id}`]: first, [`osd.${id} heartbeat`]: first + 1 };
 }

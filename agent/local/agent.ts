@@ -5,7 +5,6 @@
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
-import { isExpected } from "../../admin/operations/context.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
@@ -20,18 +19,12 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
-import { type Daemon, listDaemons } from "../layout/daemons.ts";
-import { removeOsdDirectory, writeLayout } from "../layout/data-directory.ts";
-import { addressOf, type Layout, type OsdEntry, osdDirectory, withOsd } from "../layout/layout.ts";
-import {
-  type AgentResponse,
-  DaemonAgent,
-  type DaemonAgentOptions,
-  type PendingStart,
-  refuse,
-  unknownOsd,
-} from "../supervisor/daemon-agent.ts";
-import { LocalCredentials } from "./local-credentials.ts";
+import { addressOf } from "../layout/daemons.ts";
+import { type Layout, osdDirectory, osdsOf } from "../layout/layout.ts";
+import { type AgentResponse, DaemonAgent, type PendingStart, refuse, unknownOsd } from "../supervisor/daemon-agent.ts";
+import { isExpected } from "../../admin/operations/context.ts";
+import { reconcileCredentials } from "./bootstrap.ts";
+import { withOsd } from "./local-layout.ts";
 
 const HOST_NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/i;
 const MAX_NONCE = 2 ** 48 - 1;
@@ -41,17 +34,11 @@ const STILL_STARTING = "the cluster is still starting; try again shortly";
 /** Loaded on demand, because it needs LevelDB and the cluster client. */
 const loadCorruption = () => import("./replica-corruption.ts");
 
-export type AgentOptions = DaemonAgentOptions<Layout>;
-
 export class Agent extends DaemonAgent<Layout> {
   readonly #registrations = new Map<string, Registration>();
   readonly #closing = new AbortController();
   readonly #upkeep = new Shutdown(SILENT_LOG);
   #zookeeper: ZooKeeperClient | undefined;
-
-  constructor(options: AgentOptions) {
-    super(options, { uuid: options.layout.id, address: addressOf(options.layout, "agent") });
-  }
 
   /** Registers the agent in ZooKeeper, where `kelp osd` commands look it up. */
   register(zookeeper: ZooKeeperClient): void {
@@ -60,7 +47,7 @@ export class Agent extends DaemonAgent<Layout> {
     // Without the revocation list, the agent would refuse every admin credential.
     const upkeep = { keyring, fail, log: SILENT_LOG, shutdown: this.#upkeep };
     if (!this.#closing.signal.aborted) startCredentialRenewal(zookeeper, upkeep).catch(fail);
-    for (const { host } of this.layout.osds) this.#registerHost(host);
+    for (const { host } of osdsOf(this.layout)) this.#registerHost(host);
     this.#startRepair(zookeeper);
   }
 
@@ -74,7 +61,7 @@ export class Agent extends DaemonAgent<Layout> {
   protected override async handle(message: AgentMessage): Promise<AgentResponse | PendingStart> {
     switch (message.type) {
       case "addOsd": {
-        const isKnownHost = this.layout.osds.some(({ host }) => host === message.host);
+        const isKnownHost = osdsOf(this.layout).some(({ host }) => host === message.host);
         const crush = isKnownHost ? undefined : await this.#readCrush();
         return await this.enqueue(() => this.#addOsd(message.host, crush));
       }
@@ -87,22 +74,12 @@ export class Agent extends DaemonAgent<Layout> {
     }
   }
 
-  protected listDaemons(): Daemon[] {
-    return listDaemons(this.layout, this.options.directory);
-  }
-
-  protected async writeLayout(layout: Layout): Promise<void> {
-    await writeLayout(this.options.directory, layout);
-  }
-
-  protected async prepareOsd(osd: OsdId): Promise<void> {
-    await this.#credentials()?.ensure(`osd.${osd}`, this.layout);
-  }
-
-  protected async deleteOsd({ id }: OsdEntry): Promise<boolean> {
-    await this.#credentials()?.revoke(`osd.${id}`);
-    await removeOsdDirectory(this.options.directory, id);
-    return true;
+  protected override async updateCredentials(layout: Layout): Promise<void> {
+    if (!layout.tls) return;
+    const { keyring, directory } = this.options;
+    const client = this.#zookeeper;
+    if (client === undefined) throw new OperationError("REJECTED", STILL_STARTING);
+    await reconcileCredentials({ client, keyring }, directory, layout, this.listDaemons());
   }
 
   /** Returns undefined if the cluster map is unreadable, so that an OSD can still be added. */
@@ -117,7 +94,7 @@ export class Agent extends DaemonAgent<Layout> {
   }
 
   async #addOsd(requestedHost?: string, crush?: CrushMap): Promise<AgentResponse | PendingStart> {
-    const host = requestedHost ?? emptiestHost(this.layout.osds, crush && listEmptyHosts(crush));
+    const host = requestedHost ?? emptiestHost(osdsOf(this.layout), crush && listEmptyHosts(crush));
     if (!HOST_NAME.test(host)) {
       const message = `invalid host name "${host}"; use letters, digits, ".", "_" and "-"`;
       return { type: "agentError", message };
@@ -128,8 +105,8 @@ export class Agent extends DaemonAgent<Layout> {
       return { type: "agentError", message };
     }
     const layout = withOsd(this.layout, host);
-    const osd = osdId(layout.osds.at(-1)?.id ?? 0);
-    await this.#credentials()?.ensure(`osd.${osd}`, layout);
+    const osd = osdId(osdsOf(layout).at(-1)?.id ?? 0);
+    await this.updateCredentials(layout);
     await this.saveLayout(layout);
     this.#registerHost(host);
     return this.launch(`osd.${osd}`, `osd.${osd} added on ${host}`, osd);
@@ -140,7 +117,8 @@ export class Agent extends DaemonAgent<Layout> {
     const { chooseReplica, corruptStoredObject, describeReplica } = await loadCorruption();
     const entry = this.findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
-    if (entry.isKilled) return refuse(`osd.${osd} is stopped; start it with kelp osd start ${osd}`);
+    if (entry.isStopped)
+      return refuse(`osd.${osd} is stopped; start it with kelp osd start ${osd}`);
     const { corruptReplica: earlier } = this.layout;
     if (earlier !== undefined) {
       return refuse(`${describeReplica(earlier)} has not been repaired yet; try again shortly`);
@@ -186,15 +164,6 @@ export class Agent extends DaemonAgent<Layout> {
     await this.enqueue(() => this.saveLayout({ ...this.layout, corruptReplica: undefined }));
   }
 
-  /** Returns undefined if the OSDs use the cluster key. */
-  #credentials(): LocalCredentials | undefined {
-    if (!this.layout.tls) return undefined;
-    const { keyring, directory } = this.options;
-    const client = this.#zookeeper;
-    if (client === undefined) throw new OperationError("REJECTED", STILL_STARTING);
-    return new LocalCredentials({ client, keyring }, directory);
-  }
-
   #registerHost(host: string): void {
     if (this.#zookeeper === undefined || this.#registrations.has(host)) return;
     const daemon = {
@@ -202,7 +171,7 @@ export class Agent extends DaemonAgent<Layout> {
       nonce: randomInt(1, MAX_NONCE),
       host: hostname(),
       version: "",
-      uuid: this.layout.id,
+      uuid: this.layout.cluster,
     };
     const entry = { client: this.#zookeeper, kind: "agent", name: host } as const;
     const onFailure = this.options.fail;

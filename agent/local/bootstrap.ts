@@ -1,9 +1,16 @@
-/** Initializes a cluster in ZooKeeper: its identity, its settings and a default S3 user. */
+/** Initializes a cluster: its identity, its settings, a default S3 user and daemon credentials. */
 import { randomBytes } from "node:crypto";
-import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { existsSync } from "node:fs";
+import { readdir, rm } from "node:fs/promises";
+import { renewalTimeOf } from "../../cluster/auth/certificate.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig, setCentralConfig } from "../../cluster/coordination/central-config.ts";
+import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
+import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import {
   createKeyPair,
@@ -16,6 +23,9 @@ import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
+import { DAEMON_KINDS, type Daemon, definitionOf, ipOf } from "../layout/daemons.ts";
+import { saveCredential } from "../layout/data-directory.ts";
+import { credentialPath, idOf, kindOf, type Layout, tlsDirectory } from "../layout/layout.ts";
 
 const USER = "default";
 const DEFAULT_REPLICAS = 3;
@@ -101,4 +111,49 @@ async function ensureKey(users: UserStore, found: User | undefined): Promise<Use
       { reuseId: true },
     );
   return key;
+}
+
+/**
+ * Issues the credentials that the daemons of `kelp up` lack, and revokes those of daemons that are
+ * gone. `running` daemons are left alone, because they would not load a new key.
+ */
+export async function reconcileCredentials(
+  access: ControllerAccess,
+  directory: string,
+  layout: Layout,
+  running: readonly Daemon[] = [],
+): Promise<void> {
+  const needed = layout.tls ? layout.daemons.map(({ name }) => name) : [];
+  const files = existsSync(tlsDirectory(directory)) ? await readdir(tlsDirectory(directory)) : [];
+  for (const file of files) {
+    const name = /^([a-z]+\.\d+)\.pem$/.exec(file)?.[1];
+    if (name === undefined || !(kindOf(name) in DAEMON_KINDS) || needed.includes(name)) continue;
+    // The file is deleted last, so that the next call finishes an interrupted revocation.
+    await new CredentialStore(access).revoke(name);
+    await rm(credentialPath(directory, name));
+  }
+  for (const name of needed) {
+    const { role } = definitionOf(name);
+    if (role === undefined || running.some((daemon) => daemon.name === name)) continue;
+    const keyId = await readCurrentKeyId(credentialPath(directory, name));
+    if (keyId && keyId === (await readCredential(access.client, name))?.record.keyId) continue;
+    const hosts = [ipOf(layout, name), "localhost"];
+    await saveCredential(
+      directory,
+      name,
+      await issueDaemonCredential(access, role, idOf(name), hosts),
+    );
+  }
+}
+
+/** Returns undefined if the file is missing or damaged, or its certificate is due for renewal. */
+async function readCurrentKeyId(path: string): Promise<string | undefined> {
+  try {
+    const { credential } = await Keyring.open(path);
+    const isCurrent = credential && Date.now() < renewalTimeOf(credential.certificate);
+    return isCurrent ? credential.principal.keyId : undefined;
+  } catch (error) {
+    if (isClusterError(error, "CONFIG_INVALID")) return undefined;
+    throw error;
+  }
 }

@@ -8,7 +8,10 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { formatSignInLink, SignIns } from "../../admin/operations/sign-ins.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
+import {
+  type ControllerAccess,
+  withControllerClient,
+} from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
@@ -16,22 +19,21 @@ import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
-import { type Daemon, LAYER, listDaemons, SESSION_MS, serverDaemon } from "../layout/daemons.ts";
+import type { UserKey } from "../../gateway/users/user.ts";
 import {
-  addressOf,
-  caPath,
   connectStringOf,
-  enabledServers,
-  hostCount,
-  type Layout,
-  nbdUrlOf,
-  serverName,
+  definitionOf,
+  endpointsOf,
+  listDaemons,
+  SESSION_MS,
   urlOf,
-} from "../layout/layout.ts";
+} from "../layout/daemons.ts";
+import { saveCredential, withDirectoryErrors } from "../layout/data-directory.ts";
+import { caPath, daemonsOf, type Layout, osdsOf } from "../layout/layout.ts";
 import type { Supervisor } from "../supervisor/supervisor.ts";
 import type { Agent } from "./agent.ts";
-import { bootstrapCluster } from "./bootstrap.ts";
-import { LocalCredentials } from "./local-credentials.ts";
+import { bootstrapCluster, reconcileCredentials } from "./bootstrap.ts";
+import { hostCount } from "./local-layout.ts";
 
 /**
  * Returns the reason that the cluster is not ready, or undefined. If an OSD was deliberately
@@ -83,6 +85,32 @@ export interface ConnectionInfo {
   readonly caFile?: string;
 }
 
+/** Describes a cluster that `kelp up` or `kelp bootstrap` has started, with a new sign-in link. */
+export async function createConnectionInfo(
+  { client, keyring }: ControllerAccess,
+  directory: string,
+  layout: Layout,
+  { accessKey, secretKey }: UserKey,
+): Promise<ConnectionInfo> {
+  const { s3: endpoint = "", nbd, nfs } = endpointsOf(layout);
+  const dashboard = urlOf(
+    layout,
+    `${daemonsOf(layout, "controller")[0]?.name ?? "mon.1"} dashboard`,
+  );
+  const token = await new SignIns(client, keyring).create("link", { accessKey, secretKey });
+  return {
+    dashboard: formatSignInLink(dashboard, token),
+    s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
+    swift: { authUrl: endpoint + AUTH_PATH, user: accessKey, key: secretKey.reveal() },
+    ...(nbd && { nbd }),
+    ...(nfs && { nfs }),
+    zookeeper: connectStringOf(layout),
+    admin: layout.tls ? dashboard : urlOf(layout, "gateway.1 admin"),
+    dir: directory,
+    ...(layout.tls && { caFile: caPath(directory) }),
+  };
+}
+
 export interface LocalClusterOptions {
   readonly directory: string;
   readonly layout: Layout;
@@ -113,42 +141,24 @@ export class LocalCluster {
    */
   async start(): Promise<ConnectionInfo> {
     const { directory, layout, keyring, supervisor, agent } = this.#options;
-    const daemons = listDaemons({ ...layout, nbd: false, nfs: false }, directory);
-    const deferred = daemons.filter(({ layer }) => layout.tls && layer !== LAYER.monitor);
-    for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
-    await this.#zookeeper.connected();
-    const options = { id: layout.id, keyring, hostCount: hostCount(layout), settings: SNAPSHOTS };
-    const { accessKey, secretKey } = await bootstrapCluster(this.#zookeeper, options);
-    const credentials = new LocalCredentials({ client: this.#zookeeper, keyring }, directory);
-    await credentials.reconcile(layout);
-    for (const daemon of deferred) supervisor.run(daemon);
-    agent.register(this.#zookeeper);
-    const waitUntilReady = ({ name }: Daemon) => supervisor.waitUntilReady(name);
-    const servers = enabledServers(layout);
-    for (const kind of servers) {
-      if (layout.tls) await credentials.ensure(serverName(kind), layout);
-      const server = serverDaemon(kind, layout, directory);
-      supervisor.run(server);
-      daemons.push(server);
-    }
-    await Promise.all(daemons.map(waitUntilReady));
-    await this.#waitForClean();
-    const endpoint = urlOf(layout, "gateway.1");
-    const token = await new SignIns(this.#zookeeper, keyring).create("link", {
-      accessKey,
-      secretKey,
+    const daemons = listDaemons(layout, directory);
+    const deferred = daemons.filter(({ name }) => {
+      const { role, isOptional } = definitionOf(name);
+      return isOptional || (layout.tls && role !== undefined);
     });
-    return {
-      dashboard: formatSignInLink(urlOf(layout, "mon.1 dashboard"), token),
-      s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
-      swift: { authUrl: endpoint + AUTH_PATH, user: accessKey, key: secretKey.reveal() },
-      ...(servers.includes("nbd") && { nbd: nbdUrlOf(layout) }),
-      ...(servers.includes("nfs") && { nfs: addressOf(layout, serverName("nfs")) }),
-      zookeeper: connectStringOf(layout),
-      admin: urlOf(layout, layout.tls ? "mon.1 dashboard" : "gateway.1 admin"),
-      dir: directory,
-      ...(layout.tls && { caFile: caPath(directory) }),
-    };
+    for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
+    const access = { client: this.#zookeeper, keyring };
+    await access.client.connected();
+    const options = { keyring, hostCount: hostCount(layout), settings: SNAPSHOTS };
+    const key = await bootstrapCluster(access.client, { id: layout.cluster, ...options });
+    if (layout.tls)
+      await saveCredential(directory, "ca", `${(await keyring.authority()).certificate}`);
+    await withDirectoryErrors(directory, () => reconcileCredentials(access, directory, layout));
+    for (const daemon of deferred) supervisor.run(daemon);
+    agent.register(access.client);
+    await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));
+    await this.#waitForClean();
+    return await createConnectionInfo(access, directory, layout, key);
   }
 
   async close(): Promise<void> {
@@ -157,8 +167,11 @@ export class LocalCluster {
 
   async #waitForClean(): Promise<void> {
     const { layout, keyring, notify } = this.#options;
-    const running = layout.osds.filter(({ isKilled }) => !isKilled);
-    const expected = { osds: running.length, requireClean: running.length === layout.osds.length };
+    const running = osdsOf(layout).filter(({ isStopped }) => !isStopped);
+    const expected = {
+      osds: running.length,
+      requireClean: running.length === osdsOf(layout).length,
+    };
     const endMs = performance.now() + CLEAN_TIMEOUT_MS;
     await withControllerClient({ client: this.#zookeeper, keyring }, async (controller) => {
       for (;;) {

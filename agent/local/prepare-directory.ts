@@ -7,32 +7,25 @@ import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
-import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, type OperationError } from "../../cluster/base/operation-error.ts";
+import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import { requireBaseline } from "../../osd/daemon/baseline.ts";
-import { storeDirectory } from "../../osd/daemon/data-directory.ts";
-import { minimumMemory } from "../layout/daemons.ts";
+import { addressOf, minimumMemory, portOf } from "../layout/daemons.ts";
 import {
-  countMonitorStores,
   createDataDirectory,
   emptyDirectory,
-  hasCluster,
+  listStores,
   readLayout,
+  readLocalLayout,
   requireStateFile,
   withDirectoryErrors,
   writeLayout,
 } from "../layout/data-directory.ts";
-import {
-  findLayoutConflict,
-  keyPath,
-  type Layout,
-  type LayoutOptions,
-  layoutPath,
-  newLayout,
-  osdDirectory,
-  updateLayout,
-} from "../layout/layout.ts";
-import { directoryBusyError, findRunningAgent } from "./agent-client.ts";
-import { assignPorts } from "./free-ports.ts";
+import { openKeyring } from "../layout/keyring.ts";
+import { findEntry, keyPath, type Layout, osdDirectory, osdsOf } from "../layout/layout.ts";
+import { isDirectoryLocked } from "../layout/lock.ts";
+import { assignPorts, isPortFree } from "../layout/preflight.ts";
+import { findLayoutConflict, type LayoutOptions, newLayout, updateLayout } from "./local-layout.ts";
 
 const MIB = 1 << 20;
 
@@ -48,10 +41,10 @@ export async function prepareDirectory(
   notify: (text: string) => void,
   lock: (directory: string) => Promise<boolean> = async () => true,
 ): Promise<Layout> {
-  await requireStateFile(layoutPath(directory));
-  if (options.fresh !== true) await requireStateFile(keyPath(directory));
+  const found = await withDirectoryErrors(directory, () => readLocalLayout(directory));
+  if (options.fresh !== true) requireStateFile(keyPath(directory));
   const running = await findRunningAgent(directory).catch((error: unknown) => {
-    // --fresh must work even if the old layout is unreadable.
+    // --fresh must work even if the old key is unreadable.
     if (options.fresh === true) return undefined;
     throw error;
   });
@@ -63,7 +56,7 @@ export async function prepareDirectory(
       hint,
     );
   }
-  const existing = options.fresh === true ? undefined : readLayout(directory);
+  const existing = options.fresh === true ? undefined : found;
   const problem = existing === undefined ? undefined : findLayoutConflict(existing, options);
   if (problem !== undefined) {
     const hint = "Omit that option to start it, or use --fresh to delete it and create a new one.";
@@ -72,20 +65,19 @@ export async function prepareDirectory(
   const layout =
     existing === undefined ? newLayout(randomUUID(), options) : updateLayout(existing, options);
   requireMemory(layout);
-  if (existing !== undefined) requireMonitorStores(directory, existing);
-  for (const { id } of existing?.osds ?? []) await requireBaseline(osdDirectory(directory, id));
+  if (existing !== undefined) {
+    requireMonitorStores(directory);
+    for (const { id } of osdsOf(existing)) await requireBaseline(osdDirectory(directory, id));
+  }
   // Validation is complete; the steps below modify the directory.
-  const exists = hasCluster(directory);
-  if (!exists) await createDataDirectory(directory);
+  if (found === undefined) await createDataDirectory(directory);
   if (!(await lock(directory))) throw directoryBusyError(directory);
-  if (exists && options.fresh === true)
+  if (found !== undefined && options.fresh === true)
     await withDirectoryErrors(directory, () => emptyDirectory(directory));
   if (!existsSync(keyPath(directory))) await createKeyFile(keyPath(directory));
   const { ports, reassignments } = await assignPorts(layout.ports);
   // Report only client-facing ports.
-  const reported = reassignments.filter(({ listener }) =>
-    /^(?:mon|gateway|nbd|nfs)\.\d+$/.test(listener),
-  );
+  const reported = reassignments.filter(({ listener }) => findEntry(layout, listener));
   if (reported.length > 0) {
     const busyPorts = reported.map(({ from }) => from).join(", "); // In use, or privileged.
     notify(
@@ -98,11 +90,8 @@ export async function prepareDirectory(
 }
 
 /** Empty monitors would create a new map under the cluster's ID, which the OSDs must not follow. */
-function requireMonitorStores(directory: string, layout: Layout): void {
-  const hasOsdStore = layout.osds.some(({ id }) =>
-    existsSync(storeDirectory(osdDirectory(directory, id))),
-  );
-  if (!hasOsdStore || countMonitorStores(directory, layout) > 0) return;
+function requireMonitorStores(directory: string): void {
+  if (listStores(directory, "osd").length === 0 || listStores(directory, "mon").length > 0) return;
   throw errorWithHint(
     "REJECTED",
     `the monitors in ${directory} have lost their stores`,
@@ -111,13 +100,47 @@ function requireMonitorStores(directory: string, layout: Layout): void {
 }
 
 function requireMemory(layout: Layout): void {
-  const { memory, osds } = layout;
+  const { memory } = layout;
   const minimum = minimumMemory(layout);
   if (memory === undefined || memory >= minimum) return;
-  const message = `${formatBytes(memory)} of memory is not enough for ${formatQuantity(osds.length, "OSD")}`;
+  const message = `${formatBytes(memory)} of memory is not enough for ${formatQuantity(osdsOf(layout).length, "OSD")}`;
   throw errorWithHint(
     "REJECTED",
     message,
     `Use at least --memory ${Math.ceil(minimum / MIB)}MiB, or fewer --osds.`,
   );
+}
+
+/** Timeout for probing the local agent. If it expires, another program probably has the port. */
+const LOCAL_TIMEOUT_MS = 2_000;
+
+export interface RunningAgent extends AgentEndpoint {
+  readonly pid: number;
+}
+
+/**
+ * Returns undefined if no cluster is running in the directory. Throws if the directory is locked
+ * but its agent does not respond.
+ */
+export async function findRunningAgent(directory: string): Promise<RunningAgent | undefined> {
+  const layout = readLayout(directory);
+  if (layout === undefined) return undefined;
+  if (!(await isPortFree(portOf(layout, "agent")))) {
+    const keyring = await openKeyring(keyPath(directory));
+    const endpoint = { keyring, uuid: layout.cluster, address: addressOf(layout, "agent") };
+    const response = await requestAgent(endpoint, { type: "queryAgent" }, LOCAL_TIMEOUT_MS);
+    if (response?.type === "agent") return { ...endpoint, pid: response.pid };
+  }
+  if (await isDirectoryLocked(directory)) throw directoryBusyError(directory);
+  return undefined;
+}
+
+function directoryBusyError(directory: string): OperationError {
+  const problem =
+    `the cluster in ${directory} is in use by startCluster() or by a kelp up that ` +
+    "is not responding";
+  const hint =
+    "If it is starting or stopping, try again shortly. If it was suspended with " +
+    "Ctrl-Z, resume it with fg.";
+  return errorWithHint("TIMEOUT", problem, hint);
 }

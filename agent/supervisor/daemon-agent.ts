@@ -4,6 +4,8 @@
  */
 
 import { isExpected } from "../../admin/operations/context.ts";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -14,8 +16,18 @@ import {
   createDeferredMessenger,
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
+import { deleteOsdData } from "../../osd/daemon/data-directory.ts";
 import type { Daemon } from "../layout/daemons.ts";
-import { type OsdEntry, withoutOsd, withStopped } from "../layout/layout.ts";
+import { addressOf, listDaemons } from "../layout/daemons.ts";
+import { writeLayout } from "../layout/data-directory.ts";
+import {
+  credentialPath,
+  type DaemonEntry,
+  findEntry,
+  type Layout,
+  withDaemon,
+  withoutDaemon,
+} from "../layout/layout.ts";
 import type { Supervisor } from "./supervisor.ts";
 
 /** A Supervisor in this process or in its parent. */
@@ -24,9 +36,9 @@ export interface DaemonControl
   isRunning(name: string): boolean | Promise<boolean>;
 }
 
-export interface DaemonAgentOptions<Layout> {
+export interface DaemonAgentOptions<L extends Layout = Layout> {
   readonly directory: string;
-  readonly layout: Layout;
+  readonly layout: L;
   readonly keyring: Keyring;
   readonly supervisor: DaemonControl;
   readonly notify: (text: string) => void;
@@ -48,20 +60,18 @@ export interface PendingStart {
   readonly text: string;
 }
 
-export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEntry[] }> {
-  protected readonly options: DaemonAgentOptions<Layout>;
-  protected layout: Layout;
+export abstract class DaemonAgent<L extends Layout> {
+  protected readonly options: DaemonAgentOptions<L>;
+  protected layout: L;
   readonly #messenger: DeferredMessenger<AgentMessage>;
-  readonly #address: string;
   #queue: Promise<unknown> = Promise.resolve();
 
-  constructor(options: DaemonAgentOptions<Layout>, endpoint: { uuid: string; address: string }) {
+  constructor(options: DaemonAgentOptions<L>) {
     const { layout, keyring, fail } = options;
     this.options = options;
     this.layout = layout;
-    this.#address = endpoint.address;
     this.#messenger = createDeferredMessenger({
-      name: agentName(endpoint.uuid),
+      name: agentName(layout.member?.name ?? layout.cluster),
       keyring,
       registry: agentRegistry,
       log: SILENT_LOG,
@@ -69,17 +79,12 @@ export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEn
     });
   }
 
-  /** Lists the daemons that should run. */
-  protected abstract listDaemons(): Daemon[];
-  protected abstract writeLayout(layout: Layout): Promise<void>;
-  /** Runs before a stopped OSD is started. */
-  protected abstract prepareOsd(osd: OsdId): Promise<void>;
-  /** Idempotently deletes a stopped OSD's data and credential. Returns false if it finds no data. */
-  protected abstract deleteOsd(entry: Layout["osds"][number]): Promise<boolean>;
+  /** Implemented by an agent that issues and revokes the credentials of its own daemons. */
+  protected updateCredentials?(layout: L): Promise<void>;
 
   /** Fails if the port is in use, for example by another agent for the same directory. */
   async listen(): Promise<void> {
-    await this.#messenger.messenger.listen(this.#address);
+    await this.#messenger.messenger.listen(addressOf(this.layout, "agent"));
     this.#messenger.attach({
       receive: () => {},
       handleRequest: async ({ message }) => ({
@@ -128,13 +133,24 @@ export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEn
     return { type: "starting", name, osd, text };
   }
 
-  protected findOsd(osd: OsdId): Layout["osds"][number] | undefined {
-    return this.layout.osds.find(({ id }) => id === osd);
+  protected findOsd(osd: OsdId): DaemonEntry | undefined {
+    return findEntry(this.layout, `osd.${osd}`);
   }
 
-  protected async saveLayout(layout: Layout): Promise<void> {
-    await this.writeLayout(layout);
+  protected async saveLayout(layout: L): Promise<void> {
+    await writeLayout(this.options.directory, layout);
     this.layout = layout;
+  }
+
+  /** Deletes a stopped daemon's subdirectory and credential file. */
+  protected async deleteFiles(name: string): Promise<void> {
+    const { directory } = this.options;
+    await rm(join(directory, name), { recursive: true, force: true });
+    await rm(credentialPath(directory, name), { force: true });
+  }
+
+  protected listDaemons(): Daemon[] {
+    return listDaemons(this.layout, this.options.directory);
   }
 
   #findDaemon(name: string): Daemon | undefined {
@@ -161,8 +177,8 @@ export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEn
   async #stopOsd(osd: OsdId, method: "stop" | "kill"): Promise<AgentResponse> {
     const entry = this.findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
-    if (entry.isKilled) return done(`osd.${osd} is already stopped`, osd);
-    await this.saveLayout(withStopped(this.layout, osd, true));
+    if (entry.isStopped) return done(`osd.${osd} is already stopped`, osd);
+    await this.saveLayout(withDaemon(this.layout, { ...entry, isStopped: true }));
     await this.options.supervisor[method](`osd.${osd}`);
     const outcome = method === "stop" ? "stopped" : "killed";
     const text = `osd.${osd} ${outcome}; restart it with kelp osd start ${osd}`;
@@ -174,7 +190,7 @@ export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEn
   async #killIfStopping(osd: OsdId): Promise<void> {
     const { supervisor } = this.options;
     const name = `osd.${osd}`;
-    if (this.findOsd(osd)?.isKilled && (await supervisor.isRunning(name))) {
+    if (this.findOsd(osd)?.isStopped && (await supervisor.isRunning(name))) {
       await supervisor.kill(name);
     }
   }
@@ -182,22 +198,25 @@ export abstract class DaemonAgent<Layout extends { readonly osds: readonly OsdEn
   async #startOsd(osd: OsdId): Promise<AgentResponse | PendingStart> {
     const entry = this.findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
-    if (!entry.isKilled) return done(`osd.${osd} is already running`, osd);
-    await this.prepareOsd(osd);
-    await this.saveLayout(withStopped(this.layout, osd, false));
+    if (!entry.isStopped) return done(`osd.${osd} is already running`, osd);
+    await this.updateCredentials?.(this.layout);
+    await this.saveLayout(withDaemon(this.layout, { ...entry, isStopped: false }));
     return this.launch(`osd.${osd}`, `osd.${osd} started`, osd);
   }
 
   async #removeOsd(osd: OsdId): Promise<AgentResponse> {
     const entry = this.findOsd(osd);
     if (entry === undefined) return unknownOsd(osd);
-    if (!entry.isKilled) {
+    if (!entry.isStopped) {
       return refuse(`osd.${osd} is running; use kelp osd rm ${osd} to remove it safely`);
     }
     // Delete the data before the layout entry. An interrupted removal can then be retried, and an
     // OSD that reuses the ID never finds old data.
-    const isDeleted = await this.deleteOsd(entry);
-    await this.saveLayout(withoutOsd(this.layout, osd));
+    await this.updateCredentials?.(withoutDaemon(this.layout, entry.name));
+    // A disk's directory is kept, because it is a mount point. Another disk may be mounted there now.
+    const isDeleted = !entry.disk || (await deleteOsdData(entry.disk, this.layout.cluster, osd));
+    await this.deleteFiles(entry.name);
+    await this.saveLayout(withoutDaemon(this.layout, entry.name));
     const text = isDeleted
       ? `osd.${osd} removed and its data deleted`
       : `osd.${osd} removed; its disk was not found, so no data was deleted`;

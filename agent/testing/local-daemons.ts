@@ -21,8 +21,9 @@ import type { Osd } from "../../osd/daemon/osd.ts";
 import type { OsdDisk } from "../../osd/daemon/osd-disk.ts";
 import { runOsd } from "../../osd/daemon/osd-process.ts";
 import type { ObjectStore } from "../../osd/store/object-store.ts";
-import { HOST, hostCount, type OsdEntry } from "../layout/layout.ts";
+import { LOOPBACK, osdsOf } from "../layout/layout.ts";
 import { bootstrapCluster } from "../local/bootstrap.ts";
+import { hostCount } from "../local/local-layout.ts";
 import { KillableMachine } from "./killable-machine.ts";
 import type { ClusterStorage } from "./storage.ts";
 
@@ -59,7 +60,7 @@ export function whyNotClean({ running, killed }: OsdStates): string | undefined 
 const SESSION_MS = 4_000;
 const POLL_INTERVAL_MS = 5;
 const DAY_MS = 86_400_000;
-const ANY_PORT = `${HOST}:0`;
+const ANY_PORT = `${LOOPBACK}:0`;
 const VERSION = "testing";
 /**
  * PGs per pool. A small number keeps startup fast: creating a PG costs about as much as writing an
@@ -97,7 +98,7 @@ export class LocalDaemons {
 
   constructor(storage: ClusterStorage) {
     this.#storage = storage;
-    for (const { id } of storage.layout.osds) {
+    for (const { id } of osdsOf(storage.layout)) {
       this.#disks.set(osdId(id), storage.diskOf(`osd.${id}`));
     }
   }
@@ -120,7 +121,7 @@ export class LocalDaemons {
     });
     await this.#zookeeper.connected();
     const user = await bootstrapCluster(this.#zookeeper, {
-      id: layout.id,
+      id: layout.cluster,
       keyring,
       hostCount: hostCount(layout),
       settings: SETTINGS,
@@ -133,7 +134,7 @@ export class LocalDaemons {
       ...identity,
     });
     await this.#waitFor(() => controller.isLeading);
-    await Promise.all(layout.osds.map((osd) => this.#startOsd(osd)));
+    await Promise.all(osdsOf(layout).map((osd) => this.#startOsd(osd)));
     await this.#createPools();
     const { address } = await runGateway({
       ...this.#daemonOptions(),
@@ -144,7 +145,7 @@ export class LocalDaemons {
       publicUrls: [],
       region,
       dayMs: DAY_MS,
-      host: HOST,
+      host: LOOPBACK,
     });
     return { address, user, zookeeper: this.#coordinator };
   }
@@ -200,7 +201,7 @@ export class LocalDaemons {
     if (this.#failures.length > 0) throw combineErrors(this.#failures, "the cluster failed");
   }
 
-  async #startOsd({ id, host }: OsdEntry): Promise<void> {
+  async #startOsd({ id, host }: { id: number; host: string }): Promise<void> {
     const disk = this.#disks.get(osdId(id));
     assert(disk !== undefined, `osd.${id} must have a disk`);
     const shutdown = new Shutdown(SILENT_LOG);
@@ -301,8 +302,8 @@ export class LocalDaemons {
     return { shutdown, fail, log: SILENT_LOG, version: VERSION };
   }
 
-  #requireOsd(id: number): OsdEntry {
-    const { osds } = this.#storage.layout;
+  #requireOsd(id: number) {
+    const osds = osdsOf(this.#storage.layout);
     const entry = osds.find((osd) => osd.id === id);
     if (entry !== undefined) return entry;
     const known = osds.map((osd) => osd.id).join(", ");

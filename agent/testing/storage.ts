@@ -9,10 +9,13 @@ import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
 import { identifyMember, parseZooCfg } from "../../monitor/config/zoo-cfg.ts";
 import { type MonitorConfig, readMonitorConfig } from "../../monitor/daemon/monitor-process.ts";
 import { directoryDisk, memoryDisk, type OsdDisk } from "../../osd/daemon/osd-disk.ts";
-import { formatZooCfg } from "../layout/daemons.ts";
-import { addressOf, HOST, keyPath, type Layout, monitorIds, newLayout } from "../layout/layout.ts";
+import { addressOf, formatZooCfg } from "../layout/daemons.ts";
+import { readLocalLayout } from "../layout/data-directory.ts";
+import { daemonsOf, idOf, keyPath, type Layout, LOOPBACK } from "../layout/layout.ts";
 import { lockDirectory } from "../layout/lock.ts";
-import { assignPorts } from "../local/free-ports.ts";
+import { assignPorts } from "../layout/preflight.ts";
+import { newLayout } from "../local/local-layout.ts";
+import { prepareDirectory } from "../local/prepare-directory.ts";
 
 const UNUSED_PATH = "/nowhere";
 
@@ -44,12 +47,15 @@ export async function createMemoryStorage({
   monitors = 1,
 }: Counts): Promise<ClusterStorage> {
   const layout = newLayout(randomUUID(), { monitors, osds, port: 0 });
-  const configs = monitors === 1 ? [standaloneConfig()] : await ensembleConfigs(layout);
+  const configs =
+    monitors === 1
+      ? [standaloneConfig()]
+      : embeddedMonitorConfigs({ ...layout, ports: (await assignPorts(layout.ports)).ports });
   return {
     layout,
     keyring: new Keyring(randomBytes(CLUSTER_KEY_SIZE)),
     monitors: configs.map((config) => ({ config, store: new MemoryStore() })),
-    listen: `${HOST}:0`,
+    listen: `${LOOPBACK}:0`,
     diskOf: memoryDisk,
   };
 }
@@ -58,17 +64,16 @@ export async function createMemoryStorage({
 function standaloneConfig(): MonitorConfig {
   const text = `dataDir=${UNUSED_PATH}\nclientPort=2181\n`;
   const cfg = parseZooCfg({ path: UNUSED_PATH, text });
-  return { cfg, member: { id: 1, client: { host: HOST, port: 0 } } };
+  return { cfg, member: { id: 1, client: { host: LOOPBACK, port: 0 } } };
 }
 
-/** Reserves all ports up front, because each monitor's configuration lists its peers. */
-async function ensembleConfigs(layout: Layout): Promise<MonitorConfig[]> {
-  const { ports } = await assignPorts(layout.ports);
-  return monitorIds(layout).map((id) => {
-    const text = formatZooCfg(id, { ...layout, ports }, UNUSED_PATH);
+/** The layout's ports must be assigned, because each monitor's configuration lists its peers. */
+export function embeddedMonitorConfigs(layout: Layout): MonitorConfig[] {
+  return daemonsOf(layout, "mon").map(({ name }) => {
+    const text = formatZooCfg(name, layout, UNUSED_PATH);
     // The HTTP port collects process metrics, which would outlive an embedded cluster.
     const cfg = { ...parseZooCfg({ path: UNUSED_PATH, text }), http: undefined };
-    return { cfg, member: identifyMember(cfg, { path: UNUSED_PATH, text: `${id}` }) };
+    return { cfg, member: identifyMember(cfg, { path: UNUSED_PATH, text: idOf(name) }) };
   });
 }
 
@@ -89,14 +94,12 @@ async function lockAndOpen(
   counts: Counts,
   signal: AbortSignal,
 ): Promise<ClusterStorage> {
-  // Loaded lazily, because in-memory clusters do not need these modules.
-  const { prepareDirectory } = await import("../local/prepare-directory.ts");
-  const { hasCluster, isKeyOfTlsCluster } = await import("../layout/data-directory.ts");
-  if (isKeyOfTlsCluster(keyPath(directory))) {
+  const existing = readLocalLayout(directory);
+  if (existing?.tls) {
     const problem = `the cluster in ${directory} uses TLS; run kelp up --no-tls on it first`;
     throw new ClusterError("CONFIG_INVALID", problem);
   }
-  const defaults = hasCluster(directory) ? {} : { osds: OSDS, monitors: 1 };
+  const defaults = existing ? {} : { osds: OSDS, monitors: 1 };
   const { osds = defaults.osds, monitors = defaults.monitors } = counts;
   const layout = await prepareDirectory(
     directory,
@@ -104,8 +107,8 @@ async function lockAndOpen(
     () => {},
     () => lockDirectory(directory, signal),
   );
-  const configs = monitorIds(layout).map((id) =>
-    readMonitorConfig(join(directory, `mon.${id}`, "zoo.cfg")),
+  const configs = daemonsOf(layout, "mon").map(({ name }) =>
+    readMonitorConfig(join(directory, name, "zoo.cfg")),
   );
   return {
     layout,

@@ -5,8 +5,8 @@
  */
 import type { Command } from "@commander-js/extra-typings";
 import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
-import type { HostLayout } from "../../agent/layout/host-layout.ts";
 import { openKeyring } from "../../agent/layout/keyring.ts";
+import type { HostMembership } from "../../agent/layout/layout.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { type ClusterIdentity, readCluster } from "../../cluster/coordination/cluster-node.ts";
@@ -40,7 +40,7 @@ export interface ClusterLocation {
   /** Advice to print if the coordinator is unreachable. */
   readonly remedy?: string;
   /** Set if the location comes from this host's directory. */
-  readonly host?: HostLayout;
+  readonly host?: HostMembership | undefined;
 }
 
 export const addClusterOptions = optionGroup((command) => {
@@ -68,7 +68,7 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
   const coordinator = flags.coordinator ?? (dir === undefined ? env[COORDINATOR_VARIABLE] : "");
   if (!coordinator) {
     const local = findLocalCluster(dir);
-    if (local?.host?.roles.includes("monitor") === false) {
+    if (local?.host?.hasClusterKey === false) {
       const keyFile = flags.keyFile || env[KEY_FILE_VARIABLE];
       if (keyFile) return { ...local, keyFile };
       const problem = `${local.host.name} joined without the monitor role, so it has no cluster key`;

@@ -2,15 +2,10 @@
 
 import { randomBytes } from "node:crypto";
 import { InvalidArgumentError, Option } from "@commander-js/extra-typings";
-import {
-  DIRECTORY_HELP,
-  findHost,
-  readLayout,
-  resolveDirectory,
-} from "../../agent/layout/data-directory.ts";
-import { s3UrlOf } from "../../agent/layout/host-layout.ts";
+import { endpointsOf } from "../../agent/layout/daemons.ts";
+import { DIRECTORY_HELP, findLayout, resolveDirectory } from "../../agent/layout/data-directory.ts";
 import { readAuthorities } from "../../agent/layout/keyring.ts";
-import { caPath, urlOf } from "../../agent/layout/layout.ts";
+import { caPath } from "../../agent/layout/layout.ts";
 import { findDefaultUser } from "../../agent/local/bootstrap.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
@@ -101,18 +96,16 @@ function readCredentials(flags: EndpointFlags, env: NodeJS.ProcessEnv): Credenti
 }
 
 function findDirectory(dir: string | undefined): string {
-  return findHost(dir)?.directory ?? resolveDirectory(dir);
+  return findLayout(dir)?.directory ?? resolveDirectory(dir);
 }
 
 function findLocalGateway(dir: string | undefined): URL {
-  const host = findHost(dir)?.layout;
-  if (host?.roles.includes("gateway")) return new URL(s3UrlOf(host));
-  const directory = resolveDirectory(dir);
-  const layout = readLayout(directory);
-  if (layout?.gateways) return new URL(urlOf(layout, "gateway.1"));
+  const layout = findLayout(dir)?.layout;
+  const url = layout && endpointsOf(layout).s3;
+  if (url) return new URL(url);
   throw errorWithHint(
     "INVALID",
-    `no local cluster with a gateway exists in ${directory}`,
+    `no local cluster with a gateway exists in ${findDirectory(dir)}`,
     "Run kelp up, or pass its data directory with --dir PATH. For another S3 server, use " +
       "--endpoint URL.",
   );

@@ -9,7 +9,7 @@ import type { AgentMessage } from "../message/agent.ts";
 import type { Command } from "../message/command.ts";
 import { AGENT_TIMEOUT_MS, type AgentEndpoint, requestAgent } from "./agent-requests.ts";
 import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
-import { CredentialStore } from "./credential-store.ts";
+import { CredentialStore, type SharedRole } from "./credential-store.ts";
 
 export interface EnrolledOsd {
   readonly osd: OsdId;
@@ -28,6 +28,17 @@ export async function executeCommand(access: ControllerAccess, author: string, c
   throw new ClusterError("REMOTE_FAILED", reason);
 }
 
+/** Creates or replaces the credential ROLE.ID. Only daemons that serve clients over TLS get `hosts`. */
+export function issueDaemonCredential(
+  access: ControllerAccess,
+  role: SharedRole,
+  id: string,
+  hosts: readonly string[] = [],
+): Promise<string> {
+  const servesTls = role === "gateway" || role === "nbd";
+  return new CredentialStore(access).issue(`${role}.${id}`, role, servesTls ? hosts : []);
+}
+
 /** A second call with the same UUID returns the same ID and replaces the credential. */
 export async function enrollOsd(
   access: ControllerAccess,
@@ -36,7 +47,7 @@ export async function enrollOsd(
 ): Promise<EnrolledOsd> {
   const json = await executeCommand(access, host, { type: "osdNew", uuid });
   const osd = osdId(JSON.parse(json ?? "{}").osd);
-  return { osd, uuid, credential: await new CredentialStore(access).issue(`osd.${osd}`, "osd") };
+  return { osd, uuid, credential: await issueDaemonCredential(access, "osd", `${osd}`) };
 }
 
 /** Returns the agent's response, or undefined if it does not respond. */

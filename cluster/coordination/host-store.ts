@@ -8,13 +8,15 @@ import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
-import { HOSTS_PATH } from "./paths.ts";
+import { HOSTS_PATH, SERVICE_ROLES } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
 
 /** Roles are encoded by position, so only append. A monitor host holds the cluster key. */
-export const HOST_ROLES = ["monitor", "osd", "gateway"] as const;
+export const HOST_ROLES = ["monitor", "osd", "gateway", "nbd", "nfs"] as const;
 export type HostRole = (typeof HOST_ROLES)[number];
 export const hostRoles = list(oneOf(...HOST_ROLES), { max: HOST_ROLES.length });
+/** NFS clients do not follow a failover to another address, so standby servers must be asked for. */
+export const DEFAULT_TOKEN_ROLES: readonly HostRole[] = HOST_ROLES.filter((role) => role !== "nfs");
 
 export const MAX_JOINED_HOSTS = 4_096;
 export const MAX_DISKS_PER_JOIN = 128;
@@ -43,7 +45,7 @@ const hostTotals = versioned(
   1,
   record({
     lastId: u32,
-    /** The size that the S3 pools have been given. It grows to 3 as hosts join. */
+    /** The size that the built-in pools have been given. It grows to 3 as hosts join. */
     replicas: u32,
   }),
 );
@@ -54,7 +56,7 @@ export interface StoredTotals extends HostTotals {
 
 /** The names of the credentials that a host holds, apart from those of its OSDs. */
 export function hostCredentials(host: string) {
-  return { agent: `agent.${host}`, gateway: `gateway.${host}` } as const;
+  return ["agent", ...SERVICE_ROLES].map((kind) => `${kind}.${host}`);
 }
 
 export function decodeHosts(nodes: ReadonlyMap<string, Uint8Array>): Hosts {

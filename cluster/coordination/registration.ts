@@ -78,6 +78,14 @@ export function httpUrlOf(daemon: RegisteredDaemon, hostName = daemon.host): str
   return url.replace(/^([a-z]+:\/\/)(?:0\.0\.0\.0|\[::\])(?=:)/, (_, scheme) => scheme + hostName);
 }
 
+/** Returns the IP addresses or host names in the URLs of gateways, NBD or NFS servers. */
+export function listServerHosts(servers: ReadonlyMap<string, RegisteredDaemon>): Set<string> {
+  const urls = Array.from(servers.values(), (each) => httpUrlOf(each)).filter((url) =>
+    URL.canParse(url),
+  );
+  return new Set(urls.map((url) => new URL(url).hostname.replace(/^\[|\]$/g, "")));
+}
+
 export interface DaemonRegistrationOptions {
   readonly client: ZooKeeperClient;
   readonly kind: DaemonKind;

@@ -3,12 +3,13 @@
  * has one agent, whose peer name is `agent.<uuid>`. A joined host uses its name as the UUID.
  */
 import { osdIdCodec } from "../map/osd-info.ts";
-import { bool, list, optional, record, str, type TypeOf, u53 } from "../wire/codec.ts";
+import { bool, list, oneOf, optional, record, str, type TypeOf, u53 } from "../wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
 
 const MAX_DAEMONS = 4_096;
 
+const serverRole = oneOf("gateway", "nbd", "nfs");
 const done = record({ text: str, osd: optional(osdIdCodec) });
 
 export const agentRegistry = createRegistry(
@@ -40,6 +41,14 @@ export const agentRegistry = createRegistry(
     },
     /** Stops the daemons of a host that has no OSDs left, and deletes its keys. */
     leaveCluster: { id: 0x060c, body: messageBody({}) },
+    /** Checks that `addServer` could listen. */
+    checkServer: { id: 0x060d, body: messageBody({ role: serverRole, listen: optional(str) }) },
+    /** Runs a server with a credential that the sender has obtained. Restarts a running one. */
+    addServer: {
+      id: 0x060e,
+      body: messageBody({ role: serverRole, listen: optional(str), credential: str }),
+    },
+    removeServer: { id: 0x060f, body: messageBody({ role: serverRole }) },
 
     agentDone: { id: 0x0610, body: versioned(1, done) },
     agentError: { id: 0x0611, body: messageBody({ message: str }) },

@@ -14,6 +14,8 @@ export const JOB_HEALTH_CODES = [
   "NOTIFICATIONS_DELAYED",
   "CATALOG_BACKUP_STALE",
   "CATALOG_UPDATE_FAILED",
+  "SERVER_DOWN",
+  "FS_OFFLINE",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

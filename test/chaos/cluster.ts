@@ -10,23 +10,25 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import {
+  addressOf,
+  buildDaemon,
+  connectStringOf,
   type Daemon,
   listDaemons,
-  osdDaemon,
   SESSION_MS,
-  serverDaemon,
 } from "../../agent/layout/daemons.ts";
 import { writeLayout } from "../../agent/layout/data-directory.ts";
 import {
-  addressOf,
-  connectStringOf,
-  hostAddressOf,
+  daemonsOf,
   keyPath,
   type Layout,
-  serverName,
-  withOsd,
+  osdsOf,
+  withDaemon,
+  withoutDaemon,
 } from "../../agent/layout/layout.ts";
+import { assignPorts } from "../../agent/layout/preflight.ts";
 import { type ConnectionInfo, LocalCluster, whyNotReady } from "../../agent/local/local-cluster.ts";
+import { updateLayout, withOsd } from "../../agent/local/local-layout.ts";
 import { prepareDirectory } from "../../agent/local/prepare-directory.ts";
 import { Supervisor } from "../../agent/supervisor/supervisor.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
@@ -53,7 +55,6 @@ import { RpcClient } from "../fs/rpc/rpc-client.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
 import { checkNamespaceSupport, type NetHost, NetHosts } from "../support/cluster/net-hosts.ts";
 import { waitFor } from "../support/cluster/wait.ts";
-import { freePorts } from "../support/free-ports.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { groupIdOf } from "./fault.ts";
 import type { Topology } from "./schedule.ts";
@@ -133,17 +134,8 @@ export class ChaosCluster {
   /** Resolves when S3 is available and every PG is active and clean. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
     const { directory, print } = options;
-    const requestedLayout = {
-      port: 0,
-      osds: HOSTS,
-      hosts: HOSTS,
-      gateways: GATEWAYS,
-      nbd: false,
-      nfs: false,
-    };
-    const baseLayout = await withServerPorts(
-      await prepareDirectory(directory, requestedLayout, print),
-    );
+    const requested = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS };
+    const baseLayout = await withServers(await prepareDirectory(directory, requested, print));
     const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
     const layout = net === undefined ? baseLayout : assignAddresses(baseLayout, net);
     const keyring = await Keyring.open(keyPath(directory));
@@ -197,8 +189,8 @@ export class ChaosCluster {
 
   get topology(): Topology {
     return {
-      osds: this.#layout.osds.map(({ id }) => id),
-      monitors: this.#layout.monitors,
+      osds: osdsOf(this.#layout).map(({ id }) => id),
+      monitors: daemonsOf(this.#layout, "mon").length,
       gateways: GATEWAYS,
       nbdServers: this.addressesOf("nbd").length,
       hosts: HOSTS,
@@ -209,7 +201,7 @@ export class ChaosCluster {
 
   /** All daemons that should be running. */
   get daemons(): readonly Daemon[] {
-    const daemons = [...listDaemons(this.#layout, this.directory), ...this.#listServers()];
+    const daemons = listDaemons(this.#layout, this.directory);
     return daemons.map((daemon) => this.#customize(daemon));
   }
 
@@ -248,7 +240,7 @@ export class ChaosCluster {
     const stoppedDaemon = this.daemons.find(({ name }) => !this.supervisor.isRunning(name));
     if (stoppedDaemon !== undefined) return `${stoppedDaemon.name} is not running`;
     const notReadyReason = whyNotReady(status, {
-      osds: this.#layout.osds.length,
+      osds: osdsOf(this.#layout).length,
       requireClean: true,
     });
     if (notReadyReason !== undefined || health.status === "HEALTH_OK") return notReadyReason;
@@ -258,12 +250,12 @@ export class ChaosCluster {
   /** Adds an OSD to the host that has the fewest. Resolves with its ID once it is up. */
   async addOsd(): Promise<number> {
     const newLayout = withOsd(this.#layout, this.#emptiestHost());
-    const osd = assertDefined(newLayout.osds.at(-1), "the new OSD");
+    const osd = assertDefined(osdsOf(newLayout).at(-1), "the new OSD");
     await this.#setLayout(
       this.net === undefined ? newLayout : assignAddresses(newLayout, this.net),
     );
     await this.#attachDisk(osd.id);
-    this.supervisor.run(this.#customize(osdDaemon(osd, this.#layout, this.directory)));
+    this.supervisor.run(this.#customize(buildDaemon(osd, this.#layout, this.directory)));
     await this.supervisor.waitUntilReady(`osd.${osd.id}`);
     return osd.id;
   }
@@ -275,10 +267,7 @@ export class ChaosCluster {
     await this.#retryCommand({ type: "osdSafeToDestroy", osds: [osd] });
     await this.supervisor.kill(`osd.${id}`);
     await this.#retryCommand({ type: "osdPurge", osd, confirm: true });
-    await this.#setLayout({
-      ...this.#layout,
-      osds: this.#layout.osds.filter((each) => each.id !== id),
-    });
+    await this.#setLayout(withoutDaemon(this.#layout, `osd.${id}`));
   }
 
   /** Waits until stopping the OSD would leave all PGs available. */
@@ -318,7 +307,7 @@ export class ChaosCluster {
 
   async #startDaemons(print: (text: string) => void): Promise<void> {
     await writeLayout(this.directory, this.#layout);
-    for (const { id } of this.#layout.osds) await this.#attachDisk(id);
+    for (const { id } of osdsOf(this.#layout)) await this.#attachDisk(id);
     const starter = new LocalCluster({
       directory: this.directory,
       layout: this.#layout,
@@ -335,8 +324,6 @@ export class ChaosCluster {
     } finally {
       await starter.close();
     }
-    for (const server of this.#listServers()) this.supervisor.run(this.#customize(server));
-    for (const { name } of SERVERS) await this.supervisor.waitUntilReady(name);
     // OSDs fail here far more often than in production, so limit flap damping and adaptive grace
     // periods.
     for (const [name, text] of [
@@ -352,21 +339,9 @@ export class ChaosCluster {
     }
   }
 
-  /** Gives each server the command line that `kelp up` would use at that server's address. */
-  #listServers(): Daemon[] {
-    const layout = this.#layout;
-    return SERVERS.map(({ kind, name }) => {
-      const ports = { ...layout.ports, [serverName(kind)]: layout.ports[name] ?? 0 };
-      const addresses = { ...layout.addresses, [serverName(kind)]: hostAddressOf(layout, name) };
-      const { layer, args } = serverDaemon(kind, { ...layout, ports, addresses }, this.directory);
-      // The clients use TLS with or without network namespaces.
-      return { name, layer, args: kind === "nbd" ? [...args, "--tls"] : args };
-    });
-  }
-
   /** Includes hosts that have no OSDs left, because replicas need three hosts. */
   #emptiestHost(): string {
-    const { osds } = this.#layout;
+    const osds = osdsOf(this.#layout);
     const countOn = (name: string): number => osds.filter(({ host }) => host === name).length;
     const hosts = Array.from({ length: HOSTS }, (_, index) => `h${index}`);
     return assertDefined(
@@ -399,6 +374,8 @@ export class ChaosCluster {
   #customize(daemon: Daemon): Daemon {
     const [kind, id] = daemon.name.split(".");
     const options = kind === "osd" ? ["--blob-store", blobStoreOf(Number(id))] : [];
+    // The clients use TLS with or without network namespaces.
+    if (kind === "nbd") options.push("--tls");
     return this.#inNamespace({ ...daemon, args: [...daemon.args, ...options] });
   }
 
@@ -426,33 +403,28 @@ export function blobStoreOf(osd: number): BlobStoreKind {
 /**
  * Returns a zero-based host index. Monitors fill hosts from the first and gateways from the last.
  */
-function hostOf({ osds }: Layout, daemon: string): number {
+function hostOf(layout: Layout, daemon: string): number {
   const server = SERVERS.find(({ name }) => name === daemon);
   if (server !== undefined) return server.host;
   const [kind, id] = daemon.split(".");
   if (kind === "mon") return Number(id) - 1;
   if (kind === "gateway") return HOSTS - Number(id);
-  const target = osds.find((osd) => osd.id === Number(id));
+  const target = osdsOf(layout).find((osd) => osd.id === Number(id));
   return Number(assertDefined(target, daemon).host.slice(1));
 }
 
-async function withServerPorts(layout: Layout): Promise<Layout> {
-  const free = await freePorts(SERVERS.length);
-  const ports = Object.fromEntries(SERVERS.map(({ name }, index) => [name, free[index] ?? 0]));
-  return { ...layout, ports: { ...layout.ports, ...ports } };
+async function withServers(base: Layout): Promise<Layout> {
+  const layout = SERVERS.reduce((each, { name }) => withDaemon(each, { name }), base);
+  const { ports } = await assignPorts(updateLayout(layout, { port: 0 }).ports);
+  return { ...layout, ports };
 }
 
 function assignAddresses(layout: Layout, net: NetHosts): Layout {
-  const names = [
-    ...Array.from({ length: layout.monitors }, (_, index) => `mon.${index + 1}`),
-    ...Array.from({ length: layout.gateways }, (_, index) => `gateway.${index + 1}`),
-    ...layout.osds.map(({ id }) => `osd.${id}`),
-    ...SERVERS.map(({ name }) => name),
-  ];
-  const addresses = names.map(
-    (name) => [name, net.host(hostOf(layout, name) + 1).address] as const,
-  );
-  return { ...layout, addresses: Object.fromEntries(addresses) };
+  const daemons = layout.daemons.map((entry) => ({
+    ...entry,
+    address: net.host(hostOf(layout, entry.name) + 1).address,
+  }));
+  return { ...layout, daemons };
 }
 
 const HEALTH_POLL_MS = 250;

@@ -105,7 +105,7 @@ async function onSmallDisks(
     for (let id = 0; id < 4; id++) {
       const disk = SmallDisk.mount(DISK_BYTES);
       disks.push(disk);
-      await symlink(disk.directory, join(cluster.directory, `osd-${id}`));
+      await symlink(disk.directory, join(cluster.directory, `osd.${id}`));
       await cluster.addOsd();
     }
   };

@@ -32,7 +32,7 @@ test.for(BLOB_STORE_KINDS)(
     for (let index = 0; index < 16; index++) {
       await client.operate({ pool, object: `${index}` }, write, { data: BODY });
     }
-    const bytesOn = (osd: number) => directoryBytes(join(cluster.directory, `osd-${osd}`));
+    const bytesOn = (osd: number) => directoryBytes(join(cluster.directory, `osd.${osd}`));
 
     expect(bytesOn(0)).toBeGreaterThan(2 * MIB);
     await cluster.runCommand({ type: "osdOut", osds: [osdId(0)] });
@@ -57,7 +57,7 @@ async function startOnSmallDisks(blobStore: BlobStoreKind) {
   const cluster = await TestCluster.start({ osds: 0, blobStores: [blobStore] });
   onTestFinished(() => cluster.close());
   for (const [id, { directory }] of disks.entries()) {
-    await symlink(directory, join(cluster.directory, `osd-${id}`));
+    await symlink(directory, join(cluster.directory, `osd.${id}`));
     await cluster.addOsd();
   }
   const gateway = await addGateway(cluster, 4);

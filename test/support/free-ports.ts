@@ -1,4 +1,7 @@
-import { isPortFree } from "../../agent/local/free-ports.ts";
+import { listListeners } from "../../agent/layout/daemons.ts";
+import type { Layout } from "../../agent/layout/layout.ts";
+import { isPortFree } from "../../agent/layout/preflight.ts";
+import { newLayout } from "../../agent/local/local-layout.ts";
 
 /**
  * Test ports are below the ephemeral range, so an outgoing connection cannot take the port of a
@@ -24,4 +27,16 @@ export async function freePorts(count: number): Promise<number[]> {
     if (await isPortFree(port)) ports.push(port);
   }
   return ports;
+}
+
+/** Returns a layout with only a monitor at each address, on unused ports. */
+export async function monitorLayout(addresses: readonly string[]): Promise<Layout> {
+  const daemons = addresses.map((address, index) => ({ name: `mon.${index + 1}`, address }));
+  const layout = { ...newLayout("test", {}), daemons };
+  const listeners = daemons.flatMap(({ name }) => listListeners(layout, name));
+  const free = await freePorts(listeners.length);
+  return {
+    ...layout,
+    ports: Object.fromEntries(free.map((port, index) => [listeners[index], port])),
+  };
 }

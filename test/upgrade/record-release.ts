@@ -30,7 +30,11 @@ async function recordEncodings(path: string): Promise<void> {
 async function recordDataDirectory(archive: string): Promise<void> {
   const parent = await mkdtemp(join(tmpdir(), "kelp-release-"));
   const directory = join(parent, "cluster");
-  const { id } = await prepareDirectory(directory, { monitors: 1, osds: 2, port: 0 }, () => {});
+  const { cluster: id } = await prepareDirectory(
+    directory,
+    { monitors: 1, osds: 2, port: 0 },
+    () => {},
+  );
   await writeFile(keyPath(directory), `${TEST_ONLY_KEY}\n`);
   await claimDirectory(osdDirectory(directory, 0), id, "leveldb");
   await claimDirectory(osdDirectory(directory, 1), id, "files");

@@ -2,8 +2,8 @@
 
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
-import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
@@ -94,7 +94,7 @@ async function run(flags: Flags): Promise<void> {
       listen,
       ...(advertise !== undefined && { advertise }),
       sessionTimeoutMs: sessionTimeout,
-      startLeaderJob: (context) => new BackupJobs(context),
+      startLeaderJob: (context) => new LeaderJobs(context),
     });
     const { address, client } = running;
     const httpAddress = await openHttp(flags.http, running, foreground);

@@ -5,10 +5,10 @@ import { findServicePid, SERVICE_STOP_TIMEOUT_MS } from "../../../agent/host/ser
 import {
   DEFAULT_DIRECTORY,
   DIRECTORY_VARIABLE,
-  findHost,
+  findLayout,
   resolveDirectory,
 } from "../../../agent/layout/data-directory.ts";
-import { findRunningAgent } from "../../../agent/local/agent-client.ts";
+import { findRunningAgent } from "../../../agent/local/prepare-directory.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 
@@ -28,8 +28,8 @@ export function registerDown(program: Command): void {
       `data directory (default: $${DIRECTORY_VARIABLE} or ./${DEFAULT_DIRECTORY})`,
     )
     .action(async ({ dir }) => {
-      const host = findHost(dir);
-      if (host !== undefined) return await stopHost(host.directory, host.layout.name);
+      const host = findLayout(dir);
+      if (host?.layout.member) return await stopHost(host.directory, host.layout.member.name);
       const directory = resolveDirectory(dir);
       const agent = await findRunningAgent(directory);
       if (agent === undefined) {

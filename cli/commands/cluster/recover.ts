@@ -6,13 +6,13 @@ import { type OsdExtract, openExtract } from "../../../admin/backup/osd-extract.
 import { checkSameCluster, recoverCluster } from "../../../admin/backup/recover.ts";
 import { type SnapshotSelection, selectSnapshot } from "../../../admin/backup/select-snapshot.ts";
 import {
-  countMonitorStores,
-  readLayout,
+  listStores,
+  readLocalLayout,
   resolveDirectory,
   writeLayout,
 } from "../../../agent/layout/data-directory.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
-import { keyPath, monitorIds, osdDirectory } from "../../../agent/layout/layout.ts";
+import { daemonsOf, keyPath, osdDirectory, osdsOf } from "../../../agent/layout/layout.ts";
 import { lockDirectory } from "../../../agent/layout/lock.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -95,7 +95,7 @@ async function saveClusterKey(path: string, key: Uint8Array): Promise<void> {
 
 async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
   const directory = resolveDirectory(flags.dir);
-  const layout = readLayout(directory);
+  const layout = readLocalLayout(directory);
   if (layout === undefined) {
     throw usageError(`no local cluster exists in ${directory}; use --dir, or give OSDs and --out`);
   }
@@ -104,13 +104,14 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
     if (!(await lockDirectory(directory, lock.signal))) {
       throw refusal(`the cluster in ${directory} is running`, "Stop it with kelp down.");
     }
-    const storeCount = countMonitorStores(directory, layout);
-    if (2 * storeCount > layout.monitors && flags.force !== true) {
-      const problem = `${storeCount} of ${layout.monitors} monitors still have a store`;
+    const storeCount = listStores(directory, "mon").length;
+    const monitors = daemonsOf(layout, "mon");
+    if (2 * storeCount > monitors.length && flags.force !== true) {
+      const problem = `${storeCount} of ${monitors.length} monitors still have a store`;
       throw refusal(problem, "Start them with kelp up. To replace them anyway, use --force.");
     }
     const keyring = await openKeyring(flags.keyFile ?? keyPath(directory));
-    const sources = layout.osds.map(({ id }) => osdDirectory(directory, id));
+    const sources = osdsOf(layout).map(({ id }) => osdDirectory(directory, id));
     const { report, file } = await withExtracts(
       sources.filter((source) => existsSync(storeDirectory(source))),
       (extracts) => rebuild(extracts, keyring, flags),
@@ -119,8 +120,8 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
     if (!existsSync(keyPath(directory)))
       await createKeyFile(keyPath(directory), keyring.clusterKey);
     await writeLayout(directory, layout);
-    for (const id of monitorIds(layout)) {
-      await restoreStore(await readZooCfg(join(directory, `mon.${id}`, "zoo.cfg")), tree);
+    for (const { name } of monitors) {
+      await restoreStore(await readZooCfg(join(directory, name, "zoo.cfg")), tree);
     }
     const next = ["Start the cluster with kelp up."];
     await print(flags, report, () => formatRecovery(report, next));

@@ -2,8 +2,9 @@
 import { closeSync } from "node:fs";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import type { Command } from "@commander-js/extra-typings";
+import { createSupervisor, kelpProgram } from "../../../agent/host/service.ts";
+import { S3_PORT } from "../../../agent/layout/daemons.ts";
 import {
   DEFAULT_DIRECTORY,
   DETACHED_LOG,
@@ -14,18 +15,18 @@ import {
 } from "../../../agent/layout/data-directory.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import {
-  enabledServers,
-  hostCount,
+  daemonsOf,
+  type KindName,
   keyPath,
   type Layout,
   layoutPath,
-  S3_PORT,
+  osdsOf,
 } from "../../../agent/layout/layout.ts";
 import { lockDirectory } from "../../../agent/layout/lock.ts";
 import { Agent } from "../../../agent/local/agent.ts";
 import { type ConnectionInfo, LocalCluster } from "../../../agent/local/local-cluster.ts";
+import { hostCount } from "../../../agent/local/local-layout.ts";
 import { type PrepareOptions, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
-import { Supervisor } from "../../../agent/supervisor/supervisor.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -39,7 +40,6 @@ import { onParentExit } from "../../connect/foreground.ts";
 import { formatBanner, shellQuote } from "../../output/banner.ts";
 import { type OutputFlags, printJson, terminalOptions, writeOut } from "../../output/output.ts";
 
-const MAIN = fileURLToPath(new URL("../../main.js", import.meta.url));
 /**
  * Shutdown deadline. Gateways, OSDs and monitors stop in turn, and each may use its full timeout.
  */
@@ -94,14 +94,15 @@ async function up(flags: Flags): Promise<void> {
   const log = join(directory, DETACHED_LOG);
   const connection =
     flags.detach === true
-      ? await startDetached({ command: [process.execPath, MAIN, ...args], log, notify })
+      ? await startDetached({ command: [...kelpProgram(), ...args], log, notify })
       : await run(directory, flags);
   if (connection === undefined) return;
   const tookMs = performance.now() - startMs;
   // Suggested commands need KELP_DIR only if this is not the default directory.
   const isDefault = directory === resolveDirectory(undefined);
   const prefix = isDefault ? "" : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
-  const { osds = [] } = readLayout(directory) ?? {};
+  const layout = readLayout(directory);
+  const osds = layout ? osdsOf(layout) : [];
   const osd = osds[osds.length >> 1]?.id ?? 0;
   const options = { ...terminalOptions(), tookMs, prefix, osd, isDetached: flags.detach === true };
   // Bypass the pager: it would take over the terminal and swallow Ctrl-C.
@@ -119,9 +120,7 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
   const shutdown = new Shutdown(SILENT_LOG);
   const log = { ...SILENT_LOG, error: notify, flush: () => {} };
   exitOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: SHUTDOWN_TIMEOUT_MS });
-  const logDirectory = join(directory, "log");
-  const program = [process.execPath, MAIN] as const;
-  const supervisor = new Supervisor({ program, logDirectory, clock: realClock, notify });
+  const supervisor = createSupervisor(directory, { notify });
   shutdown.register({ name: "daemons", phase: "drain", close: () => supervisor.close() });
   const context = { directory, layout, keyring, supervisor, notify };
   const agent = new Agent({ ...context, shutdown: requestShutdown, fail });
@@ -196,13 +195,14 @@ function fail(error: unknown): void {
 }
 
 function describeLayout(layout: Layout): string {
-  const { monitors, osds, gateways, blobStore } = layout;
+  const { blobStore } = layout;
+  const count = (kind: KindName) => daemonsOf(layout, kind).length;
   const kind = blobStore === undefined ? "" : ` (blob store: ${blobStore})`;
   return [
-    formatQuantity(monitors, "monitor"),
-    `${formatQuantity(osds.length, "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
-    formatQuantity(gateways, "gateway"),
-    ...enabledServers(layout).map((kind) => kind.toUpperCase()),
+    formatQuantity(count("mon"), "monitor"),
+    `${formatQuantity(count("osd"), "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
+    formatQuantity(count("gateway"), "gateway"),
+    ...(["nbd", "nfs"] as const).filter(count).map((kind) => kind.toUpperCase()),
     ...(layout.tls ? ["with TLS"] : []),
   ].join(", ");
 }

@@ -2,15 +2,14 @@
 import { type Command, Option } from "@commander-js/extra-typings";
 import { findServicePid, ParentSupervisor, runService } from "../../../agent/host/service.ts";
 import { installUnit, requireSystemd } from "../../../agent/host/systemd.ts";
-import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
 import {
-  agentKeyPath,
+  DEFAULT_HOST_DIRECTORY,
   HOST_DIRECTORY_HELP,
-  type HostLayout,
-  readHostLayout,
-  resolveHostDirectory,
-} from "../../../agent/layout/host-layout.ts";
-import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
+  readJoinedLayout,
+  resolveDirectory,
+  withDirectoryErrors,
+} from "../../../agent/layout/data-directory.ts";
+import { type JoinedLayout, RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { sendToParent, startService } from "../../connect/detached.ts";
 
@@ -37,8 +36,8 @@ export function registerAgent(program: Command): void {
 }
 
 async function run(flags: Flags, version: string): Promise<void> {
-  const directory = resolveHostDirectory(flags.dir);
-  const layout = readHostLayout(directory);
+  const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
+  const layout = readJoinedLayout(directory);
   if (layout === undefined) {
     const hint = `Set up a new host with kelp bootstrap or kelp join. Otherwise host.json was lost. ${RESTORE_ADVICE}`;
     throw errorWithHint("INVALID", `${directory} does not belong to a cluster`, hint);
@@ -51,16 +50,18 @@ async function run(flags: Flags, version: string): Promise<void> {
     await withDirectoryErrors(directory, () => runService(directory));
     sendToParent({ type: "ready", ready: {} });
   } else if ((await findServicePid(directory)) === undefined) await startService(directory);
-  process.stdout.write(`running the daemons of ${layout.name}; logs are in ${directory}/log\n`);
+  process.stdout.write(
+    `running the daemons of ${layout.member.name}; logs are in ${directory}/log\n`,
+  );
 }
 
-async function runAgent(directory: string, layout: HostLayout, version: string): Promise<void> {
+async function runAgent(directory: string, layout: JoinedLayout, version: string): Promise<void> {
   // These modules are loaded here to keep them out of the parent process.
   const { runInForeground } = await import("../../connect/foreground.ts");
-  const { openKeyring } = await import("../../../agent/layout/keyring.ts");
+  const { openAgentKeyring } = await import("../../../agent/layout/keyring.ts");
   const { HostAgent } = await import("../../../agent/host/host-agent.ts");
-  const keyring = await openKeyring(agentKeyPath(directory, layout));
-  const name = `agent.${layout.name}`;
+  const keyring = await openAgentKeyring(directory, layout);
+  const name = `agent.${layout.member.name}`;
   await runInForeground({ name, label: "the agent", level: "info" }, async (foreground) => {
     const { log, fail } = foreground;
     const supervisor = new ParentSupervisor();

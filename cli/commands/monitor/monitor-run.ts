@@ -1,8 +1,8 @@
 /** `kelp monitor`: runs a monitor, or prepares one to rejoin its ensemble. */
 
 import { Argument, type Command, InvalidArgumentError } from "@commander-js/extra-typings";
-import { BackupJobs } from "../../../admin/backup/backup-jobs.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
+import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import type { LogLevel } from "../../../cluster/base/log.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
@@ -154,7 +154,7 @@ function runController(
       keyring: await openMonitorKeyring(cfg, clusterKeyFile),
       listen: formatAddress(controller.host, controller.port),
       ...(advertised && { advertise: formatAddress(advertised.host, advertised.port) }),
-      startLeaderJob: (context) => new BackupJobs(context),
+      startLeaderJob: (context) => new LeaderJobs(context),
     });
     const { address, client } = current;
     options.log.info(`controller listening on ${address}`);

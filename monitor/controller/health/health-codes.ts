@@ -288,6 +288,18 @@ export const HEALTH_CODES = {
       "Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000 undelivered events.",
     command: "kelp webhook ls",
   },
+  SERVER_DOWN: {
+    severity: WARN,
+    explanation:
+      "A gateway, NBD or NFS server that should be running is not. Clients that use its address wait or get errors.",
+    command: "kelp host ls",
+  },
+  FS_OFFLINE: {
+    severity: WARN,
+    explanation:
+      "No NFS server of a file system's group is active, so its clients wait. Its data is not affected.",
+    command: "kelp fs ls",
+  },
   TOO_FEW_HOSTS: {
     severity: WARN,
     explanation:

@@ -127,6 +127,8 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   CATALOG_BACKUP_STALE: "a catalog or the key store cannot be backed up",
   CATALOG_UPDATE_FAILED: "the last update of the bucket catalog had errors",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
+  SERVER_DOWN: "S3, NBD or NFS servers are down",
+  FS_OFFLINE: "file systems have no NFS server",
   TOO_FEW_HOSTS: "too few hosts for three replicas and three monitors",
 };
 

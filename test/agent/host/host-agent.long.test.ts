@@ -4,11 +4,8 @@ import { mkdir, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
-import {
-  HOST_FORMAT,
-  type HostLayout,
-  listHostDaemons,
-} from "../../../agent/layout/host-layout.ts";
+import { listDaemons } from "../../../agent/layout/daemons.ts";
+import { type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
@@ -38,18 +35,17 @@ async function addHost(name: string, roles: HostRole[], stores: string[] = []): 
   await createHost(kelp.client, name, fields, await readHostTotals(kelp.client));
 }
 
-function layoutOf(ids: readonly number[]): HostLayout {
-  const osds = ids.map((id) => ({ id, host: "h3", isKilled: false, disk: diskOf(id), port: 0 }));
-  const cluster = { cluster: CLUSTER_ID, coordinator: kelp.coordinator.address };
+function layoutOf(ids: readonly number[]): JoinedLayout {
+  const daemons = ids.map((id) => ({ name: `osd.${id}`, host: "h3", disk: diskOf(id) }));
+  const member = { id: 1, name: "h3", hasClusterKey: false, coordinator: kelp.coordinator.address };
   return {
-    format: HOST_FORMAT,
-    ...cluster,
-    id: 1,
-    name: "h3",
+    format: LAYOUT_FORMAT,
+    cluster: CLUSTER_ID,
     address,
-    roles: [],
-    s3Port: 0,
-    osds,
+    tls: true,
+    ports: {},
+    member,
+    daemons,
   };
 }
 
@@ -137,7 +133,7 @@ test("host rm refuses a key holder whose only successor is down", async () => {
 
 test("a host's OSD creates no store on an empty mount point", async () => {
   await mkdir(diskOf(3));
-  const [osd] = listHostDaemons(layoutOf([3]), root);
+  const [osd] = listDaemons(layoutOf([3]), root);
   expect((await kelp.run(...(osd?.args ?? []))).err).toMatch(/holds no OSD\s+Mount its disk/);
   expect(readdirSync(diskOf(3))).toEqual([]);
 });

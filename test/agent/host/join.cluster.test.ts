@@ -9,6 +9,8 @@ import { createToken } from "../../../admin/operations/credentials.ts";
 import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
 import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
 import type { Applicant, Grant, JoinResult } from "../../../agent/host/join-protocol.ts";
+import { formatToken, type JoinToken, parseToken } from "../../../cluster/coordination/join-tokens.ts";
+import { JOIN_PORT } from "../../../agent/host/join-protocol.ts";
 import { JoinServer, MAX_CONNECTIONS_PER_WINDOW } from "../../../agent/host/join-server.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -21,20 +23,15 @@ import {
   type HostRole,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
-import {
-  formatToken,
-  type JoinToken,
-  parseToken,
-  storeToken,
-} from "../../../cluster/coordination/join-tokens.ts";
+import { storeToken } from "../../../cluster/coordination/join-tokens.ts";
 import { HOSTS_PATH, TOKENS_PATH } from "../../../cluster/coordination/paths.ts";
+import { SERVICE_ROLES } from "../../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { runInProcess, unwrap } from "../../cli/kelp-command.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
-const JOIN_PORT = 6787;
 const directory = useTemporaryDirectory(beforeEach);
 let cluster: SecureCluster;
 let server: JoinServer;
@@ -161,6 +158,13 @@ describe("a join changes nothing", () => {
     await expectRefusal(/:9000: the port is in use/, token, "--address", address);
   });
 
+  test("with another NFS server on the host", async () => {
+    const address = newAddress();
+    const other = createServer().listen(2049, address);
+    onTestFinished(() => void other.close());
+    await expectRefusal(/nfs-server.*--no-nfs/s, await newToken(), "--address", address);
+  });
+
   test("with an unusable disk", async () => {
     const token = await newToken();
     const path = (name: string) => join(directory, name);
@@ -225,11 +229,11 @@ test("the cluster stores only the hash of a token", async () => {
 });
 
 test("without the monitor role, a host gets no way to the cluster key", async () => {
-  const roles = ["osd", "gateway"] as const;
+  const roles = ["osd", "gateway", "nbd", "nfs"] as const;
   const applicant = newApplicant({ roles });
-  const { clusterKey, agent, gateway, osds } = await grantOf(await newToken(roles), applicant);
+  const { clusterKey, credentials: files, osds } = await grantOf(await newToken(roles), applicant);
   expect(clusterKey).toBeUndefined();
-  const credentials = [agent, gateway, osds[0]?.credential].map((text) =>
+  const credentials = [...files.values(), osds[0]?.credential].map((text) =>
     assertDefined(parseCredential(text ?? ""), "a credential"),
   );
   expect(
@@ -241,12 +245,32 @@ test("without the monitor role, a host gets no way to the cluster key", async ()
   ).toEqual([
     ["client", `agent.${applicant.name}`, 0],
     ["gateway", `gateway.${applicant.name}`, 0],
+    ["nbd", `nbd.${applicant.name}`, 0],
+    ["nfs", `nfs.${applicant.name}`, 0],
     ["osd", `osd.${osds[0]?.osd}`, 0],
   ]);
   const mayActAs = (name: string) =>
     credentials.map(({ principal }) => mayUseName(principal, peerName(name)));
-  expect(mayActAs(`agent.${applicant.name}`)).toEqual([true, false, false]);
-  expect(mayActAs("agent.first")).toEqual([false, false, false]);
+  expect(mayActAs(`agent.${applicant.name}`)).toEqual([true, false, false, false, false]);
+  expect(mayActAs("agent.first")).toEqual([false, false, false, false, false]);
+});
+
+test.each(SERVICE_ROLES)(
+  "a token for the %s role yields no other server's credential",
+  async (role) => {
+    const token = await newToken([role]);
+    const greedy = newApplicant({ roles: SERVICE_ROLES, disks: 0 });
+    expect(await requestJoin(token, greedy)).toMatchObject({ type: "refused" });
+    const { credentials } = await grantOf(token, newApplicant({ roles: [role], disks: 0 }));
+    expect([...credentials.keys()]).toEqual(["agent", role]);
+  },
+);
+
+test("a repeated join needs a token for all of the host's roles", async () => {
+  const applicant = newApplicant({ roles: ["nbd", "nfs"], disks: 0 });
+  await grantOf(await newToken(), applicant);
+  const result = await requestJoin(await newToken(["nbd"]), { ...applicant, roles: ["nbd"] });
+  expect(result).toMatchObject({ type: "refused" });
 });
 
 test("concurrent joins get distinct IDs, and only one gets a contested name", async () => {

@@ -1,6 +1,6 @@
 /** The gates of `kelp restart --rolling`, with a real controller and an agent that runs nothing. */
 import { beforeEach, expect, test, vi } from "vitest";
-import { newLayout } from "../../../agent/layout/layout.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";

@@ -1,12 +1,13 @@
 /** Root installs the unit from a host.json that the unprivileged service can write. */
 import { expect, test } from "vitest";
 import { formatUnit, listOsdDisks } from "../../../agent/host/systemd.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 const layoutOf = (...disks: string[]) => ({
-  s3Port: 9000,
-  osds: disks.map((disk, id) => ({ id, host: "a", isKilled: false, disk, port: 0 })),
+  ...newLayout("x", {}),
+  daemons: disks.map((disk, id) => ({ name: `osd.${id}`, disk })),
 });
 
 test("a disk path cannot add a line to the unit", () => {

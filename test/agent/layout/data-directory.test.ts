@@ -9,7 +9,8 @@ import {
   resolveDirectory,
   writeLayout,
 } from "../../../agent/layout/data-directory.ts";
-import { newLayout, RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
+import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
 import { readMonitorConfig } from "../../../monitor/daemon/monitor-process.ts";
 import { inodeOf, recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
@@ -42,7 +43,7 @@ test("a layout round-trips and produces monitor configurations", async () => {
 test("syncs every file of a layout, and then its directory", async () => {
   const record = await recordSyncs();
   await writeLayout(directory, newLayout("x", { monitors: 1 })).finally(record.stop);
-  const paths = [".", "mon.1/myid", "mon.1", "mon.1/zoo.cfg", "mon.1", "cluster.json", "."];
+  const paths = [".", "mon.1/myid", "mon.1", "mon.1/zoo.cfg", "mon.1", "host.json", "."];
   const expected = await Promise.all(paths.map((path) => inodeOf(join(directory, path))));
   expect(record.syncs.map(({ inode }) => inode).slice(-paths.length)).toEqual(expected);
 });
@@ -64,9 +65,9 @@ test("detects that the directory was emptied", async () => {
   await vi.waitFor(() => expect(onRemoved).toHaveBeenCalledOnce(), { timeout: 5_000 });
 });
 
-test("a corrupt cluster.json is an error", async () => {
+test("a corrupt host.json is an error", async () => {
   await writeLayout(directory, newLayout("x", {}));
-  await writeFile(join(directory, "cluster.json"), "{");
+  await writeFile(join(directory, "host.json"), "{");
   expect(() => readLayout(directory)).toThrow(RESTORE_ADVICE);
 });
 
@@ -93,7 +94,7 @@ test("reports file system errors as ordinary failures", async () => {
     exitCode: 1,
     message: expect.stringContaining(`cannot use ${file}`),
   };
-  await mkdir(join(directory, "cluster.json"));
+  await mkdir(join(directory, "host.json"));
   expect(() => readLayout(directory)).toThrow(/cannot use .*: EISDIR/);
   await expect(createDataDirectory(file)).rejects.toMatchObject(problem);
   await expect(writeLayout(file, newLayout("x", {}))).rejects.toMatchObject(problem);

@@ -1,29 +1,33 @@
 import { describe, expect, test } from "vitest";
 import {
+  buildDaemon,
+  connectStringOf,
+  endpointsOf,
   formatZooCfg,
   listDaemons,
   minimumMemory,
   osdMemory,
-  serverDaemon,
 } from "../../../agent/layout/daemons.ts";
 import {
-  connectStringOf,
-  findLayoutConflict,
-  formatLayout,
+  type JoinedLayout,
   type Layout,
-  nbdUrlOf,
-  newLayout,
+  osdsOf,
   parseLayout,
+  withDaemon,
+} from "../../../agent/layout/layout.ts";
+import { assignPorts } from "../../../agent/layout/preflight.ts";
+import {
+  findLayoutConflict,
+  newLayout,
   updateLayout,
   withOsd,
-  withStopped,
-} from "../../../agent/layout/layout.ts";
-import { assignPorts } from "../../../agent/local/free-ports.ts";
+} from "../../../agent/local/local-layout.ts";
 import { emptiestHost } from "../../../cluster/map/osd-hosts.ts";
 import { buildConnectString, parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import { MIN_OSD_MEMORY } from "../../../osd/config/osd-memory.ts";
+import { OLD_CLUSTER_JSON, OLD_HOST_JSON } from "./format-1.ts";
 
-const hostsOf = ({ osds }: ReturnType<typeof newLayout>) => osds.map(({ host }) => host);
+const hostsOf = (layout: Layout) => osdsOf(layout).map(({ host }) => host);
 
 describe("a new cluster", () => {
   test("has three monitors, an OSD on each of four hosts, and a gateway", () => {
@@ -58,7 +62,7 @@ describe("an existing cluster", () => {
 
   test("keeps its layout", () => {
     expect(updateLayout(layout, {})).toEqual(layout);
-    expect(parseLayout(formatLayout(layout))).toEqual(layout);
+    expect(parseLayout(JSON.stringify(layout))).toEqual(layout);
   });
 
   test.each([
@@ -76,7 +80,7 @@ describe("an existing cluster", () => {
 
   test("accepts more OSDs, more gateways and a new port", () => {
     const grown = updateLayout(layout, { osds: 5, gateways: 2, port: 8000 });
-    expect(grown.osds.at(-1)).toEqual({ id: 4, host: "h0", isKilled: false });
+    expect(osdsOf(grown).at(-1)).toMatchObject({ id: 4, host: "h0" });
     expect(grown.ports).toMatchObject({ "mon.1": 7, "gateway.1": 8000, "gateway.2": 8002 });
   });
 
@@ -97,19 +101,46 @@ describe("an existing cluster", () => {
   });
 });
 
-test("an added OSD gets the next ID and can be marked as killed", () => {
+test("an added OSD gets the next ID", () => {
   const one = withOsd(newLayout("x", { osds: 2 }), "h9");
-  expect(one.osds.at(-1)).toEqual({ id: 2, host: "h9", isKilled: false });
-  expect(withStopped(one, 2, true).osds.map(({ isKilled }) => isKilled)).toEqual([
-    false,
-    false,
-    true,
-  ]);
-  expect(emptiestHost(withOsd(one, "h0").osds)).toBe("h1");
+  expect(osdsOf(one).at(-1)).toMatchObject({ id: 2, host: "h9" });
+  expect(emptiestHost(osdsOf(withOsd(one, "h0")))).toBe("h1");
 });
 
-test("parseLayout rejects invalid text and other format versions", () => {
-  for (const text of ["", "{}", "null", '{"format":2}']) expect(parseLayout(text)).toBeUndefined();
+describe("parseLayout", () => {
+  const parse = (json: unknown) => parseLayout(JSON.stringify(json));
+  const joined = parse(OLD_HOST_JSON) as JoinedLayout;
+
+  test("upgrades a joined host, which keeps its daemons and ports and gains none", () => {
+    const daemons = listDaemons(joined, "/d");
+    expect(daemons.map(({ name }) => name)).toEqual(["mon.2", "osd.1", "gateway.host2"]);
+    expect(daemons.map(({ args }) => args)).toEqual([
+      ["monitor", "--config", "/d/mon.2/zoo.cfg"],
+      expect.arrayContaining(["/mnt/disk1", "--existing", "10.0.0.2:6802", "10.0.0.2:6803"]),
+      expect.arrayContaining(["10.0.0.2:443", "--tls", "/d/tls/gateway.host2.pem"]),
+    ]);
+    expect(parse(joined)).toEqual(joined);
+    const external = parse({ ...OLD_HOST_JSON, serverLines: undefined, externalTls: "off" });
+    expect(listDaemons(external as Layout, "/d")[0]?.name).toBe("controller.host2");
+  });
+
+  test.each([
+    [joined, "format cluster address tls daemons ports member"],
+    [OLD_HOST_JSON, "id name address roles s3Port cluster coordinator osds"],
+    [OLD_CLUSTER_JSON, "id monitors gateways osds"],
+  ])("rejects a missing or mistyped field (%#)", (layout, fields) => {
+    for (const field of fields.split(" ")) {
+      for (const value of [undefined, -1])
+        expect(parse({ ...layout, [field]: value }), field).toBeTypeOf("string");
+    }
+  });
+
+  test("rejects other text, a newer format and invalid daemons", () => {
+    const names = ["mon.2", "mds.1", "nfs.../key", "osd.7"];
+    const extended = names.map((name) => ({ ...joined, daemons: [...joined.daemons, { name }] }));
+    for (const json of [null, {}, { ...joined, format: 3 }, { ...joined, tls: false }, ...extended])
+      expect(parse(json)).toBeTypeOf("string");
+  });
 });
 
 test("the S3 port takes precedence over a monitor's default port", async () => {
@@ -122,18 +153,22 @@ describe("the daemons of a layout", () => {
   const layout = newLayout("x", {});
 
   test("lists all daemons except killed OSDs", () => {
-    const names = listDaemons(withStopped(layout, 2, true), "/d").map(({ name }) => name);
+    const names = listDaemons(withDaemon(layout, { name: "osd.2", isStopped: true }), "/d").map(
+      ({ name }) => name,
+    );
     expect(names.join(" ")).toBe("mon.1 mon.2 mon.3 osd.0 osd.1 osd.3 gateway.1 nbd.1 nfs.1");
   });
 
   test.each([
     [{}, "nbd://127.0.0.1:10809"],
     [{ tls: true }, "nbds://127.0.0.1:10809"],
-    [{ addresses: { "nbd.1": "10.0.0.1" } }, "nbds://10.0.0.1:10809"],
+    [{ address: "10.0.0.1" }, "nbds://10.0.0.1:10809"],
   ])("with %j, the NBD server is at %s", (change, url) => {
     const changed = { ...layout, ...change };
-    expect(nbdUrlOf(changed)).toBe(url);
-    expect(serverDaemon("nbd", changed, "/d").args.includes("--tls")).toBe(url.startsWith("nbds:"));
+    expect(endpointsOf(changed).nbd).toBe(url);
+    expect(buildDaemon({ name: "nbd.1" }, changed, "/d").args.includes("--tls")).toBe(
+      url.startsWith("nbds:"),
+    );
   });
 
   test("every daemon uses a four-second session timeout", () => {
@@ -151,15 +186,18 @@ describe("the daemons of a layout", () => {
   });
 
   test("uses per-daemon addresses from the layout", () => {
-    const addresses = { "mon.1": "10.0.0.1", "osd.2": "10.0.0.2", "gateway.1": "10.0.0.3" };
-    const daemons = listDaemons({ ...layout, addresses }, "/d");
+    const spread = ["mon.1", "osd.2", "gateway.1"].reduce(
+      (each, name, index) => withDaemon(each, { name, address: `10.0.0.${index + 1}` }),
+      layout,
+    );
+    const daemons = listDaemons(spread, "/d");
     const argsOf = (name: string) => daemons.find((daemon) => daemon.name === name)?.args;
     expect(argsOf("osd.2")).toContain("10.0.0.2:0");
     expect(argsOf("gateway.1")).toContain("10.0.0.3:9000");
     expect(argsOf("osd.0")).toContain("10.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183");
     const cfg = parseZooCfg({
       path: "zoo.cfg",
-      text: formatZooCfg(1, { ...layout, addresses }, "/d"),
+      text: formatZooCfg("mon.1", spread, "/d"),
     });
     expect(cfg.controller).toEqual({ host: "10.0.0.1", port: 6789 });
   });
@@ -167,7 +205,7 @@ describe("the daemons of a layout", () => {
   test.each([1, 3])("generates a valid zoo.cfg for %i monitors", (monitors) => {
     const cfg = parseZooCfg({
       path: "zoo.cfg",
-      text: formatZooCfg(1, newLayout("x", { monitors }), "/d"),
+      text: formatZooCfg("mon.1", newLayout("x", { monitors }), "/d"),
     });
     expect(cfg.warnings).toEqual([]);
     expect(cfg.controller).toEqual({ host: "127.0.0.1", port: 6789 });
@@ -180,7 +218,9 @@ describe("the daemons of a layout", () => {
   test("OSDs share the remaining memory budget, subject to a minimum", () => {
     expect(osdMemory(minimumMemory(layout), layout)).toBe(MIN_OSD_MEMORY);
     const budget = minimumMemory(layout) + 4 * GIB;
-    expect(osdMemory(budget, { ...layout, nbd: false, nfs: false })).toBe(MIN_OSD_MEMORY + GIB);
+    expect(osdMemory(budget, updateLayout(layout, { nbd: false, nfs: false }))).toBe(
+      MIN_OSD_MEMORY + GIB,
+    );
     expect(osdMemory(budget, layout)).toBe(MIN_OSD_MEMORY + GIB - (32 << 20));
     expect(osdMemory(0, layout)).toBe(MIN_OSD_MEMORY);
   });

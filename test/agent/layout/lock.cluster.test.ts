@@ -4,8 +4,7 @@ import { symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { isDirectoryLocked, lockDirectory } from "../../../agent/layout/lock.ts";
-import { findRunningAgent } from "../../../agent/local/agent-client.ts";
-import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
+import { findRunningAgent, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { compiledPath } from "../../support/kelp-script.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 

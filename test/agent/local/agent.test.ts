@@ -3,9 +3,11 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
-import { newLayout } from "../../../agent/layout/layout.ts";
-import type { AgentOptions } from "../../../agent/local/agent.ts";
+import { osdsOf } from "../../../agent/layout/layout.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
+import type { DaemonAgentOptions } from "../../../agent/supervisor/daemon-agent.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { requestAgent, runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
@@ -27,7 +29,7 @@ let failures: Map<string, Promise<string>>;
 beforeEach(async () => {
   const [port = 0] = await freePorts(1);
   const layout = newLayout("one", { osds: 2 });
-  const supervisor: AgentOptions["supervisor"] = {
+  const supervisor: DaemonAgentOptions["supervisor"] = {
     run: ({ name }) => calls.push(`run ${name}`),
     isRunning: (name) => hanging.has(name),
     stop: async (name) => {
@@ -55,8 +57,8 @@ const osd = osdId(1);
 const send = (message: AgentMessage) => runAgentCommand(endpoint, message, DEADLINE_MS);
 
 const killedOsds = () =>
-  readLayout(directory)
-    ?.osds.filter(({ isKilled }) => isKilled)
+  osdsOf(assertDefined(readLayout(directory), "the layout"))
+    .filter(({ isStopped }) => isStopped)
     .map(({ id }) => id);
 
 test("a killed OSD is recorded in the layout until it is started", async () => {
@@ -123,7 +125,9 @@ test("removes an OSD and its directory only after it was killed", async () => {
   await send({ type: "killOsd", osd });
   await send(remove);
   expect(existsSync(osdDirectory)).toBe(false);
-  expect(readLayout(directory)?.osds.map(({ id }) => id)).toEqual([0]);
+  expect(osdsOf(assertDefined(readLayout(directory), "the layout")).map(({ id }) => id)).toEqual([
+    0,
+  ]);
   await expect(send(remove)).rejects.toThrow(/not managed by this/);
 });
 

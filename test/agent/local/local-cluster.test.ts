@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from "vitest";
-import { newLayout } from "../../../agent/layout/layout.ts";
 import { LocalCluster, whyNotReady } from "../../../agent/local/local-cluster.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
 import { type PgStateName, pgState } from "../../../cluster/map/pg-state.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 

@@ -3,12 +3,13 @@ import { mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises"
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { listDaemons } from "../../../agent/layout/daemons.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
-import { findRunningAgent } from "../../../agent/local/agent-client.ts";
-import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
+import { findRunningAgent, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { OLD_CLUSTER_JSON, OLD_HOST_JSON } from "../layout/format-1.ts";
 import { startStubAgent } from "./stub-agent.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
@@ -46,19 +47,17 @@ test("replaces a busy port and reports the change", async () => {
   }
 });
 
-test("--fresh creates a new ID and key, even if cluster.json is corrupt", async () => {
+test("--fresh creates a new ID and key", async () => {
   const first = await prepareDirectory(directory, { port: 0 }, notify);
   const key = (await Keyring.open(join(directory, "key"))).clusterKey;
-  await writeFile(join(directory, "cluster.json"), "{");
-  await expect(prepareDirectory(directory, {}, notify)).rejects.toThrow(RESTORE_ADVICE);
   const second = await prepareDirectory(directory, { port: 0, fresh: true }, notify);
-  expect(second.id).not.toBe(first.id);
+  expect(second.cluster).not.toBe(first.cluster);
   expect((await Keyring.open(join(directory, "key"))).clusterKey).not.toEqual(key);
 });
 
 test.each([
-  ["cluster.json", "mon.2/kelp"],
-  ["cluster.json", "osd.0/store"],
+  ["host.json", "mon.2/kelp"],
+  ["host.json", "osd.0/store"],
   ["key", "mon.2/kelp"],
 ])("does not create a new %s beside %s", async (file, store) => {
   await prepareDirectory(directory, { port: 0 }, notify);
@@ -82,7 +81,7 @@ test("--fresh keeps unrelated files next to a cluster", async () => {
   const note = join(directory, "note.txt");
   await writeFile(note, "");
   const second = await prepareDirectory(directory, { port: 0, fresh: true }, notify);
-  expect(second.id).not.toBe(first.id);
+  expect(second.cluster).not.toBe(first.cluster);
   expect(await readFile(note, "utf8")).toBe("");
 });
 
@@ -92,7 +91,10 @@ test("does not modify a running cluster, even with --fresh", async () => {
   const keyring = await Keyring.open(join(directory, "key"));
   const agent = await startStubAgent({ directory, layout, keyring, notify });
   onTestFinished(() => agent.close());
-  expect(await findRunningAgent(directory)).toMatchObject({ pid: process.pid, uuid: layout.id });
+  expect(await findRunningAgent(directory)).toMatchObject({
+    pid: process.pid,
+    uuid: layout.cluster,
+  });
   await expect(prepareDirectory(directory, { fresh: true }, notify)).rejects.toThrow(
     /is already running/,
   );
@@ -129,3 +131,32 @@ test.each(["{", '{"nodes":3}', '{"format":1}'])(
     for (const name of names) expect(await readFile(join(directory, name), "utf8")).toBe(text);
   },
 );
+
+test.each([
+  ["is damaged", "{"],
+  ["belongs to a joined host", JSON.stringify(OLD_HOST_JSON)],
+])("changes nothing, even with --fresh, if the layout %s", async (_, text) => {
+  await prepareDirectory(directory, { port: 0 }, notify);
+  await writeFile(join(directory, "host.json"), text);
+  const readFiles = () =>
+    Promise.all(["host.json", "key"].map((name) => readFile(join(directory, name))));
+  const before = await readFiles();
+  for (const options of [{}, { fresh: true } as const]) {
+    await expect(prepareDirectory(directory, options, notify)).rejects.toThrow(directory);
+  }
+  expect(await readFiles()).toEqual(before);
+});
+
+test.each(["cluster.json", "host.json"])("upgrades format 1 of kelp up in %s", async (name) => {
+  await writeFile(join(directory, name), JSON.stringify(OLD_CLUSTER_JSON));
+  const layout = await prepareDirectory(directory, { port: 0 }, notify);
+  expect(layout).toMatchObject({ cluster: "x", tls: true, blobStore: "files" });
+  expect(listDaemons(layout, directory).map((daemon) => daemon.name)).toEqual([
+    "mon.1",
+    "osd.0",
+    "gateway.1",
+    "nbd.1",
+  ]);
+  expect(await readdir(directory)).toEqual(["host.json", "key", "mon.1"]);
+  expect(JSON.parse(await readFile(join(directory, "host.json"), "utf8"))).toEqual(layout);
+});

@@ -1,6 +1,6 @@
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
-import { newLayout } from "../../../agent/layout/layout.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
 import * as corruption from "../../../agent/local/replica-corruption.ts";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";

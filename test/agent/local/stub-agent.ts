@@ -1,10 +1,12 @@
 import { expect } from "vitest";
-import { Agent, type AgentOptions } from "../../../agent/local/agent.ts";
+import { Agent } from "../../../agent/local/agent.ts";
+import type { DaemonAgentOptions } from "../../../agent/supervisor/daemon-agent.ts";
 
 /** Starts an agent whose supervisor runs no processes. The caller must close it. */
 export async function startStubAgent(
-  options: Pick<AgentOptions, "directory" | "layout" | "keyring"> & Partial<AgentOptions>,
-  supervisor: Partial<AgentOptions["supervisor"]> = {},
+  options: Pick<DaemonAgentOptions, "directory" | "layout" | "keyring"> &
+    Partial<DaemonAgentOptions>,
+  supervisor: Partial<DaemonAgentOptions["supervisor"]> = {},
 ): Promise<Agent> {
   const agent = new Agent({
     supervisor: {

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { findLocalCluster } from "../../../agent/layout/data-directory.ts";
+import { osdsOf } from "../../../agent/layout/layout.ts";
 import { createMemoryStorage, openDirectoryStorage } from "../../../agent/testing/storage.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
@@ -8,8 +9,8 @@ test("in-memory clusters have distinct IDs and keys", async () => {
     await createMemoryStorage({ osds: 2 }),
     await createMemoryStorage({ osds: 2 }),
   ];
-  expect(one.layout.osds).toEqual(other.layout.osds);
-  expect(one.layout.id).not.toBe(other.layout.id);
+  expect(osdsOf(one.layout)).toEqual(osdsOf(other.layout));
+  expect(one.layout.cluster).not.toBe(other.layout.cluster);
   expect(one.keyring.clusterKey).not.toEqual(other.keyring.clusterKey);
 });
 
@@ -21,12 +22,12 @@ test("a directory uses the kelp up format, so other commands can find the cluste
   next.release?.();
   const last = await openDirectoryStorage(directory, {});
   last.release?.();
-  expect(last.layout.osds).toEqual(next.layout.osds);
-  expect([next.layout.id, next.keyring.clusterKey]).toEqual([
-    first.layout.id,
+  expect(osdsOf(last.layout)).toEqual(osdsOf(next.layout));
+  expect([next.layout.cluster, next.keyring.clusterKey]).toEqual([
+    first.layout.cluster,
     first.keyring.clusterKey,
   ]);
-  expect(next.layout.osds.map(({ host }) => host)).toEqual(["h0", "h1", "h0"]);
+  expect(osdsOf(next.layout).map(({ host }) => host)).toEqual(["h0", "h1", "h0"]);
   const clients = next.monitors.map(({ config }) => config.member.client);
   const addresses = clients.map(({ host, port }) => `${host}:${port}`);
   expect(addresses).toEqual([findLocalCluster(directory)?.coordinator]);

@@ -10,8 +10,9 @@ import {
 } from "@aws-sdk/client-s3";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
-import { osdDirectory } from "../../../agent/layout/layout.ts";
+import { osdDirectory, osdsOf } from "../../../agent/layout/layout.ts";
 import type { ConnectionInfo } from "../../../agent/local/local-cluster.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Impact } from "../../../cluster/message/command.ts";
@@ -69,7 +70,7 @@ async function stopAndMeasure(): Promise<Replicas> {
   const pools: { pool: PoolId }[] = await json("pool", "ls", "--detail");
   await spawnKelp("down");
   const replicas: Replicas = new Map();
-  for (const { id } of readLayout(directory)?.osds ?? []) {
+  for (const { id } of osdsOf(assertDefined(readLayout(directory), "the layout"))) {
     const store = await openLevelObjectStore({
       directory: storeDirectory(osdDirectory(directory, id)),
     });

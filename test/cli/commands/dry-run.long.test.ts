@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { beforeAll, expect, test, vi } from "vitest";
-import { newLayout } from "../../../agent/layout/layout.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
 import { createProgram } from "../../../cli/program.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
 import { freePorts } from "../../support/free-ports.ts";

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { Command } from "@commander-js/extra-typings";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { writeLayout } from "../../../agent/layout/data-directory.ts";
-import { newLayout } from "../../../agent/layout/layout.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
 import {
   addClusterOptions,
   type CoordinatorFlags,

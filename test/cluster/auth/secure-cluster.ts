@@ -4,6 +4,9 @@ import { mkdtempSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { addressOf, connectStringOf, serverLineOf } from "../../../agent/layout/daemons.ts";
+import { LOOPBACK } from "../../../agent/layout/layout.ts";
+import { embeddedMonitorConfigs } from "../../../agent/testing/storage.ts";
 import { ClusterClient } from "../../../client/cluster-client.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring, type TlsSettings } from "../../../cluster/auth/keyring.ts";
@@ -35,7 +38,6 @@ import type { Machine } from "../../../cluster/runtime/machine.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
-import { identifyMember, parseZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import {
   type RunningController,
   runController,
@@ -46,7 +48,7 @@ import { memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { type RunningOsd, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { type Outcome, runInProcess } from "../../cli/kelp-command.ts";
 import { waitFor } from "../../support/cluster/wait.ts";
-import { freePorts } from "../../support/free-ports.ts";
+import { monitorLayout } from "../../support/free-ports.ts";
 import { HOUR_MS, openMessenger } from "./credential-fixture.ts";
 
 const ANY_PORT = "127.0.0.1:0";
@@ -206,18 +208,20 @@ export class SecureCluster {
   }
 
   async #startMonitors(count: number): Promise<void> {
-    const lines = ["dataDir=/nonexistent", "kelp.clusterKeyFile=/nonexistent"];
-    for (let id = 1; id <= count; id++) {
-      const [peer, election, client] = await freePorts(3);
-      lines.push(`server.${id}=127.0.0.1:${peer}:${election};127.0.0.1:${client}`);
-      this.peerAddresses.push(`127.0.0.1:${peer}`);
-      this.clientAddresses.push(`127.0.0.1:${client}`);
-    }
-    const cfg = parseZooCfg({ path: "zoo.cfg", text: lines.join("\n") });
-    const starting = this.peerAddresses.map(async (_, index) =>
+    const layout = await monitorLayout(Array(count).fill(LOOPBACK));
+    this.peerAddresses.push(
+      ...layout.daemons.map(({ name }) => addressOf(layout, `${name} peers`)),
+    );
+    this.clientAddresses.push(...connectStringOf(layout).split(","));
+    // As on a joined host, even a single monitor has a server line and a peer port.
+    const serverLines = layout.daemons.map(({ name }) =>
+      serverLineOf(name, LOOPBACK, layout.ports),
+    );
+    const member = { id: 1, name: "test", hasClusterKey: true, coordinator: "", serverLines };
+    const starting = embeddedMonitorConfigs({ ...layout, member }).map(async (config) =>
       runMonitor({
         ...this.#processOptions(),
-        config: { cfg, member: identifyMember(cfg, { path: "myid", text: `${index + 1}` }) },
+        config,
         keyring: await this.open("key"),
         store: new MemoryStore(),
         network: this.#machine.network,

@@ -53,4 +53,20 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     replace: "([other]) => other === name",
     killedBy: { test: JOIN, title: "with a name or address that is taken" },
   },
+  {
+    name: "join/every-server-credential",
+    invariant: "A host receives only the credentials of its roles.",
+    file: ADMISSION,
+    find: "host.roles.includes(each)",
+    replace: "each.length > 0",
+    killedBy: { test: JOIN, title: "yields no other server" },
+  },
+  {
+    name: "join/repeat-with-weaker-token",
+    invariant: "Repeating a join needs a token for all of the host's roles.",
+    file: ADMISSION,
+    find: "host.roles.join() === applicant.roles.join()",
+    replace: "host.roles.length > 0",
+    killedBy: { test: JOIN, title: "needs a token for all" },
+  },
 ];

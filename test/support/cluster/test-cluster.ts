@@ -14,10 +14,27 @@
 
 import { execFile } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import {
+  buildDaemon,
+  type CommandOptions,
+  connectStringOf,
+  formatZooCfg,
+  ipOf,
+  listDaemons,
+  portOf,
+} from "../../../agent/layout/daemons.ts";
+import { writeConfigFiles } from "../../../agent/layout/data-directory.ts";
+import {
+  type DaemonEntry,
+  LOOPBACK,
+  osdDirectory,
+  withDaemon,
+} from "../../../agent/layout/layout.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
 import { ClusterClient } from "../../../client/cluster-client.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -67,10 +84,11 @@ import { controllerConfig } from "../../../monitor/controller/daemon/controller-
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
-import { freePorts } from "../free-ports.ts";
+import { monitorLayout } from "../free-ports.ts";
 import { compiledPath, KELP_SCRIPT } from "../kelp-script.ts";
 import { Daemon, spawnKelp } from "./daemon.ts";
-import { createZooKeeperClient, Ensemble } from "./ensemble.ts";
+import { createZooKeeperClient } from "./ensemble.ts";
+import { serverMode } from "./four-letter-word.ts";
 import type { NetHost } from "./net-hosts.ts";
 import { DEFAULT_TIMEOUT_MS, waitFor } from "./wait.ts";
 
@@ -109,6 +127,7 @@ export const SESSION_TIMEOUT_MS = 4_000;
  * Session timeout of the test process. Monitors started by TestCluster cap it at 4 s (20 ticks).
  */
 const CLIENT_SESSION_TIMEOUT_MS = 10_000;
+const MAIN_PORT_ONLY = { http: false, admin: false, dashboard: false };
 const PG_POLL_MS = 50;
 export const STUB_OSD_SCRIPT = compiledPath("test/support/osd-stub-process.js");
 
@@ -240,12 +259,9 @@ export class TestCluster {
   /** Starts an OSD with the next id and waits until it is serving. */
   async addOsd({ host, flags = [], env }: OsdOptions = {}): Promise<OsdProcess> {
     const id = osdId(this.osds.size);
-    const directory = join(this.directory, `osd-${id}`);
-    const args = [
-      ...["osd", "run", "--dir", directory, "--host", host?.namespace ?? `host${id}`],
-      ...["--http", "127.0.0.1:0", "--log-level", "warn", ...flags],
-      ...["--session-timeout", `${this.#daemonSessionTimeoutMs}ms`],
-    ];
+    const directory = osdDirectory(this.directory, id);
+    const entry = { name: `osd.${id}`, host: host?.namespace ?? `host${id}` };
+    const args = [...this.#argsOf(entry, { "log-level": "warn" }), ...flags];
     const osd = new OsdProcess(this, id, directory, () => this.spawn(args, host, env));
     this.osds.set(id, osd);
     await osd.provision();
@@ -265,8 +281,7 @@ export class TestCluster {
 
   /** Starts a standalone controller and waits until it is listening. */
   async addController(name: string): Promise<void> {
-    const timeout = `${this.#daemonSessionTimeoutMs}ms`;
-    const daemon = this.spawn(["controller", "--name", name, "--session-timeout", timeout]);
+    const daemon = this.spawn(this.#argsOf({ name: `controller.${name}` }, MAIN_PORT_ONLY));
     this.#controllers.set(`controller.${name}`, daemon);
     await daemon.waitForLine(/listening on/);
   }
@@ -281,7 +296,8 @@ export class TestCluster {
   async addGateway(
     ...flags: readonly string[]
   ): Promise<{ daemon: Daemon; url: string; port: number }> {
-    const daemon = this.spawn(["gateway", "run", "--listen", "127.0.0.1:0", ...flags]);
+    const overrides = { ...MAIN_PORT_ONLY, "access-log-file": false, "session-timeout": false };
+    const daemon = this.spawn([...this.#argsOf({ name: "gateway.1" }, overrides), ...flags]);
     const line = await daemon.waitForLine(/listening on/);
     const url = assertDefined(/http:[^\s,]+/.exec(line)?.[0], "the gateway's URL");
     return { daemon, url, port: Number(new URL(url).port) };
@@ -425,6 +441,13 @@ export class TestCluster {
     return records;
   }
 
+  /** Returns the command line that an agent would use, on any free port. `spawn` adds the coordinator. */
+  #argsOf(entry: DaemonEntry, overrides: CommandOptions): readonly string[] {
+    const layout = withDaemon(newLayout(this.id, {}), entry, { [entry.name]: 0 });
+    const session = { coordinator: false, "session-timeout": `${this.#daemonSessionTimeoutMs}ms` };
+    return buildDaemon(entry, layout, this.directory, { ...session, ...overrides }).args;
+  }
+
   get #connectionFlags(): string[] {
     return ["--coordinator", this.coordinator, "--key-file", this.keyFile];
   }
@@ -539,22 +562,24 @@ export class OsdProcess {
 
 /** Starts monitors with embedded controllers: one on loopback, or one per host. */
 async function startMonitors(directory: string, hosts: readonly NetHost[] | undefined) {
-  const [port = 0] = await freePorts(1);
-  const monitors = await Ensemble.create({
-    size: hosts === undefined ? 1 : 3,
-    parent: directory,
-    hosts,
-    settings: {
-      tickTime: 200,
-      "kelp.clusterKeyFile": join(directory, "key"),
-      "kelp.controllerPort": port,
-    },
+  const layout = await monitorLayout(
+    hosts?.slice(0, 3).map(({ address }) => address) ?? [LOOPBACK],
+  );
+  await writeConfigFiles(directory, layout);
+  const monitors: Daemon[] = [];
+  const starting = listDaemons(layout, directory).map(async ({ name, args }, index) => {
+    // Short ticks allow short sessions, and the HTTP ports would only slow the start down.
+    const config = formatZooCfg(name, layout, directory).replaceAll(/^kelp\.(?:http|dash).*/gm, "");
+    await writeFile(join(directory, name, "zoo.cfg"), `${config}tickTime=200\n`);
+    const monitor = spawnKelp(args, { namespace: hosts?.[index]?.namespace });
+    monitors.push(monitor);
+    await monitor.until(`${name} is serving`, () =>
+      serverMode(portOf(layout, name), ipOf(layout, name)),
+    );
   });
-  for (const member of monitors.members) {
-    await member.addLine(`kelp.controllerAddress=${member.host}`);
-  }
-  await monitors.start();
-  return { coordinator: monitors.connectString, close: () => monitors.close() };
+  await Promise.all(starting);
+  const close = () => Promise.all(monitors.map((monitor) => monitor.kill()));
+  return { coordinator: connectStringOf(layout), close };
 }
 
 /** Creates a unique root znode, so that several clusters can share the servers. */

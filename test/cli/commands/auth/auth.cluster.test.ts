@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { copyFile, readFile, stat, writeFile } from "node:fs/promises";
 import { buffer } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { newLayout } from "../../../../agent/layout/layout.ts";
+import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { EXIT_CODE } from "../../../../cli/args/errors.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { requestAgent } from "../../../../cluster/coordination/agent-requests.ts";

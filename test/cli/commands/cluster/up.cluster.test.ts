@@ -12,8 +12,8 @@ import {
 } from "@aws-sdk/client-s3";
 import { beforeEach, describe, expect, test } from "vitest";
 import { writeLayout } from "../../../../agent/layout/data-directory.ts";
-import { newLayout } from "../../../../agent/layout/layout.ts";
 import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
+import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter-word.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";

@@ -1,7 +1,7 @@
 /** test/monitor/process/membership.cluster.test.ts runs these commands against monitors. */
 import { beforeEach, expect, test } from "vitest";
 import { writeLayout } from "../../../../agent/layout/data-directory.ts";
-import { newLayout } from "../../../../agent/layout/layout.ts";
+import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 

@@ -2,7 +2,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { writeLayout } from "../../../../agent/layout/data-directory.ts";
-import { newLayout } from "../../../../agent/layout/layout.ts";
+import { newLayout } from "../../../../agent/local/local-layout.ts";
 import {
   findQuorumProblem,
   formatMembers,

@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from "vitest";
-import { newLayout } from "../../../../agent/layout/layout.ts";
+import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { startStubAgent } from "../../../agent/local/stub-agent.ts";
 import { freePorts } from "../../../support/free-ports.ts";
 import { temporaryDirectory } from "../../../support/temporary-directory.ts";

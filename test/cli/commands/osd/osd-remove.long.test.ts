@@ -3,7 +3,7 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { countUndersizedWithout } from "../../../../admin/operations/osds.ts";
-import { newLayout } from "../../../../agent/layout/layout.ts";
+import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import { readLatestMap } from "../../../../cluster/coordination/map-reader.ts";
 import { startStubAgent } from "../../../agent/local/stub-agent.ts";

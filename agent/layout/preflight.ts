@@ -1,15 +1,60 @@
 /** Checks that a host's address, ports and disks are usable. Nothing here changes anything. */
+
+import { randomInt } from "node:crypto";
 import { constants } from "node:fs";
 import { access, realpath, stat } from "node:fs/promises";
 import { createServer } from "node:net";
 import { isAbsolute } from "node:path";
-import { isClusterError } from "../../cluster/base/error.ts";
-import { isSystemError, usageError } from "../../cluster/base/operation-error.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { errorWithHint, isSystemError, usageError } from "../../cluster/base/operation-error.ts";
+import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
 import { readIdentity } from "../../osd/daemon/data-directory.ts";
-import { FIRST_OSD_PORT } from "../layout/host-layout.ts";
+import { addressOf, ipOf, portOf } from "./daemons.ts";
+import { type Layout, LOOPBACK, MAX_PORT } from "./layout.ts";
 
+const FIRST_OSD_PORT = 6_800;
 const LAST_OSD_PORT = 7_300;
+/**
+ * Range of fallback ports. It is below the ephemeral range, so that an outgoing connection cannot
+ * take a restarting daemon's port.
+ */
+const MIN_RANDOM_PORT = 20_000;
+const MAX_RANDOM_PORT = 32_767;
+const MAX_ATTEMPTS = 1_000;
+
+/** Chooses loopback ports, and lists the preferred ones that were in use with their replacements. */
+export async function assignPorts(
+  preferred: Readonly<Record<string, number>>,
+  isFree: (port: number) => Promise<boolean> = isPortFree,
+) {
+  const ports: Record<string, number> = {};
+  const reassignments = [];
+  // Never fall back to a port that another daemon prefers.
+  const reserved = new Set(Object.values(preferred));
+  const assigned = new Set<number>();
+  for (const [listener, from] of Object.entries(preferred)) {
+    let port = from === 0 ? randomPort() : from;
+    for (let attemptsLeft = MAX_ATTEMPTS; ; attemptsLeft--) {
+      const isReserved = port === from ? assigned.has(port) : reserved.has(port);
+      if (!isReserved && (await isFree(port))) break;
+      if (attemptsLeft === 0) throw new ClusterError("UNREACHABLE", `no free port on ${LOOPBACK}`);
+      port = port === MAX_PORT ? MIN_RANDOM_PORT : port + 1;
+    }
+    reserved.add(port);
+    assigned.add(port);
+    ports[listener] = port;
+    if (from !== 0 && port !== from) reassignments.push({ listener, from, to: port });
+  }
+  return { ports, reassignments };
+}
+
+function randomPort(): number {
+  return randomInt(MIN_RANDOM_PORT, MAX_RANDOM_PORT);
+}
+
+export async function isPortFree(port: number): Promise<boolean> {
+  return (await tryListen(LOOPBACK, port)) === undefined;
+}
 
 /** Resolves with the error code, or with undefined if the port is free. */
 function tryListen(host: string, port: number): Promise<string | undefined> {
@@ -25,19 +70,34 @@ export async function requireLocalAddress(address: string): Promise<void> {
   throw usageError(`${address} is not an address of this host; list them with ip address`);
 }
 
-export async function requireFreePorts(address: string, ports: readonly number[]): Promise<void> {
-  for (const [index, port] of ports.entries()) {
-    const code = ports.indexOf(port) < index ? "EADDRINUSE" : await tryListen(address, port);
+/** `advise` may offer an alternative to freeing the port, as a clause such as ", or use --port". */
+export async function requireFreePorts(
+  layout: Layout,
+  listeners: readonly string[],
+  advise: (listener: string) => string,
+): Promise<void> {
+  const seen = new Set<number>();
+  for (const listener of listeners) {
+    const port = portOf(layout, listener);
+    const code = seen.has(port) ? "EADDRINUSE" : await tryListen(ipOf(layout, listener), port);
+    seen.add(port);
     if (code === undefined) continue;
     const reason = code === "EADDRINUSE" ? "the port is in use" : code;
-    throw usageError(`cannot listen on ${formatAddress(address, port)}: ${reason}`);
+    const owner =
+      port === DEFAULT_NFS_PORT
+        ? "the kernel's NFS server (systemctl disable --now nfs-server)"
+        : "the program that uses it (see ss -ltnp)";
+    const problem = `cannot listen on ${addressOf(layout, listener)}: ${reason}`;
+    throw errorWithHint("INVALID", problem, `Stop ${owner}${advise(listener)}.`);
   }
 }
 
-/** Returns the first of two consecutive free ports that does not overlap the `taken` pairs. */
-export async function findOsdPort(address: string, taken: readonly number[]): Promise<number> {
+/** Returns the first of two consecutive free ports that no daemon of the layout uses. */
+export async function findOsdPort(layout: Layout): Promise<number> {
+  const { address, daemons } = layout;
+  const taken = daemons.map(({ name }) => portOf(layout, name));
   for (let port = FIRST_OSD_PORT; port < LAST_OSD_PORT; port += 2) {
-    if (taken.includes(port)) continue;
+    if (taken.includes(port) || taken.includes(port + 1)) continue;
     if (!((await tryListen(address, port)) || (await tryListen(address, port + 1)))) return port;
   }
   throw usageError(`no free port for an OSD between ${FIRST_OSD_PORT} and ${LAST_OSD_PORT}`);

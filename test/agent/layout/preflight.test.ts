@@ -1,6 +1,6 @@
 import { createServer } from "node:net";
 import { expect, test } from "vitest";
-import { assignPorts } from "../../../agent/local/free-ports.ts";
+import { assignPorts } from "../../../agent/layout/preflight.ts";
 import { freePorts } from "../../support/free-ports.ts";
 
 const isFreeExcept = (busyPorts: readonly number[]) => async (port: number) =>

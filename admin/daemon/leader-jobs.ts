@@ -1,4 +1,4 @@
-/** Runs the automatic backups for as long as its controller is the active one. */
+/** Runs the automatic backups and the server checks for as long as its controller is the active one. */
 
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { formatSubject } from "../../client/damage.ts";
@@ -8,8 +8,8 @@ import { createClientMessenger } from "../../cluster/coordination/client-messeng
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
-import type { CatalogCopier } from "./catalog-copier.ts";
-import { SnapshotScheduler } from "./snapshot-scheduler.ts";
+import type { CatalogCopier } from "../backup/catalog-copier.ts";
+import { SnapshotScheduler } from "../backup/snapshot-scheduler.ts";
 
 /** The pause between copies of a catalog is ten times the last one's duration, within these bounds. */
 const PAUSE_FACTOR = 10;
@@ -18,7 +18,7 @@ const MAX_PAUSE_MS = 10_000;
 /** Failures that last this long raise CATALOG_BACKUP_STALE. */
 const MAX_OVERDUE_MS = 5 * 60_000;
 
-export class BackupJobs {
+export class LeaderJobs {
   readonly #context: LeaderJobContext;
   readonly #snapshots: SnapshotScheduler;
   readonly #stopWaiters = new Waiters();
@@ -28,7 +28,7 @@ export class BackupJobs {
   constructor(context: LeaderJobContext) {
     this.#context = context;
     this.#snapshots = new SnapshotScheduler(context, this.#openOsds);
-    this.#copyCatalogs().catch(context.fail);
+    this.#runLoops().catch(context.fail);
   }
 
   stop(): void {
@@ -39,21 +39,19 @@ export class BackupJobs {
   }
 
   /** Each source has its own loop, so that an unavailable PG delays only its own backup. */
-  async #copyCatalogs(): Promise<void> {
+  async #runLoops(): Promise<void> {
     await this.#pause(MIN_PAUSE_MS);
     if (this.#isStopped) return;
-    const { BACKUP_SOURCES, CatalogCopier } = await import("./catalog-copier.ts");
+    const { BACKUP_SOURCES, CatalogCopier } = await import("../backup/catalog-copier.ts");
     const context = { ...this.#context, openOsds: this.#openOsds };
     const loops = BACKUP_SOURCES.map((source) => {
       const alert = new AlertReporter({
         ...context,
         name: `${context.name}.${source.subject.name}`,
       });
-      return this.#runCopier(
-        new CatalogCopier(source, context),
-        formatSubject(source.subject),
-        alert,
-      );
+      const copier = new CatalogCopier(source, context);
+      if (source.role === "nfs") this.#checkServers(copier).catch(context.fail);
+      return this.#runCopier(copier, formatSubject(source.subject), alert);
     });
     await Promise.all(loops);
   }
@@ -77,6 +75,17 @@ export class BackupJobs {
       await this.#pause(Math.min(pauseMs, MAX_PAUSE_MS));
     }
     alert.clear();
+  }
+
+  async #checkServers(fileSystems: CatalogCopier): Promise<void> {
+    const { ServerChecks } = await import("./server-checks.ts");
+    if (this.#isStopped) return;
+    const checks = new ServerChecks(this.#context);
+    while (!this.#isStopped) {
+      checks.update(fileSystems.backup);
+      await this.#pause(MIN_PAUSE_MS);
+    }
+    checks.stop();
   }
 
   async #pause(durationMs: number): Promise<void> {

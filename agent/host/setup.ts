@@ -1,0 +1,407 @@
+/**
+ * Sets up a host for `kelp bootstrap` and `kelp join`: checks it, has it admitted, and saves what the
+ * cluster has granted. The first host admits itself, through a temporary monitor or controller.
+ *
+ * Until host.json exists, the host's secret is kept in a marker file. A second run finds it there,
+ * and is granted the same host and OSDs again.
+ */
+import { randomBytes, randomUUID, X509Certificate } from "node:crypto";
+import { existsSync } from "node:fs";
+import { readFile, realpath, rm, rmdir } from "node:fs/promises";
+import { hostname } from "node:os";
+import { join, resolve } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { keyIdOf } from "../../cluster/auth/certificate.ts";
+import { createKeyFile } from "../../cluster/auth/key-file.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { toHex } from "../../cluster/base/bytes.ts";
+import { sanitize } from "../../cluster/base/format.ts";
+import { osdId } from "../../cluster/base/ids.ts";
+import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { readCluster } from "../../cluster/coordination/cluster-node.ts";
+import {
+  HOST_ROLES,
+  type HostRole,
+  MAX_DISKS_PER_JOIN,
+} from "../../cluster/coordination/host-store.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { HOSTS_PATH, PATHS, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import { listServerHosts, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
+import {
+  addressOf,
+  connectStringOf,
+  definitionOf,
+  listDaemons,
+  listListeners,
+  portOf,
+  S3_PORT,
+  serverLineOf,
+} from "../layout/daemons.ts";
+import {
+  readJoinedLayout,
+  saveCredential,
+  writeConfigFiles,
+  writeLayout,
+} from "../layout/data-directory.ts";
+import {
+  COORDINATOR_TLS_VARIABLE,
+  hostTlsSettings,
+  openKeyring,
+  readAuthorities,
+} from "../layout/keyring.ts";
+import {
+  caPath,
+  coordinatorDaemons,
+  credentialPath,
+  findEntry,
+  type HostMembership,
+  idOf,
+  type JoinedLayout,
+  keyPath,
+  kindOf,
+  LAYOUT_FORMAT,
+  type Layout,
+  RESTORE_ADVICE,
+} from "../layout/layout.ts";
+import { lockDirectory } from "../layout/lock.ts";
+import { checkDisk, requireFreePorts, requireLocalAddress } from "../layout/preflight.ts";
+import { bootstrapCluster } from "../local/bootstrap.ts";
+import { SNAPSHOTS } from "../local/local-cluster.ts";
+import { admitHost } from "./admission.ts";
+import { POOL_SIZE_SETTING } from "./growth.ts";
+import { installOsd } from "./host-agent.ts";
+import { findOwnAddress, requestJoin } from "./join-client.ts";
+import { deriveStores, type Grant, isHostName, JOIN_PORT } from "./join-protocol.ts";
+import { type JoinToken, SECRET_SIZE } from "../../cluster/coordination/join-tokens.ts";
+import { createSupervisor } from "./service.ts";
+
+const FIRST_HOST_ID = 1;
+const MARKERS = ["bootstrap.pending", "join.pending"] as const;
+
+export interface SetupOptions {
+  readonly directory: string;
+  readonly address?: string | undefined;
+  readonly disk?: readonly string[] | undefined;
+  readonly name?: string | undefined;
+  /** The S3 port. */
+  readonly port?: number | undefined;
+  readonly blobStore?: BlobStoreKind | undefined;
+  /** False declines that role. */
+  readonly nbd?: boolean | undefined;
+  readonly nfs?: boolean | undefined;
+  readonly notify: (text: string) => void;
+}
+
+export interface FirstHostOptions extends SetupOptions {
+  readonly address: string;
+  readonly coordinator?: string | undefined;
+  /** "off", or the path of the external coordinator's CA certificate. */
+  readonly coordinatorTls?: string | undefined;
+  withSession<T>(
+    location: { coordinator: string; keyring: Keyring },
+    body: (client: ZooKeeperClient) => Promise<T>,
+  ): Promise<T>;
+}
+
+type SetupPlan = Awaited<ReturnType<typeof planSetup>>;
+
+export async function joinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
+  const { directory } = options;
+  const existing = readJoinedLayout(directory);
+  if (existing !== undefined) {
+    const { publicKey } = new X509Certificate(await readFile(caPath(directory)));
+    if (keyIdOf(publicKey) === toHex(token.authority))
+      return await requireSameHost(existing, options);
+    const hint = "Remove the host from that cluster with kelp host rm first.";
+    throw errorWithHint("INVALID", `${directory} belongs to another cluster`, hint);
+  }
+  if (options.address !== undefined) await requireLocalAddress(options.address);
+  const address = await findOwnAddress(token, options.address);
+  const plan = await planSetup("join.pending", token.roles, { ...options, address });
+  return await completeSetup(plan, async (undo) => {
+    options.notify(`joining as ${plan.applicant.name} at ${address}`);
+    const result = await requestJoin(token, plan.applicant).catch(async (error: unknown) => {
+      await undo();
+      throw error;
+    });
+    if (result.type === "granted") return result;
+    const reason = sanitize(result.message);
+    if (result.type === "failed") {
+      const hint = "Run the same command again to complete it.";
+      throw errorWithHint("TIMEOUT", `the join did not finish: ${reason}`, hint);
+    }
+    await undo();
+    throw new OperationError("REJECTED", `cannot join: ${reason}`);
+  });
+}
+
+export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLayout> {
+  const { directory, address } = options;
+  const existing = readJoinedLayout(directory);
+  if (existing?.member.id === FIRST_HOST_ID) return await requireSameHost(existing, options);
+  if (existing !== undefined) {
+    const problem = `this host has already joined a cluster as ${existing.member.name}`;
+    throw usageError(`${problem}; start its daemons with kelp agent`);
+  }
+  const externalTls = await readExternalTls(options);
+  await requireLocalAddress(address);
+  const plan = await planSetup("bootstrap.pending", HOST_ROLES, options);
+  const monitor = `mon.${FIRST_HOST_ID}`;
+  const { coordinator = addressOf(plan.draft, monitor) } = options;
+  const serverLines = externalTls ? undefined : [serverLineOf(monitor, address)];
+  const layout = withMembership(plan, {
+    cluster: randomUUID(),
+    id: FIRST_HOST_ID,
+    coordinator,
+    externalTls,
+    serverLines,
+  });
+  const hasKey = existsSync(keyPath(directory));
+  const keyring = hasKey
+    ? await Keyring.open(keyPath(directory), hostTlsSettings(externalTls))
+    : new Keyring(randomBytes(CLUSTER_KEY_SIZE), hostTlsSettings(externalTls));
+  await keyring.certificate(); // Loads the X.509 library before any connection can time out.
+  if (externalTls && !hasKey) {
+    await options.withSession({ coordinator, keyring }, (client) =>
+      requireUnused(client, coordinator),
+    );
+  }
+  return await completeSetup(plan, async () => {
+    options.notify(`creating a cluster on ${layout.member.name}`);
+    if (!hasKey) await createKeyFile(keyPath(directory), keyring.clusterKey);
+    return { ...(await admitFirstHost(plan, layout, keyring, options)), serverLines };
+  });
+}
+
+async function readExternalTls({ coordinator, coordinatorTls }: FirstHostOptions) {
+  if ((coordinator === undefined) !== (coordinatorTls === undefined)) {
+    throw usageError("--coordinator and --coordinator-tls must be given together");
+  }
+  if (coordinator !== undefined) parseConnectString(coordinator);
+  if (coordinatorTls === undefined || coordinatorTls === "off") return coordinatorTls;
+  return await readAuthorities(coordinatorTls, '--coordinator-tls must be "off" or a PEM file');
+}
+
+async function requireUnused(client: ZooKeeperClient, coordinator: string): Promise<void> {
+  if ((await client.exists("/")) === undefined) {
+    throw usageError(`the path in ${coordinator} does not exist; create it with kelp znode create`);
+  }
+  if ((await client.exists(PATHS.root)) === undefined) return;
+  const hint = "Add this host with kelp join, or append another /path to --coordinator.";
+  throw errorWithHint("REJECTED", `a cluster already exists at ${coordinator}`, hint);
+}
+
+async function admitFirstHost(
+  { directory, applicant }: SetupPlan,
+  layout: JoinedLayout,
+  keyring: Keyring,
+  { coordinatorTls, withSession }: FirstHostOptions,
+): Promise<Grant> {
+  const { coordinator, externalTls } = layout.member;
+  await writeConfigFiles(directory, layout);
+  // Until host.json exists, the controller takes its TLS settings from the environment.
+  if (externalTls !== undefined) process.env[COORDINATOR_TLS_VARIABLE] = coordinatorTls;
+  const daemon = assertDefined(listDaemons(layout, directory)[0], "a monitor or controller");
+  const supervisor = createSupervisor(directory, { notify: () => {} });
+  const start = async (): Promise<void> => {
+    supervisor.run(daemon);
+    const reason = await supervisor.waitForStartup(daemon.name);
+    if (reason) throw new OperationError("FAILED", `${daemon.name} exited with ${reason}`);
+  };
+  try {
+    if (externalTls === undefined) await start();
+    return await withSession({ coordinator, keyring }, async (client) => {
+      const settings = [{ ...POOL_SIZE_SETTING, text: "1" }, ...(externalTls ? [] : SNAPSHOTS)];
+      await bootstrapCluster(client, { id: layout.cluster, keyring, settings });
+      await ensurePath(client, HOSTS_PATH);
+      if (externalTls !== undefined) await start();
+      const { id: cluster } = assertDefined(await readCluster(client), "the new cluster");
+      const context = { client, keyring, cluster, coordinator, externalTls };
+      const result = await admitHost(context, applicant);
+      if (result.type === "granted") return result;
+      throw errorWithHint("REJECTED", result.message, `To start over, delete ${directory}.`);
+    });
+  } finally {
+    await supervisor.close();
+  }
+}
+
+/** Validates the options and the host. Changes nothing. */
+async function planSetup(
+  markerName: (typeof MARKERS)[number],
+  offered: readonly HostRole[],
+  options: SetupOptions & Pick<FirstHostOptions, "address" | "coordinator">,
+) {
+  const { directory, address, blobStore, disk: paths = [], port = S3_PORT } = options;
+  const roles = offered.filter(
+    (role) => (role !== "nbd" && role !== "nfs") || options[role] !== false,
+  );
+  const name = options.name ?? hostname().toLowerCase().split(".")[0] ?? "";
+  if (!isHostName(name)) {
+    const rule = 'up to 40 lower-case letters, digits and "-"';
+    throw usageError(`invalid host name "${name}"; pass --name with ${rule}`);
+  }
+  if (roles.includes("osd") && paths.length === 0) throw usageError("--disk is required");
+  if (!roles.includes("osd") && paths.length > 0)
+    throw usageError("the token does not grant the osd role; omit --disk");
+  if (paths.length > MAX_DISKS_PER_JOIN) {
+    throw usageError(`at most ${MAX_DISKS_PER_JOIN} disks can be given; use kelp osd add for more`);
+  }
+  const marker = join(directory, markerName);
+  const saved = await readMarker(directory, marker);
+  const hostSecret = saved ?? randomBytes(SECRET_SIZE);
+  const applicant = { name, address, roles, disks: paths.length, hostSecret };
+  const disks: string[] = [];
+  for (const [index, uuid] of deriveStores(applicant).entries()) {
+    disks.push(await checkDisk(resolve(paths[index] ?? ""), { directory, others: disks, uuid }));
+  }
+  const daemons = SERVICE_ROLES.flatMap((role) =>
+    roles.includes(role) ? { name: `${role}.${name}` } : [],
+  );
+  const ports = { [`gateway.${name}`]: port };
+  const draft: Layout = {
+    format: LAYOUT_FORMAT,
+    cluster: "",
+    address,
+    tls: true,
+    blobStore,
+    daemons,
+    ports,
+  };
+  const leader = options.coordinator === undefined ? "mon.1" : "controller.1";
+  const listeners = ["agent", ...daemons.flatMap((each) => listListeners(draft, each.name))];
+  if (roles.includes("monitor")) listeners.unshift("join", ...listListeners(draft, leader));
+  await requireFreePorts(
+    { ...draft, ports: { ...ports, join: JOIN_PORT } },
+    listeners,
+    adviseOnPort,
+  );
+  return { directory, marker, applicant, disks, draft, isResumed: saved !== undefined };
+}
+
+function adviseOnPort(listener: string): string {
+  const kind = kindOf(listener);
+  if (kind === "gateway") return ", or choose another port with --port";
+  return kind === "nbd" || kind === "nfs"
+    ? `, or add --no-${kind} (kelp host set can add that server later)`
+    : "";
+}
+
+/** Returns the secret of an interrupted run. Throws if the directory has another cluster's files. */
+async function readMarker(directory: string, marker: string): Promise<Uint8Array | undefined> {
+  const secret = existsSync(marker) ? await readFile(marker) : undefined;
+  if (secret?.byteLength === SECRET_SIZE) return secret;
+  const found = [...MARKERS, "key", "tls", "mon.1"].find((name) =>
+    existsSync(join(directory, name)),
+  );
+  if (found === undefined) return undefined;
+  const problem = `${directory} already contains ${found}, but no host.json`;
+  const hint = `For a new host, choose another --dir. Otherwise host.json was lost. ${RESTORE_ADVICE}`;
+  throw errorWithHint("INVALID", problem, hint);
+}
+
+/** Returns the host's layout, without OSDs. */
+function withMembership(
+  { draft, applicant: { name, roles } }: SetupPlan,
+  grant: Pick<Grant, "cluster"> & Omit<HostMembership, "name" | "hasClusterKey">,
+): JoinedLayout {
+  const { cluster, id, coordinator, externalTls, serverLines } = grant;
+  const hasClusterKey = roles.includes("monitor");
+  const member = { id, name, hasClusterKey, coordinator, externalTls, serverLines };
+  return { ...draft, cluster, member, daemons: [...coordinatorDaemons(member), ...draft.daemons] };
+}
+
+/**
+ * Runs `admit` with the directory locked and the marker written, and saves its grant. `undo`
+ * restores the directory, for use when the cluster is known to be unchanged.
+ */
+async function completeSetup(
+  plan: SetupPlan,
+  admit: (undo: () => Promise<void>) => Promise<Grant & Pick<HostMembership, "serverLines">>,
+): Promise<JoinedLayout> {
+  const { directory, marker, applicant, disks, isResumed } = plan;
+  const isNew = !existsSync(directory);
+  const lock = new AbortController();
+  await createDirectory(directory);
+  if (!(await lockDirectory(directory, lock.signal))) {
+    throw usageError(`another kelp command is using ${directory}`);
+  }
+  try {
+    await writeDurableFile(marker, applicant.hostSecret);
+    const grant = await admit(async () => {
+      if (isResumed) return;
+      await rm(marker);
+      if (isNew) await rmdir(directory);
+    });
+    const { clusterKey, authority, credentials, osds } = grant;
+    if (clusterKey) await writeDurableFile(keyPath(directory), `${toHex(clusterKey)}\n`);
+    await saveCredential(directory, "ca", authority);
+    for (const [kind, pem] of credentials)
+      await saveCredential(directory, `${kind}.${applicant.name}`, pem);
+    let layout = withMembership(plan, grant);
+    for (const [index, disk] of disks.entries()) {
+      layout = await installOsd(directory, layout, disk, assertDefined(osds[index], "an OSD"));
+    }
+    await writeLayout(directory, layout);
+    await rm(marker);
+    return layout;
+  } finally {
+    lock.abort();
+  }
+}
+
+/** Throws unless the options describe the existing host, in which case the setup is a repeat. */
+async function requireSameHost(layout: JoinedLayout, options: SetupOptions): Promise<JoinedLayout> {
+  const { address, member, daemons, blobStore = DEFAULT_BLOB_STORE } = layout;
+  const { name } = member;
+  const current = { name, address, blobStore, port: portOf(layout, `gateway.${name}`) };
+  const paths = (options.disk ?? []).map((path) => realpath(path).catch(() => path));
+  const isSame =
+    Object.entries(current).every(
+      ([key, value]) => (options[key as keyof typeof current] ?? value) === value,
+    ) &&
+    (["nbd", "nfs"] as const).every(
+      (kind) => options[kind] !== false || !findEntry(layout, `${kind}.${name}`),
+    ) &&
+    (await Promise.all(paths)).every((path) => daemons.some(({ disk }) => disk === path));
+  if (isSame) return layout;
+  const problem = `this host is already set up as ${name} at ${address}, with other options`;
+  const hint = `Change it with kelp host set ${name}, or kelp osd add --host ${name} --disk PATH.`;
+  throw errorWithHint("INVALID", problem, hint);
+}
+
+/** Waits for the host's OSDs and servers. Only a daemon's own credential may read its registration. */
+export async function waitForDaemons(
+  directory: string,
+  layout: JoinedLayout,
+  wait: (whyNot: () => Promise<string | undefined>) => Promise<void>,
+): Promise<void> {
+  for (const { name } of listDaemons(layout, directory)) {
+    const { role } = definitionOf(name);
+    if (role === undefined) continue;
+    const keyring = await openKeyring(credentialPath(directory, name));
+    const client = openCoordinator({
+      coordinator: connectStringOf(layout),
+      keyring,
+      ...DEFAULT_MACHINE,
+    });
+    await wait(async () => {
+      const { osds } = await readLatestMap(client);
+      const isReady =
+        role === "osd"
+          ? osds.get(osdId(Number(idOf(name))))?.up
+          : listServerHosts(await readRegistrations(client, role)).has(layout.address);
+      return isReady ? undefined : `${name} is not up`;
+    }).finally(() => Promise.race([client.close(), delay(1_000, undefined, { ref: false })]));
+  }
+}

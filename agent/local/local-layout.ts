@@ -1,0 +1,100 @@
+/** Turns the options of `kelp up` into a layout that holds a whole cluster. */
+import { formatQuantity } from "../../cluster/base/format.ts";
+import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
+import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
+import { listListeners, portOf, S3_PORT } from "../layout/daemons.ts";
+import {
+  daemonsOf,
+  idOf,
+  kindOf,
+  LAYOUT_FORMAT,
+  type Layout,
+  LOOPBACK,
+  numberedDaemons,
+  osdsOf,
+  withDaemon,
+} from "../layout/layout.ts";
+
+/** Omitted fields keep their current or default values. */
+export interface LayoutOptions {
+  readonly monitors?: number | undefined;
+  readonly gateways?: number | undefined;
+  readonly osds?: number | undefined;
+  readonly hosts?: number | undefined;
+  readonly nbd?: boolean | undefined;
+  readonly nfs?: boolean | undefined;
+  readonly port?: number | undefined;
+  readonly memory?: number | undefined;
+  readonly blobStore?: BlobStoreKind | undefined;
+  readonly tls?: boolean | undefined;
+}
+
+export function newLayout(cluster: string, options: LayoutOptions): Layout {
+  const { monitors = 3, osds = 4, hosts = 4, gateways = 1, nbd = true, nfs = true } = options;
+  const daemons = numberedDaemons("mon", monitors);
+  for (let id = 0; id < osds; id++) daemons.push({ name: `osd.${id}`, host: `h${id % hosts}` });
+  const base = { format: LAYOUT_FORMAT, cluster, address: LOOPBACK, tls: false } as const;
+  const layout = { ...base, daemons, ports: {}, blobStore: options.blobStore };
+  return updateLayout(layout, { ...options, gateways, nbd, nfs });
+}
+
+/** Returns the reason that the options conflict with an existing cluster, or undefined. */
+export function findLayoutConflict(layout: Layout, options: LayoutOptions): string | undefined {
+  const [monitors, osds] = [daemonsOf(layout, "mon").length, osdsOf(layout).length];
+  const { blobStore = DEFAULT_BLOB_STORE } = layout;
+  if ((options.monitors ?? monitors) !== monitors) {
+    return `it has ${formatQuantity(monitors, "monitor")}, and that number cannot be changed`;
+  }
+  if ((options.osds ?? osds) < osds) {
+    return `it has ${formatQuantity(osds, "OSD")}, and reducing that number would lose data`;
+  }
+  if ((options.blobStore ?? blobStore) !== blobStore) {
+    return `its OSDs use --blob-store ${blobStore}, and that cannot be changed`;
+  }
+  // A new cluster has at most one host per OSD, and the options that created it must be accepted.
+  const hosts = hostCount(layout);
+  if (Math.min(options.hosts ?? hosts, osds) === hosts) return undefined;
+  return `its OSDs are on ${formatQuantity(hosts, "host")}; use kelp osd add --host to add a host`;
+}
+
+export function updateLayout(old: Layout, options: LayoutOptions): Layout {
+  const { osds = 0, memory = old.memory, tls = old.tls } = options;
+  let layout: Layout = { ...old, memory, tls };
+  while (osdsOf(layout).length < osds) layout = withOsd(layout, emptiestHost(osdsOf(layout)));
+  for (const kind of SERVICE_ROLES) {
+    const count = options[kind === "gateway" ? "gateways" : kind];
+    if (count === undefined) continue;
+    const others = layout.daemons.filter(({ name }) => kindOf(name) !== kind);
+    layout = { ...layout, daemons: [...others, ...numberedDaemons(kind, Number(count))] };
+  }
+  return { ...layout, ports: choosePorts(layout, options.port) };
+}
+
+export function withOsd(layout: Layout, host: string): Layout {
+  const id = Math.max(-1, ...osdsOf(layout).map((osd) => osd.id)) + 1;
+  return withDaemon(layout, { name: `osd.${id}`, host });
+}
+
+export function hostCount(layout: Layout): number {
+  return new Set(osdsOf(layout).map(({ host }) => host)).size;
+}
+
+/**
+ * Gives the daemons of each kind consecutive ports, and keeps existing ones unless a new S3 port is
+ * given. Gateway ports come first in the result, so they win any conflict in `assignPorts`.
+ */
+function choosePorts(layout: Layout, s3?: number): Layout["ports"] {
+  const choose = (listener: string, offset: number) =>
+    s3 === 0 ? 0 : portOf({ ports: {} }, listener) + offset;
+  const gateways: Record<string, number> = {};
+  const others: Record<string, number> = { agent: choose("agent", 0) };
+  for (const { name } of layout.daemons) {
+    const index = Number(idOf(name)) - 1;
+    for (const listener of listListeners(layout, name)) {
+      if (kindOf(name) !== "gateway") others[listener] = choose(listener, index);
+      else gateways[listener] = choose(listener, 2 * index + (s3 ?? S3_PORT) - S3_PORT);
+    }
+  }
+  return { ...gateways, ...others, ...layout.ports, ...(s3 !== undefined && gateways) };
+}
