@@ -153,7 +153,9 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
     daemons:
       daemons.every((entry) => isValidEntry(entry, layout)) &&
       hasMonitor === (member === undefined || member.serverLines !== undefined),
-    ports: Object.values(layout.ports).every((port) => isCount(port) && port <= MAX_PORT),
+    ports:
+      typeof layout.ports === "object" &&
+      Object.values(layout.ports).every((port) => isCount(port) && port <= MAX_PORT),
     blobStore: isOptional(layout.blobStore, (kind) => BLOB_STORE_KINDS.includes(kind)),
     memory: isOptional(layout.memory, isCount),
     corruptReplica: isOptional(

@@ -17,6 +17,7 @@ test("a pool that was shrunk to remove the second host grows to three replicas",
   for (const path of [GATEWAY_POOLS_PATH, HOSTS_PATH]) await ensurePath(client, path);
   await client.setData(GATEWAY_POOLS_PATH, encode(poolsRecord, { index: pool, data: pool }));
   await writeHostTotals(client, { ...(await readHostTotals(client)), replicas: 2 });
+  await kelp.out("pool", "create", "volumes", "8", "--size", "2", "--yes");
   const sizes = [];
   for (let round = 0; round < 2; round++) {
     await kelp.reportStats();
@@ -24,4 +25,5 @@ test("a pool that was shrunk to remove the second host grows to three replicas",
     sizes.push(kelp.map.poolSettings.get(pool)?.size);
   }
   expect(sizes).toEqual([2, 3]);
+  expect(await kelp.json("pool", "get", "volumes", "size")).toEqual({ size: 3 });
 });

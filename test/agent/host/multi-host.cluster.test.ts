@@ -5,6 +5,9 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { readIdentity } from "../../../osd/daemon/data-directory.ts";
+import { NbdClient } from "../../block/nbd/nbd-client.ts";
+import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { useCleanup } from "../../support/cleanup.ts";
 import { checkNamespaceSupport, NetHosts } from "../../support/cluster/net-hosts.ts";
 import { DEFAULT_TIMEOUT_MS, waitFor } from "../../support/cluster/wait.ts";
@@ -14,6 +17,7 @@ import { Machine } from "./machine.ts";
 import { S3Load } from "./s3-load.ts";
 
 const TIMEOUT_MS = 900_000;
+const CONTENT = Buffer.alloc(4_096, "kelp");
 const skipReason = checkNamespaceSupport();
 const root = useTemporaryDirectory(beforeEach);
 const onCleanup = useCleanup();
@@ -57,6 +61,7 @@ class Guide {
       }
       const command = line
         .replace("10.0.0.1", this.net.host(1).address)
+        .replace("10.0.0.0", this.net.host(1).address.replace(/\d+$/, "0"))
         .replace("TOKEN", this.#token);
       const text = (await Promise.all(hosts.map((host) => host.run(command)))).join("");
       this.#token = /kelp1_\S+/.exec(text)?.[0] ?? this.#token;
@@ -114,6 +119,9 @@ async function formCluster(guide: Guide): Promise<S3Load> {
   });
   expect(await guide.follow("Use the cluster")).toContain("3 of 3 in quorum");
   expect(await guide.host(1).run("kelp pool info gateway.data size")).toMatch(/\b3\b/);
+  expect(await readIdentity(guide.host(2).pathOf("mnt/disk1"))).toMatchObject({
+    blobStore: "files",
+  });
   await guide.expectRefusal(1, "kelp host rm host3", /too few hosts/);
   const load = new S3Load({
     endpoints: [1, 2, 3, 4].map((number) => `https://${guide.net.host(number).address}:9000`),
@@ -128,6 +136,37 @@ async function formCluster(guide: Guide): Promise<S3Load> {
   return load;
 }
 
+/** Opens the volume through one host, and mounts the file system from another. */
+async function connectClients(guide: Guide, nbdHost: number, nfsHost: number) {
+  const [ca, cert, key] = ["ca-cert", "client-cert", "client-key"].map((name) =>
+    readFileSync(guide.host(2).pathOf(`mnt/hypervisor1/${name}.pem`)),
+  );
+  const nbd = await NbdClient.connect(`${guide.net.host(nbdHost).address}:10809`);
+  await expect(nbd.open("disk")).rejects.toThrow();
+  await nbd.startTls({ ca, cert, key });
+  await nbd.open("disk");
+  const nfs = await NfsClient.mount(`${guide.net.host(nfsHost).address}:2049`, "/shared", {
+    reconnectMs: 200,
+  });
+  return { nbd, nfs };
+}
+
+async function writeVolumeAndFile(guide: Guide): Promise<void> {
+  await guide.follow("Use volumes and file systems");
+  const { nbd, nfs } = await connectClients(guide, 1, 1);
+  await nbd.write(0, CONTENT);
+  await nfs.write(await nfs.create(nfs.root, "file"), 0, CONTENT);
+  for (const client of [nbd, nfs]) client.close();
+}
+
+async function readVolumeAndFile(guide: Guide): Promise<void> {
+  const { nbd, nfs } = await connectClients(guide, 4, 2);
+  expect((await nbd.read(0, CONTENT.length)).data).toEqual(CONTENT);
+  const file = await nfs.lookup(nfs.root, "file");
+  expect(Buffer.from(await nfs.read(file, 0, CONTENT.length))).toEqual(CONTENT);
+  for (const client of [nbd, nfs]) client.close();
+}
+
 async function replaceFirstHost(guide: Guide): Promise<void> {
   await timed("add host4", () => guide.follow("Add a host"));
   await guide.expectRefusal(2, "kelp host rm host1", /kelp host drain host1/);
@@ -136,6 +175,10 @@ async function replaceFirstHost(guide: Guide): Promise<void> {
     guide.host(1).kill();
     await guide.follow("Remove a dead host");
   });
+  await expect
+    .poll(async () => (await guide.host(2).try("kelp health")).out)
+    .toContain("FS_OFFLINE");
+  await guide.follow("Choose a host's servers");
   expect(await guide.listMonitors()).toEqual(["host2", "host3", "host4"]);
   const leftovers = await guide.host(2).run("kelp auth ls; kelp osd tree");
   expect(leftovers).not.toMatch(/host1|osd\.0/);
@@ -187,6 +230,7 @@ describe.skipIf(skipReason !== undefined)(
       await mkdir(build);
       const guide = new Guide(await copyBuild(build));
       const load = await formCluster(guide);
+      await writeVolumeAndFile(guide);
       await replaceFirstHost(guide);
       await addAndRemoveStorageHost(guide);
       await upgrade(guide, build);
@@ -204,6 +248,7 @@ describe.skipIf(skipReason !== undefined)(
         await guide.waitForHealth();
       });
       await load.verify();
+      await readVolumeAndFile(guide);
       expect([...guide.remaining.keys()]).toEqual([]);
     });
   },

@@ -91,7 +91,7 @@ test("reports file system errors as ordinary failures", async () => {
   const file = join(directory, "thesis.txt");
   await writeFile(file, "content");
   const problem = {
-    exitCode: 1,
+    code: "FAILED",
     message: expect.stringContaining(`cannot use ${file}`),
   };
   await mkdir(join(directory, "host.json"));

@@ -143,7 +143,7 @@ describe("the agent rejects", () => {
     const foreign = send({ type: "killOsd", osd: osdId(9) });
     await expect(foreign).rejects.toThrow(/osd\.9 is not managed by this agent/);
     const nowhere = send({ type: "addOsd", host: "a b" });
-    await expect(nowhere).rejects.toMatchObject({ exitCode: 3 });
+    await expect(nowhere).rejects.toMatchObject({ code: "REJECTED" });
     expect(calls).toEqual([]);
   });
 
@@ -163,7 +163,7 @@ test("reports its PID and shuts down on request", async () => {
   expect(calls).toEqual(["shutdown"]);
 });
 
-test("without an agent, a request returns undefined and a command exits with 75", async () => {
+test("without an agent, a request returns undefined and a command times out", async () => {
   const [port] = await freePorts(1);
   const endpoint = {
     keyring: new Keyring(new Uint8Array(32)),
@@ -172,7 +172,7 @@ test("without an agent, a request returns undefined and a command exits with 75"
   };
   expect(await requestAgent(endpoint, { type: "queryAgent" }, 300)).toBeUndefined();
   await expect(runAgentCommand(endpoint, { type: "shutdown" }, 300)).rejects.toMatchObject({
-    exitCode: 75,
+    code: "TIMEOUT",
     message: expect.stringContaining("check that kelp up or kelp agent is running"),
   });
 });

@@ -1,0 +1,140 @@
+import { expect, test } from "vitest";
+import { encodePartitions } from "../../../admin/backup/catalog-backup.ts";
+import { SERVER_GRACE_MS, ServerChecks } from "../../../admin/daemon/server-checks.ts";
+import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
+import type { Service } from "../../../client/service.ts";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { epoch, peerName, poolId } from "../../../cluster/base/ids.ts";
+import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
+import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
+import {
+  HOSTS_PATH,
+  JOB_REPORTS_PATH,
+  type ServiceRole,
+} from "../../../cluster/coordination/paths.ts";
+import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
+import {
+  type RegisteredDaemon,
+  registerDaemon,
+} from "../../../cluster/coordination/registration.ts";
+import { jobReport } from "../../../cluster/message/job-report.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { FS_SERVICE } from "../../../fs/catalog/environment.ts";
+import { DEFAULT_ROOT, DEFAULT_SETTINGS, fileSystemRecord } from "../../../fs/catalog/record.ts";
+import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
+
+const POOL = poolId(1);
+
+/** The cluster has the pool of one service. */
+async function setUp({ poolName: name, application }: Service) {
+  const fixture = await MapFixture.start();
+  const client = fixture.connect();
+  const base = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ id: POOL, pgNum: 1 }] });
+  const poolSettings = new Map(
+    [...base.poolSettings].map(([id, each]) => [id, { ...each, name, application }]),
+  );
+  const map = { ...base, poolSettings, maintenance: new Set<string>() };
+  const checks = new ServerChecks({
+    client,
+    name: peerName("controller.a"),
+    log: fixture.log,
+    map: () => map,
+  });
+  const pass = (durationMs: number) =>
+    fixture.until(new Promise<void>((resolve) => fixture.clock.after(durationMs, resolve)));
+  /** Returns the codes that are raised once the current state has lasted that long. */
+  const listAlerts = async (durationMs = SERVER_GRACE_MS) => {
+    for (const stepMs of [500, durationMs]) {
+      await pass(stepMs);
+      checks.update(undefined);
+    }
+    await pass(500);
+    const reports = await fixture.until(readChildNodes(client, JOB_REPORTS_PATH));
+    return [...reports.values()].flatMap((data) =>
+      decode(jobReport, data).alerts.map(({ code }) => code),
+    );
+  };
+  const register = (kind: ServiceRole, ip: string, group?: RegisteredDaemon["group"]) => {
+    const daemon = {
+      address: "0.0.0.0:1",
+      publicUrl: `${kind}://${ip}:1`,
+      nonce: 1,
+      host: "pod",
+      version: "",
+      uuid: ip,
+      group,
+    };
+    return registerDaemon({
+      client,
+      kind,
+      name: ip,
+      daemon,
+      onFailure: (error) => expect.unreachable(String(error)),
+    });
+  };
+  return { fixture, client, map, checks, listAlerts, register };
+}
+
+test("reports a host's missing server after a grace period, except during maintenance", async () => {
+  const { fixture, client, map, listAlerts, register } = await setUp(FS_SERVICE);
+  await fixture.until(ensurePath(client, HOSTS_PATH));
+  const host = {
+    address: "fd00::1",
+    roles: ["nbd"],
+    secretHash: "",
+    stores: [],
+    isLeaving: false,
+  } as const;
+  await fixture.until(createHost(client, "a", host, await fixture.until(readHostTotals(client))));
+  register("nbd", "[fd00::2]");
+  expect(await listAlerts(1_000)).toEqual([]);
+  expect(await listAlerts()).toEqual(["SERVER_DOWN"]);
+  map.maintenance.add("a");
+  expect(await listAlerts()).toEqual([]);
+  map.maintenance.clear();
+  register("nbd", "[fd00::1]");
+  expect(await listAlerts()).toEqual([]);
+});
+
+test("without agents, reports a file system whose group has no active server", async () => {
+  const { checks, listAlerts, register } = await setUp(FS_SERVICE);
+  const value = encode(fileSystemRecord, {
+    name: "home",
+    id: "1",
+    revision: 1,
+    createdMs: 0,
+    metadataPool: POOL,
+    dataPool: POOL,
+    secret: utf8("secret"),
+    root: DEFAULT_ROOT,
+    settings: DEFAULT_SETTINGS,
+    fenceEpoch: epoch(1),
+    isRemoving: false,
+  });
+  const backup = { path: "", header: utf8("complete"), version: 1 };
+  checks.update({ ...backup, partitions: encodePartitions([{ key: utf8("home"), value }]) });
+  checks.update({ ...backup, partitions: new Map([["0", utf8("damaged")]]) });
+  register("nfs", "10.0.0.1", { name: "other", isActive: true, failedIds: [] });
+  register("nfs", "10.0.0.2", { name: "default", isActive: false, failedIds: [] });
+  expect(await listAlerts()).toEqual(["FS_OFFLINE"]);
+  register("nfs", "10.0.0.3", { name: "default", isActive: true, failedIds: [] });
+  expect(await listAlerts()).toEqual([]);
+});
+
+test("without agents, expects an NBD server once it has a credential", async () => {
+  const { fixture, client, listAlerts, register } = await setUp(BLOCK_SERVICE);
+  expect(await listAlerts()).toEqual([]);
+  const store = new CredentialStore({ client, keyring: KEYRING });
+  const prepared = await store.prepare("nbd", {
+    role: "nbd",
+    pools: [],
+    hosts: [],
+    lifetimeMs: 1e9,
+  });
+  await fixture.until(store.commit(prepared));
+  expect(await listAlerts()).toEqual(["SERVER_DOWN"]);
+  register("nbd", "10.0.0.1");
+  expect(await listAlerts()).toEqual([]);
+});
