@@ -79,7 +79,7 @@ export class ServerChecks {
   #readFileSystems(backup: StoredBackup): void {
     this.#backup = backup;
     try {
-      const entries = decodeBackup(backup)?.rows ?? [];
+      const entries = decodeBackup(backup)?.entries ?? [];
       this.#fileSystems = entries
         .flatMap(({ value }) => tryDecode(fileSystemRecord, value) ?? [])
         .slice(0, MAX_FILE_SYSTEMS);

@@ -18,8 +18,8 @@ import {
   type HostRecord,
   type Hosts,
   hostCredentials,
-  markLeaving,
   readJoinedHosts,
+  updateHost,
 } from "../../cluster/coordination/host-store.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
@@ -173,7 +173,7 @@ async function retireMonitor(
   host: HostRecord,
   wait: WaitOptions,
 ): Promise<void> {
-  await markLeaving(client, name, host);
+  await updateHost(client, name, (current) => ({ ...current, isLeaving: true }));
   await waitUntil(async () => {
     await client.sync();
     const { servers } = readEnsembleConfig(await client.getConfig());
@@ -207,7 +207,7 @@ async function forgetHost(
   if (agent !== undefined) await runAgentCommand(agent, { type: "leaveCluster" }, AGENT_TIMEOUT_MS);
   const store = new CredentialStore(session);
   const issued = await store.list();
-  for (const credential of Object.values(hostCredentials(name))) {
+  for (const credential of hostCredentials(name)) {
     if (issued.has(credential)) await store.revoke(credential);
   }
   await deleteHost(session.client, name);

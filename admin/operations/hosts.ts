@@ -6,27 +6,39 @@ import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
 import { formatPercent, formatQuantity, sanitize } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
-import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import {
+  AGENT_TIMEOUT_MS,
   type AgentEndpoint,
   readAgents,
   requestAgent,
+  runAgentCommand,
 } from "../../cluster/coordination/agent-requests.ts";
-import { type HostRole, readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import {
+  AGENT_PORT,
+  HOST_ROLES,
+  type HostRole,
+  readJoinedHosts,
+  updateHost,
+} from "../../cluster/coordination/host-store.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { type MonitorAddress, readMonitors } from "../../cluster/coordination/monitor-list.ts";
 import { joinNames, probeMember } from "../../cluster/coordination/monitor-probe.ts";
+import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { isOsd } from "../../cluster/map/placement.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
 import type { Command, Impact } from "../../cluster/message/command.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
-import { isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../monitor/controller/commands/format.ts";
-import { count, json, optionalFlag, text } from "../view/json-schema.ts";
+import { count, json, optionalFlag, type Shape, text } from "../view/json-schema.ts";
 import type { OperationContext, Session } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 import { storeUsage } from "./osds.ts";
@@ -42,8 +54,8 @@ export interface Host {
   /** Excludes destroyed OSDs. */
   readonly osds: readonly OsdId[];
   readonly monitors: readonly MonitorAddress[];
-  /** The running gateways. */
-  readonly gateways: readonly string[];
+  /** The kind of each running gateway, NBD and NFS server. */
+  readonly servers: readonly ServiceRole[];
   readonly hasAgent: boolean;
 }
 
@@ -61,6 +73,93 @@ export const listHosts = defineOperation({
   run: readHostReports,
   audit: "read-only",
 });
+
+const serverChanges = {
+  host: text,
+  gateway: optionalFlag,
+  nbd: optionalFlag,
+  nfs: optionalFlag,
+  nfsListen: json.optional(text),
+};
+
+/** A role is recorded before its credential is issued and until it is revoked, so this can be repeated. */
+export const setHostServers = defineOperation({
+  name: "host.set",
+  summary: "Add or remove the S3, NBD or NFS server of a joined host",
+  allow: [],
+  input: serverChanges,
+  async run(context, input) {
+    const { session } = context;
+    const { address, send, changes } = await planServers(context, input);
+    for (const { role, name, isWanted, listen } of changes) {
+      const record = () =>
+        updateHost(session.client, input.host, (host) => ({
+          ...host,
+          roles: HOST_ROLES.filter((each) =>
+            each === role ? isWanted : host.roles.includes(each),
+          ),
+        }));
+      await context.audit(`started ${isWanted ? "adding" : "removing"} server ${name}`);
+      if (isWanted) {
+        await record();
+        const credential = await issueDaemonCredential(session, role, input.host, [address]);
+        await send({ type: "addServer", role, listen, credential });
+      } else {
+        await send({ type: "removeServer", role });
+        await new CredentialStore(session).revoke(name);
+        await record();
+      }
+    }
+    return {
+      changes: changes.map(({ name, isWanted }) => `${isWanted ? "started" : "removed"} ${name}`),
+    };
+  },
+  audit: (_, { changes }) => changes.join(", ") || undefined,
+});
+
+/** Returns the changes that are needed. Throws if one of them is impossible. */
+async function planServers(
+  { session: { client, keyring } }: OperationContext,
+  { host: hostName, nfsListen, ...requested }: Shape<typeof serverChanges>,
+) {
+  const wanted = { ...requested, ...(nfsListen !== undefined && { nfs: requested.nfs ?? true }) };
+  const roles = SERVICE_ROLES.filter((role) => wanted[role] !== undefined);
+  if (roles.length === 0) throw usageError("nothing to change; name a server to add or remove");
+  const host = (await readJoinedHosts(client)).get(hostName);
+  if (host === undefined || host.isLeaving) {
+    const problem = `host ${sanitize(hostName)} has not joined with kelp join, or is being removed`;
+    throw errorWithHint("NOT_FOUND", problem, "List the hosts with kelp host ls.");
+  }
+  const agent = { keyring, uuid: hostName, address: formatAddress(host.address, AGENT_PORT) };
+  const send = (message: AgentMessage) => runAgentCommand(agent, message, AGENT_TIMEOUT_MS);
+  const response = await requestAgent(agent, { type: "queryDaemons" }, AGENT_TIMEOUT_MS);
+  if (response?.type !== "daemons")
+    throw errorWithHint(
+      "TIMEOUT",
+      `no response from the agent of ${hostName}`,
+      "Start it with kelp agent.",
+    );
+  const changes = [];
+  for (const role of roles) {
+    const name = `${role}.${hostName}`;
+    const listen = role === "nfs" ? nfsListen : undefined;
+    const [isWanted, hasRole] = [wanted[role], host.roles.includes(role)];
+    const daemon = response.daemons.find((each) => each.name === name);
+    const hasCredential = (await readCredential(client, name)) !== undefined;
+    const isOwn = hasRole || daemon !== undefined;
+    const isRunning = hasRole && hasCredential && daemon?.isRunning;
+    if (isWanted ? isRunning && listen === undefined : !isOwn) continue;
+    if (hasCredential && !isOwn)
+      throw errorWithHint(
+        "EXISTS",
+        `credential "${name}" already exists`,
+        "Stop its server, and revoke it first.",
+      );
+    if (isWanted) await send({ type: "checkServer", role, listen });
+    changes.push({ role, name, isWanted, listen });
+  }
+  return { address: host.address, send, changes };
+}
 
 /** The host may be down. `waitUntilDrained` waits until its OSDs are safe to destroy. */
 export const drainHost = defineOperation({
@@ -148,7 +247,6 @@ async function requireOsds(context: OperationContext, name: string): Promise<rea
 export async function readHosts(session: Session, map: OsdMap): Promise<Host[]> {
   const { client } = session;
   const agents = await readAgents(client);
-  const gateways = await readRegistrations(client, "gateway");
   const { monitors } = await withRetries(client, () => readMonitors(session));
   const drafts = new Map<string, { addresses: Set<string>; osds: OsdId[] }>();
   const add = (name: string, address = "") => {
@@ -164,18 +262,19 @@ export async function readHosts(session: Session, map: OsdMap): Promise<Host[]> 
   for (const name of map.maintenance) add(name);
   const findOwner = await createOwnerLookup(drafts);
   const monitorHosts = await Promise.all(monitors.map(({ address }) => findOwner(address)));
-  const gatewayHosts = await Promise.all(
-    [...gateways.values()].map(({ host, address }) =>
-      drafts.has(host) ? host : findOwner(address),
-    ),
-  );
+  const servers: { role: ServiceRole; owner: string | undefined }[] = [];
+  for (const role of SERVICE_ROLES) {
+    for (const { host, address } of (await readRegistrations(client, role)).values()) {
+      servers.push({ role, owner: drafts.has(host) ? host : await findOwner(address) });
+    }
+  }
   return [...drafts]
     .map(([name, { addresses, osds }]) => ({
       name,
       addresses: [...addresses],
       osds: osds.toSorted((left, right) => left - right),
       monitors: monitors.filter((_, index) => monitorHosts[index] === name),
-      gateways: [...gateways.keys()].filter((_, index) => gatewayHosts[index] === name),
+      servers: servers.flatMap(({ role, owner }) => (owner === name ? role : [])),
       hasAgent: agents.has(name),
     }))
     .sort((left, right) => left.name.localeCompare(right.name, "en", { numeric: true }));
@@ -234,7 +333,7 @@ export interface HostReport extends Host {
   readonly dataBytes: number;
   /** The utilization of the host's fullest disk. Undefined if no OSD has reported one. */
   readonly utilization: number | undefined;
-  /** The roles that the host has joined with. Undefined if it was set up in another way. */
+  /** The roles of a joined host. Undefined if it was set up in another way. */
   readonly roles: readonly HostRole[] | undefined;
   /** The daemons that the agent of a joined host is failing to run; "agent" if the agent is down. */
   readonly failedDaemons: readonly string[];

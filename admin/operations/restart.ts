@@ -15,7 +15,9 @@ import {
 } from "../../cluster/coordination/agent-requests.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { type ProbedMember, probeMember } from "../../cluster/coordination/monitor-probe.ts";
-import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import { listServerHosts, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
@@ -27,7 +29,7 @@ const DEFAULT_TIMEOUT_MS = 600_000;
 const QUERY_TIMEOUT_MS = 10_000;
 const PROBE_TIMEOUT_MS = 2_000;
 /** The prefixes of daemon names, in the order of their restart. */
-const KINDS = ["mon", "controller", "osd", "gateway", "nbd", "nfs", "agent"];
+const KINDS = ["mon", "controller", "osd", ...SERVICE_ROLES, "agent"];
 
 const options = { force: optionalFlag, timeoutMs: json.optional(count) };
 type RestartOptions = Shape<typeof options>;
@@ -92,9 +94,14 @@ async function listSteps({ session: { client, keyring } }: OperationContext): Pr
     }
     steps.push(...response.daemons.map(({ name }) => ({ name, agent })));
   }
-  return steps.toSorted(
-    (left, right) => KINDS.indexOf(kindOf(left)) - KINDS.indexOf(kindOf(right)),
-  );
+  // A restarted NFS server goes to the end of its group's queue. If the active one is first, it is
+  // active again after the others, at the address that clients have mounted.
+  const servers = [...(await readRegistrations(client, "nfs"))];
+  const activeHosts = listServerHosts(new Map(servers.filter(([, { group }]) => group?.isActive)));
+  const isActive = (step: Step) =>
+    kindOf(step) === "nfs" && activeHosts.has(parseAddress(step.agent.address).host);
+  const rankOf = (step: Step) => 2 * KINDS.indexOf(kindOf(step)) - Number(isActive(step));
+  return steps.toSorted((left, right) => rankOf(left) - rankOf(right));
 }
 
 async function requireRedundancy(context: OperationContext): Promise<void> {
@@ -155,10 +162,8 @@ class RollingRestart {
         // A rejection is thrown, and becomes the reason.
         await this.#context.execute({ type: "osdOkToStop", osds: [osdOf(step)] });
         return undefined;
-      case "gateway":
-        return await this.#findMissingGateway();
       default:
-        return undefined;
+        return await this.#findMissingServer(kindOf(step));
     }
   }
 
@@ -193,10 +198,12 @@ class RollingRestart {
     return missing && `${missing.name} is out of quorum: ${missing.problem}`;
   }
 
-  async #findMissingGateway(): Promise<string | undefined> {
-    const expected = this.#steps.filter((step) => kindOf(step) === "gateway").length;
-    const { size } = await readRegistrations(this.#context.session.client, "gateway");
-    return size < expected ? `only ${size} of ${expected} gateways are running` : undefined;
+  async #findMissingServer(kind: string): Promise<string | undefined> {
+    const role = SERVICE_ROLES.find((each) => each === kind);
+    if (role === undefined) return undefined;
+    const expected = this.#steps.filter((step) => kindOf(step) === role).length;
+    const { size } = await readRegistrations(this.#context.session.client, role);
+    return size < expected ? `only ${size} of ${expected} ${role} servers are running` : undefined;
   }
 }
 

@@ -11,6 +11,7 @@ import { readFile, realpath, rm, rmdir } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { type WaitOptions, waitUntil } from "../../admin/operations/context.ts";
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
@@ -26,6 +27,7 @@ import {
   MAX_DISKS_PER_JOIN,
 } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { type JoinToken, SECRET_SIZE } from "../../cluster/coordination/join-tokens.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { HOSTS_PATH, PATHS, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { listServerHosts, readRegistrations } from "../../cluster/coordination/registration.ts";
@@ -82,7 +84,6 @@ import { POOL_SIZE_SETTING } from "./growth.ts";
 import { installOsd } from "./host-agent.ts";
 import { findOwnAddress, requestJoin } from "./join-client.ts";
 import { deriveStores, type Grant, isHostName, JOIN_PORT } from "./join-protocol.ts";
-import { type JoinToken, SECRET_SIZE } from "../../cluster/coordination/join-tokens.ts";
 import { createSupervisor } from "./service.ts";
 
 const FIRST_HOST_ID = 1;
@@ -384,7 +385,7 @@ async function requireSameHost(layout: JoinedLayout, options: SetupOptions): Pro
 export async function waitForDaemons(
   directory: string,
   layout: JoinedLayout,
-  wait: (whyNot: () => Promise<string | undefined>) => Promise<void>,
+  wait: WaitOptions,
 ): Promise<void> {
   for (const { name } of listDaemons(layout, directory)) {
     const { role } = definitionOf(name);
@@ -395,13 +396,18 @@ export async function waitForDaemons(
       keyring,
       ...DEFAULT_MACHINE,
     });
-    await wait(async () => {
+    const whyNot = async () => {
       const { osds } = await readLatestMap(client);
       const isReady =
         role === "osd"
           ? osds.get(osdId(Number(idOf(name))))?.up
           : listServerHosts(await readRegistrations(client, role)).has(layout.address);
       return isReady ? undefined : `${name} is not up`;
-    }).finally(() => Promise.race([client.close(), delay(1_000, undefined, { ref: false })]));
+    };
+    try {
+      await waitUntil(whyNot, wait);
+    } finally {
+      await Promise.race([client.close(), delay(1_000, undefined, { ref: false })]);
+    }
   }
 }

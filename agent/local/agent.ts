@@ -5,6 +5,7 @@
 import { randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
+import { isExpected } from "../../admin/operations/context.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
@@ -21,8 +22,13 @@ import type { Registration } from "../../cluster/zookeeper/recipe/service-regist
 import type { CrushMap } from "../../crush/map/types.ts";
 import { addressOf } from "../layout/daemons.ts";
 import { type Layout, osdDirectory, osdsOf } from "../layout/layout.ts";
-import { type AgentResponse, DaemonAgent, type PendingStart, refuse, unknownOsd } from "../supervisor/daemon-agent.ts";
-import { isExpected } from "../../admin/operations/context.ts";
+import {
+  type AgentResponse,
+  DaemonAgent,
+  type PendingStart,
+  refuse,
+  unknownOsd,
+} from "../supervisor/daemon-agent.ts";
 import { reconcileCredentials } from "./bootstrap.ts";
 import { withOsd } from "./local-layout.ts";
 

@@ -3,9 +3,9 @@
  * starts, stops, restarts and removes daemons. Layout changes are serialized.
  */
 
-import { isExpected } from "../../admin/operations/context.ts";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { isExpected } from "../../admin/operations/context.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";

@@ -94,9 +94,20 @@ export async function createHost(
   return (await ignoreError("BADVERSION", changes.commit())) && host;
 }
 
-export async function markLeaving(client: ZooKeeperClient, name: string, host: HostRecord) {
-  const data = encode(hostRecord, { ...host, isLeaving: true });
-  await withRetries(client, () => client.setData(childPath(HOSTS_PATH, name), data));
+/** `change` must be idempotent, because it is applied again after a concurrent or unconfirmed write. */
+export async function updateHost(
+  client: ZooKeeperClient,
+  name: string,
+  change: (host: HostRecord) => HostRecord,
+): Promise<void> {
+  const path = childPath(HOSTS_PATH, name);
+  await withRetries(client, async () => {
+    for (;;) {
+      const { data, stat } = await client.getData(path);
+      const changed = encode(hostRecord, change(decode(hostRecord, data)));
+      if (await ignoreError("BADVERSION", client.setData(path, changed, stat.version))) return;
+    }
+  });
 }
 
 export async function deleteHost(client: ZooKeeperClient, name: string): Promise<void> {

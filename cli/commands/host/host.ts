@@ -8,6 +8,7 @@ import {
   exitMaintenance,
   type HostReport,
   listHosts,
+  setHostServers,
 } from "../../../admin/operations/hosts.ts";
 import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
 import { waitUntilDrained } from "../../../admin/operations/osds.ts";
@@ -45,6 +46,21 @@ export function registerHost(program: Command): void {
     .argument("<host>", "host name")
     .option("--cancel", "mark the host's OSDs in again")
     .action(drain);
+  addQueryOptions(subcommand(host, "set", "add or remove a joined host's S3, NBD or NFS server"))
+    .argument("<host>", "host name")
+    .option("--gateway", "run an S3 gateway")
+    .option("--no-gateway", "remove the S3 gateway")
+    .option("--nbd", "run an NBD server")
+    .option("--no-nbd", "remove the NBD server")
+    .option("--nfs", "run an NFS server")
+    .option("--no-nfs", "remove the NFS server")
+    .option("--nfs-listen <address>", "run it at IP:PORT; 0.0.0.0 includes a virtual IP")
+    .action(async (host, { gateway, nbd, nfs, nfsListen, ...flags }) => {
+      const result = await perform(flags, setHostServers, { host, gateway, nbd, nfs, nfsListen });
+      await print(flags, result, ({ changes }) => [
+        `${changes.join("\n") || "nothing to change"}\n`,
+      ]);
+    });
   registerHostRemove(host);
   const maintenance = subcommand(host, "maintenance", "prepare a host for planned downtime");
   addChangeOptions(subcommand(maintenance, "enter", "keep a host's OSDs in while they are down"))
@@ -116,11 +132,11 @@ const COLUMNS = [
 
 function formatHosts(hosts: readonly HostReport[], terminal: TableOptions): string[] {
   const rows = hosts.map((host): Cell[] => {
-    const { state, gateways, utilization } = host;
+    const { state, servers, utilization } = host;
     const daemons = [
       ...host.failedDaemons.map((name) => `${name} down`),
       ...host.monitors.map(({ name }) => name),
-      ...(gateways.length > 0 ? [formatQuantity(gateways.length, "gateway")] : []),
+      ...new Set(servers.map((role) => (role === "gateway" ? "s3" : role))),
       ...(host.hasAgent ? ["agent"] : []),
     ];
     return [

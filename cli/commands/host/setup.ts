@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { createToken } from "../../../admin/operations/credentials.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
-import { isHostAddress, type JoinToken, parseToken } from "../../../cluster/coordination/join-tokens.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import { bootstrapHost, joinHost, waitForDaemons } from "../../../agent/host/setup.ts";
 import { installUnit, requireSystemd } from "../../../agent/host/systemd.ts";
@@ -21,14 +20,19 @@ import { createConnectionInfo } from "../../../agent/local/local-cluster.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { DEFAULT_TOKEN_ROLES } from "../../../cluster/coordination/host-store.ts";
+import {
+  isHostAddress,
+  type JoinToken,
+  parseToken,
+} from "../../../cluster/coordination/join-tokens.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { integerParser } from "../../args/parsers.ts";
 import { type FlagsOf, optionGroup } from "../../args/subcommand.ts";
 import { withCluster, withSession } from "../../connect/coordinator.ts";
 import { startService } from "../../connect/detached.ts";
+import { DelayedProgress } from "../../output/delayed-progress.ts";
 import { print, printJson, terminalOptions, writeOut } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
-import { waitUntil } from "../../../admin/operations/context.ts";
 
 const START_TIMEOUT_MS = 120_000;
 const TOKEN_VARIABLE = "KELP_TOKEN";
@@ -54,7 +58,7 @@ function parseHostAddress(text: string): string {
   return text.includes(":") ? new URL(`http://[${text}]`).hostname.slice(1, -1) : text;
 }
 
-export function notify(text: string): void {
+function notify(text: string): void {
   process.stderr.write(`kelp: ${text}\n`);
 }
 
@@ -143,9 +147,8 @@ async function startHost(flags: SetupFlags, setUp: (directory: string) => Promis
   if (flags.systemd) await installUnit(directory, layout);
   else if ((await findServicePid(directory)) === undefined) await startService(directory);
   const hint = `The daemons keep trying. Their logs are in ${join(directory, "log")}.`;
-  await waitForDaemons(directory, layout, (whyNot) =>
-    waitUntil(whyNot, { timeoutMs: START_TIMEOUT_MS, hint }),
-  );
+  const wait = { timeoutMs: START_TIMEOUT_MS, hint, progress: new DelayedProgress() };
+  await waitForDaemons(directory, layout, wait);
   return { directory, layout };
 }
 

@@ -7,7 +7,11 @@ import {
 } from "../../../admin/operations/credentials.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
-import { HOST_ROLES, type HostRole } from "../../../cluster/coordination/host-store.ts";
+import {
+  DEFAULT_TOKEN_ROLES,
+  HOST_ROLES,
+  type HostRole,
+} from "../../../cluster/coordination/host-store.ts";
 import { listTokens } from "../../../cluster/coordination/join-tokens.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -23,19 +27,23 @@ Roles:
            when the cluster needs one
   osd      run an OSD on each disk
   gateway  run an S3 gateway, which can read every S3 secret key
+  nbd      run an NBD server, which can read and write every volume
+  nfs      run an NFS server, which can read and write every file system
 
 Only the token is printed to standard output.`;
 
 export function registerToken(program: Command): void {
   const token = subcommand(program, "token", "manage the tokens with which hosts join");
   addQueryOptions(subcommand(token, "create", "create a token for kelp join"))
-    .option("--roles <list>", `roles that it grants (default: ${HOST_ROLES})`, parseRoles)
+    .option("--roles <list>", `roles that it grants (default: ${DEFAULT_TOKEN_ROLES})`, parseRoles)
     .option("--lifetime <duration>", "how long it is valid (default: 24h)", parseLifetime)
     .addHelpText("after", ROLES_HELP)
-    .action(async ({ roles = HOST_ROLES, lifetime = DEFAULT_TOKEN_LIFETIME_MS, ...flags }) => {
-      const created = await perform(flags, createJoinToken, { roles, lifetimeMs: lifetime });
-      await print(flags, created, () => [`${created.token}\n`]);
-    });
+    .action(
+      async ({ roles = DEFAULT_TOKEN_ROLES, lifetime = DEFAULT_TOKEN_LIFETIME_MS, ...flags }) => {
+        const created = await perform(flags, createJoinToken, { roles, lifetimeMs: lifetime });
+        await print(flags, created, () => [`${created.token}\n`]);
+      },
+    );
   addQueryOptions(subcommand(token, "ls", "list the tokens that are valid")).action(list);
   addQueryOptions(subcommand(token, "rm", "revoke a token; hosts that have joined stay"))
     .alias("revoke")

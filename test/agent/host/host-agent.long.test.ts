@@ -1,13 +1,16 @@
-/** Removing OSDs and hosts, with a real controller and a host agent that runs no processes. */
+/** Changing and removing hosts, with a real controller and a host agent that runs no processes. */
 import { readdirSync } from "node:fs";
 import { mkdir, rename } from "node:fs/promises";
+import { createServer } from "node:net";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
 import { listDaemons } from "../../../agent/layout/daemons.ts";
+import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
 import {
   createHost,
@@ -18,7 +21,12 @@ import {
 import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
 import { CONFIG_PATH } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
-import { claimDirectory, recordOsd, storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import {
+  claimDirectory,
+  readIdentity,
+  recordOsd,
+  storeDirectory,
+} from "../../../osd/daemon/data-directory.ts";
 import { CLUSTER_ID, KelpCluster } from "../../cli/kelp-cluster.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
@@ -59,14 +67,14 @@ async function startAgent(ids: readonly number[]): Promise<void> {
   const ignore = async () => undefined;
   const agent = new HostAgent({
     directory: root,
-    layout: layoutOf(ids),
+    layout: { ...layoutOf(ids), blobStore: "files" },
     keyring: kelp.keyring,
     supervisor: {
       run: ignore,
       stop: ignore,
       kill: ignore,
       waitForStartup: ignore,
-      isRunning: () => false,
+      isRunning: () => true,
     },
     version: "",
     log: SILENT_LOG,
@@ -136,4 +144,57 @@ test("a host's OSD creates no store on an empty mount point", async () => {
   const [osd] = listDaemons(layoutOf([3]), root);
   expect((await kelp.run(...(osd?.args ?? []))).err).toMatch(/holds no OSD\s+Mount its disk/);
   expect(readdirSync(diskOf(3))).toEqual([]);
+});
+
+test("an added disk gets the host's kind of blob store", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  await mkdir(diskOf(4));
+  await kelp.out("osd", "add", "--host", "h3", "--disk", diskOf(4));
+  expect(await readIdentity(diskOf(4))).toMatchObject({ blobStore: "files" });
+});
+
+async function readServers() {
+  return {
+    roles: (await readJoinedHosts(kelp.client)).get("h3")?.roles,
+    credentials: [...(await new CredentialStore(kelp).list())]
+      .map(([name, { role }]) => [name, role])
+      .sort(),
+    daemons: readLayout(root)?.daemons.map(({ name }) => name),
+  };
+}
+
+test("host set adds and removes servers with their credentials, and host rm revokes the rest", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  await kelp.out("host", "set", "h3", "--nbd", "--nfs");
+  expect(await kelp.json("host", "set", "h3", "--nfs", "--no-gateway")).toEqual({ changes: [] });
+  await kelp.out("host", "set", "h3", "--no-nbd");
+  expect(await readServers()).toEqual({
+    roles: ["osd", "nfs"],
+    credentials: [["nfs.h3", "nfs"]],
+    daemons: ["osd.3", "nfs.h3"],
+  });
+  expect(readdirSync(join(root, "tls"))).toEqual(["nfs.h3.pem"]);
+  const { err } = await kelp.run("restart", "--rolling", "--force", "--timeout", "1s");
+  expect(err).toContain("nfs.h3 was not restarted");
+  await kelp.reportStats();
+  await kelp.out("host", "rm", "h3");
+  expect(await readServers()).toEqual({ credentials: [] });
+});
+
+test("host set changes nothing if a port or a credential's name is taken", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  const other = createServer().listen(2049, address);
+  kelp.onStop(async () => other.close());
+  await new CredentialStore(kelp).issue("gateway.h3", "client");
+  const before = await readServers();
+  for (const option of ["--nfs", "--gateway", "--nfs-listen=x", "--nfs-listen=127.0.0.1:2050"]) {
+    expect(await kelp.run("host", "set", "h3", "--nbd", option)).toMatchObject({ exitCode: 3 });
+  }
+  await kelp.out("host", "set", "h3", "--no-gateway");
+  expect(await readServers()).toEqual(before);
+  await kelp.out("host", "set", "h3", "--nfs-listen", `${address}:2050`);
+  expect(readLayout(root)?.ports).toEqual({ "nfs.h3": 2050 });
 });

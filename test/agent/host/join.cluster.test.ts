@@ -9,7 +9,6 @@ import { createToken } from "../../../admin/operations/credentials.ts";
 import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
 import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
 import type { Applicant, Grant, JoinResult } from "../../../agent/host/join-protocol.ts";
-import { formatToken, type JoinToken, parseToken } from "../../../cluster/coordination/join-tokens.ts";
 import { JOIN_PORT } from "../../../agent/host/join-protocol.ts";
 import { JoinServer, MAX_CONNECTIONS_PER_WINDOW } from "../../../agent/host/join-server.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
@@ -23,9 +22,13 @@ import {
   type HostRole,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
-import { storeToken } from "../../../cluster/coordination/join-tokens.ts";
-import { HOSTS_PATH, TOKENS_PATH } from "../../../cluster/coordination/paths.ts";
-import { SERVICE_ROLES } from "../../../cluster/coordination/paths.ts";
+import {
+  formatToken,
+  type JoinToken,
+  parseToken,
+  storeToken,
+} from "../../../cluster/coordination/join-tokens.ts";
+import { HOSTS_PATH, SERVICE_ROLES, TOKENS_PATH } from "../../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { runInProcess, unwrap } from "../../cli/kelp-command.ts";

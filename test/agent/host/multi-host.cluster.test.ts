@@ -117,7 +117,7 @@ async function formCluster(guide: Guide): Promise<S3Load> {
     await guide.follow("Join two more hosts");
     await guide.waitForHealth();
   });
-  expect(await guide.follow("Use the cluster")).toContain("3 of 3 in quorum");
+  expect(await guide.follow("Use the cluster")).toMatch(/3 of 3 in quorum.*s3, nbd, nfs/s);
   expect(await guide.host(1).run("kelp pool info gateway.data size")).toMatch(/\b3\b/);
   expect(await readIdentity(guide.host(2).pathOf("mnt/disk1"))).toMatchObject({
     blobStore: "files",
@@ -160,7 +160,7 @@ async function writeVolumeAndFile(guide: Guide): Promise<void> {
 }
 
 async function readVolumeAndFile(guide: Guide): Promise<void> {
-  const { nbd, nfs } = await connectClients(guide, 4, 2);
+  const { nbd, nfs } = await connectClients(guide, 4, 3);
   expect((await nbd.read(0, CONTENT.length)).data).toEqual(CONTENT);
   const file = await nfs.lookup(nfs.root, "file");
   expect(Buffer.from(await nfs.read(file, 0, CONTENT.length))).toEqual(CONTENT);
@@ -178,6 +178,8 @@ async function replaceFirstHost(guide: Guide): Promise<void> {
   await expect
     .poll(async () => (await guide.host(2).try("kelp health")).out)
     .toContain("FS_OFFLINE");
+  // The standby on host2 precedes the active server in the list of hosts, but must be restarted after it.
+  await guide.host(2).run("kelp host set host3 --nfs-listen 0.0.0.0:2049");
   await guide.follow("Choose a host's servers");
   expect(await guide.listMonitors()).toEqual(["host2", "host3", "host4"]);
   const leftovers = await guide.host(2).run("kelp auth ls; kelp osd tree");
@@ -234,6 +236,7 @@ describe.skipIf(skipReason !== undefined)(
       await replaceFirstHost(guide);
       await addAndRemoveStorageHost(guide);
       await upgrade(guide, build);
+      await readVolumeAndFile(guide);
       await load.stop();
       const { errors, acknowledged, longestMs } = load;
       process.stdout.write(
@@ -248,7 +251,6 @@ describe.skipIf(skipReason !== undefined)(
         await guide.waitForHealth();
       });
       await load.verify();
-      await readVolumeAndFile(guide);
       expect([...guide.remaining.keys()]).toEqual([]);
     });
   },
