@@ -13,13 +13,7 @@ import {
 import { measurePlacement, type Step } from "../../../bench/placement/measure.ts";
 import type { PlacementReport, PlacementResults } from "../../../bench/placement/report.ts";
 import { catchCrushError } from "../../../bench/placement/scheme.ts";
-import {
-  buildMap,
-  DOMAINS,
-  RULE_ID,
-  type Topology,
-  WEIGHTS,
-} from "../../../bench/placement/topology.ts";
+import { buildMap, DOMAINS, RULE_ID, WEIGHTS } from "../../../bench/placement/topology.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { CrushError } from "../../../crush/map/error.ts";
@@ -27,6 +21,7 @@ import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { integerParser } from "../../args/parsers.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { Progress } from "../../output/progress.ts";
 import { compareWithCrushtool, requireCrushtool } from "./crushtool.ts";
 import { formatHtmlReport } from "./html-report.ts";
@@ -41,24 +36,19 @@ const MAX_SEED = 2 ** 31 - 1;
 
 const PEER_RUN = { mappingCount: 200_000, roundCount: 5 } as const;
 
-interface PlacementFlags extends Omit<Topology, "domain"> {
-  readonly domain: Topology["domain"];
-  readonly map?: string;
-  readonly rule?: string;
-  readonly replicas: number;
-  readonly pgs: number;
-  readonly json?: true;
-  readonly html?: string;
-  readonly peer?: "crushtool";
-}
-
 export function registerBench(program: Command): void {
   const bench = program
     .command("bench")
     .summary("benchmark an S3 server or data placement")
     .description("Benchmark an S3 server, or compare data placement algorithms.");
   registerS3Bench(bench);
-  bench
+  declarePlacement(bench).action(benchPlacement);
+}
+
+type PlacementFlags = FlagsOf<typeof declarePlacement>;
+
+function declarePlacement(bench: Command) {
+  return bench
     .command("placement")
     .summary("compare CRUSH with other placement algorithms")
     .description(
@@ -92,8 +82,7 @@ export function registerBench(program: Command): void {
       new Option("--peer <program>", "also time this program on the same map").choices([
         "crushtool",
       ]),
-    )
-    .action(benchPlacement);
+    );
 }
 
 async function benchPlacement(flags: PlacementFlags): Promise<void> {

@@ -14,12 +14,9 @@ import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { integerParser, parseDuration, parseSize } from "../../args/parsers.ts";
-import {
-  addEndpointOptions,
-  type EndpointFlags,
-  resolveEndpoint,
-} from "../../connect/s3-endpoint.ts";
-import { type OutputFlags, printJson } from "../../output/output.ts";
+import { type FlagsOf } from "../../args/subcommand.ts";
+import { addEndpointOptions, resolveEndpoint } from "../../connect/s3-endpoint.ts";
+import { printJson } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { type Column, formatTable, RIGHT } from "../../output/table.ts";
 
@@ -45,24 +42,21 @@ const COLUMNS: readonly Column[] = [
   })),
 ];
 
-interface Flags extends EndpointFlags, OutputFlags {
-  readonly workloads: readonly Workload["operation"][];
-  readonly sizes: readonly number[];
-  readonly concurrency?: number;
-  readonly duration: number;
-  readonly warmUp: number;
-  readonly objects?: number;
-  readonly keys: (typeof KEY_ORDERS)[number];
-}
+const option = <Usage extends string, T>(
+  flags: Usage,
+  help: string,
+  parse: (text: string) => T,
+  fallback: string,
+) => new Option(flags, help).argParser(parse).default(parse(fallback), fallback);
 
 export function registerS3Bench(bench: Command): void {
-  const option = <Usage extends string, T>(
-    flags: Usage,
-    help: string,
-    parse: (text: string) => T,
-    fallback: string,
-  ) => new Option(flags, help).argParser(parse).default(parse(fallback), fallback);
-  addEndpointOptions(bench.command("s3"), "the local cluster")
+  declareS3(bench).action(benchS3);
+}
+
+type Flags = FlagsOf<typeof declareS3>;
+
+function declareS3(bench: Command) {
+  return addEndpointOptions(bench.command("s3"), "the local cluster")
     .summary("measure the throughput and latency of an S3 server")
     .description(
       "Run PUT, GET, LIST and DELETE workloads against the local cluster or any S3 server. " +
@@ -83,8 +77,7 @@ export function registerS3Bench(bench: Command): void {
       integerParser(MAX_OBJECTS),
     )
     .addOption(new Option("--keys <order>", "key order").choices(KEY_ORDERS).default("sequential"))
-    .option("--json", "print the results as JSON")
-    .action(benchS3);
+    .option("--json", "print the results as JSON");
 }
 
 function parseOperations(text: string): Workload["operation"][] {

@@ -8,20 +8,23 @@ import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
 import { parentsOf } from "../../../monitor/controller/edit/crush-ancestry.ts";
 import { DEFAULT_ROOT } from "../../../monitor/controller/edit/crush-location.ts";
-import { subcommand } from "../../args/subcommand.ts";
-import { addForceOptions, type ControllerFlags, withController } from "../../connect/controller.ts";
+import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
+import { addForceOptions, withController } from "../../connect/controller.ts";
 import { readNodeLabel } from "../../connect/kubernetes.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 
-interface Flags extends ControllerFlags {
-  readonly zone?: string;
-  readonly zoneLabel?: string;
+export function registerAddHost(crush: Command): void {
+  declareAddHost(crush).action(addHost);
 }
 
-export function registerAddHost(crush: Command): void {
+type Flags = FlagsOf<typeof declareAddHost>;
+
+function declareAddHost(crush: Command) {
   const labelHelp = "in a Kubernetes pod: take the zone from this label of the host's Node, if set";
-  addForceOptions(subcommand(crush, "add-host", "add a host and its zone, unless they exist"))
+  return addForceOptions(
+    subcommand(crush, "add-host", "add a host and its zone, unless they exist"),
+  )
     .description(
       "Add a host bucket and its zone to the CRUSH map, unless they exist. A host that is " +
         "directly in the default root or in another zone moves to the zone. A host in any " +
@@ -29,8 +32,7 @@ export function registerAddHost(crush: Command): void {
     )
     .argument("<host>", "host name, as in kelp osd run --host")
     .option("--zone <name>", "zone of the host")
-    .addOption(new Option("--zone-label <label>", labelHelp).conflicts("zone"))
-    .action(addHost);
+    .addOption(new Option("--zone-label <label>", labelHelp).conflicts("zone"));
 }
 
 async function addHost(host: string, flags: Flags): Promise<void> {

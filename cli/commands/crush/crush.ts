@@ -10,6 +10,7 @@ import { encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { readInput, readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
+import { type FlagsOf } from "../../args/subcommand.ts";
 import { writeOut } from "../../output/output.ts";
 import { registerAddHost } from "./add-host.ts";
 import { formatCrushTree } from "./crush-items.ts";
@@ -77,27 +78,20 @@ function registerConversions(crush: Command): void {
     });
 }
 
-interface TestFlags {
-  readonly infn: string;
-  readonly minX?: number;
-  readonly maxX?: number;
-  readonly x?: number;
-  readonly minRule?: number;
-  readonly maxRule?: number;
-  readonly rule?: number;
-  readonly ruleset?: number;
-  readonly numRep?: number;
-  readonly poolId?: number;
-  readonly weight?: readonly number[];
-  readonly showMappings?: true;
-  readonly showBadMappings?: true;
-  readonly showStatistics?: true;
-  readonly showUtilization?: true;
-  readonly showUtilizationAll?: true;
+function registerTest(crush: Command): void {
+  declareTest(crush).action(async (flags) => {
+    const map = readMapFile(flags.infn);
+    const weights = deviceWeights(map, toWeightPairs(flags.weight ?? []));
+    const options = testOptions(flags);
+    if (options.showUtilizationAll) process.stderr.write(formatWeights(weights));
+    await writeOut(process.stdout, formatTestReport(map, weights, options));
+  });
 }
 
-function registerTest(crush: Command): void {
-  crush
+type TestFlags = FlagsOf<typeof declareTest>;
+
+function declareTest(crush: Command) {
+  return crush
     .command("test")
     .summary("run the rules of a map file, like crushtool --test")
     .description(
@@ -128,14 +122,7 @@ function registerTest(crush: Command): void {
     .option("--show-bad-mappings", "print mappings with too few devices")
     .option("--show-statistics", "count mappings by result size")
     .option("--show-utilization", "print the number of replicas on each device")
-    .option("--show-utilization-all", "like --show-utilization, including empty devices")
-    .action(async (flags) => {
-      const map = readMapFile(flags.infn);
-      const weights = deviceWeights(map, toWeightPairs(flags.weight ?? []));
-      const options = testOptions(flags);
-      if (options.showUtilizationAll) process.stderr.write(formatWeights(weights));
-      await writeOut(process.stdout, formatTestReport(map, weights, options));
-    });
+    .option("--show-utilization-all", "like --show-utilization, including empty devices");
 }
 
 function testOptions(flags: TestFlags): TestOptions {

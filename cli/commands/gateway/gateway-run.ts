@@ -18,23 +18,11 @@ import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
 import { readKeystoneConfig } from "../../../gateway/swift/keystone-config.ts";
-import {
-  addCertificateOptions,
-  type CertificateFlags,
-  readCertificatePaths,
-} from "../../args/certificate-options.ts";
+import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
-import {
-  addClusterOptions,
-  type CoordinatorFlags,
-  resolveCluster,
-} from "../../connect/coordinator.ts";
-import {
-  addDaemonOptions,
-  type DaemonFlags,
-  type Foreground,
-  runInForeground,
-} from "../../connect/foreground.ts";
+import { type FlagsOf } from "../../args/subcommand.ts";
+import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
+import { addDaemonOptions, type Foreground, runInForeground } from "../../connect/foreground.ts";
 
 const RESTART_DELAY_MS = 1_000;
 
@@ -104,23 +92,14 @@ async function startWorkers(
 const DAY_MS = 86_400_000;
 const ADMIN_ADDRESS = "127.0.0.1:9001";
 
-interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
-  readonly tls?: true;
-  readonly listen: string;
-  readonly admin?: string;
-  readonly http?: string;
-  readonly accessLog?: true;
-  readonly accessLogFile?: string;
-  readonly domain: readonly string[];
-  readonly publicUrl: readonly PublicUrl[];
-  readonly keystoneConfig?: string;
-  readonly region: string;
-  readonly workers: number;
-  readonly lifecycleDay: number;
+export function registerRun(gateway: Command, version: string): void {
+  declareRun(gateway).action((flags) => run(flags, version));
 }
 
-export function registerRun(gateway: Command, version: string): void {
-  addDaemonOptions(
+type Flags = FlagsOf<typeof declareRun>;
+
+function declareRun(gateway: Command) {
+  return addDaemonOptions(
     addCertificateOptions(addClusterOptions(gateway.command("run"))),
     GATEWAY_SESSION_TIMEOUT_MS,
   )
@@ -171,8 +150,7 @@ export function registerRun(gateway: Command, version: string): void {
       new Option("--tls", "serve HTTPS with a certificate from the cluster's CA").conflicts(
         "tlsCert",
       ),
-    )
-    .action((flags) => run(flags, version));
+    );
 }
 
 function addPublicUrl(text: string, urls: readonly PublicUrl[]): readonly PublicUrl[] {

@@ -7,22 +7,18 @@ import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
-import {
-  addClusterOptions,
-  type CoordinatorFlags,
-  resolveCluster,
-} from "../../connect/coordinator.ts";
-import { addDaemonOptions, type DaemonFlags, runInForeground } from "../../connect/foreground.ts";
-
-interface RunFlags extends CoordinatorFlags, DaemonFlags {
-  readonly listen: string;
-  readonly http?: string;
-  readonly tls?: true;
-  readonly publicHost: readonly string[];
-}
+import { type FlagsOf } from "../../args/subcommand.ts";
+import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
+import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
 
 export function registerRun(nbd: Command, version: string): void {
-  addDaemonOptions(addClusterOptions(nbd.command("run")), NBD_SESSION_TIMEOUT_MS)
+  declareRun(nbd).action((flags) => run(flags, version));
+}
+
+type RunFlags = FlagsOf<typeof declareRun>;
+
+function declareRun(nbd: Command) {
+  return addDaemonOptions(addClusterOptions(nbd.command("run")), NBD_SESSION_TIMEOUT_MS)
     .summary("run an NBD server")
     .description(
       "Run an NBD server in the foreground. It exports each volume as NAME and each snapshot " +
@@ -41,8 +37,7 @@ export function registerRun(nbd: Command, version: string): void {
         "--public-host <names...>",
         "host names or addresses by which clients reach the server",
       ).default([], "none"),
-    )
-    .action((flags) => run(flags, version));
+    );
 }
 
 async function run(flags: RunFlags, version: string): Promise<void> {

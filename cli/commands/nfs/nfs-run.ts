@@ -1,11 +1,15 @@
 /** `kelp nfs run`: runs an NFS server in the foreground. */
+
+import { isIP } from "node:net";
 import { hostname } from "node:os";
-import type { Command } from "@commander-js/extra-typings";
+import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { splitServerAddress } from "../../../admin/view/mount-command.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
+import { Poller } from "../../../cluster/base/poller.ts";
+import { formatAddress, isLoopbackHost, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { DEFAULT_GROUP } from "../../../fs/catalog/record.ts";
 import {
   NFS_SESSION_TIMEOUT_MS,
@@ -13,26 +17,19 @@ import {
   runNfsServer,
 } from "../../../fs/daemon/nfs-process.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
-import {
-  addClusterOptions,
-  type CoordinatorFlags,
-  resolveCluster,
-} from "../../connect/coordinator.ts";
-import { addDaemonOptions, type DaemonFlags, runInForeground } from "../../connect/foreground.ts";
-import type { ObjectName } from "../../connect/kubernetes.ts";
-import { maintainEndpoint, parseObjectName } from "./endpoint-slice.ts";
-
-interface RunFlags extends CoordinatorFlags, DaemonFlags {
-  readonly listen: string;
-  readonly group: string;
-  readonly http?: string;
-  readonly publicHost?: string;
-  readonly rpcbind?: true;
-  readonly endpointSlice?: ObjectName;
-}
+import { type FlagsOf } from "../../args/subcommand.ts";
+import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
+import { addDaemonOptions, type Foreground, runInForeground } from "../../connect/foreground.ts";
+import { type ObjectName, requireApiServer, setEndpoint } from "../../connect/kubernetes.ts";
 
 export function registerRun(nfs: Command, version: string): void {
-  addDaemonOptions(addClusterOptions(nfs.command("run")), NFS_SESSION_TIMEOUT_MS)
+  declareRun(nfs).action((flags) => run(flags, version));
+}
+
+type RunFlags = FlagsOf<typeof declareRun>;
+
+function declareRun(nfs: Command) {
+  return addDaemonOptions(addClusterOptions(nfs.command("run")), NFS_SESSION_TIMEOUT_MS)
     .summary("run an NFS server")
     .description(
       "Run an NFSv3 server in the foreground. One server of each group is active, and exports " +
@@ -52,8 +49,7 @@ export function registerRun(nfs: Command, version: string): void {
       "--endpoint-slice <name>",
       "NAMESPACE/NAME of a Kubernetes EndpointSlice to point at this server while it is active",
       parseObjectName,
-    )
-    .action((flags) => run(flags, version));
+    );
 }
 
 async function run(flags: RunFlags, version: string): Promise<void> {
@@ -93,4 +89,45 @@ async function run(flags: RunFlags, version: string): Promise<void> {
 function parseHost(text: string): string {
   if (splitServerAddress(formatAddress(text, DEFAULT_NFS_PORT)) !== undefined) return text;
   throw usageError(`--public-host must be a host name or an IP address, got "${text}"`);
+}
+
+/** Repeating the update repairs a failed request, and a deposed server's late one. */
+const UPDATE_INTERVAL_MS = 2_000;
+
+function parseObjectName(text: string): ObjectName {
+  const [, namespace, name] = /^([a-z0-9-]{1,63})\/([a-z0-9][a-z0-9.-]{0,252})$/.exec(text) ?? [];
+  if (namespace !== undefined && name !== undefined) return { namespace, name };
+  throw new InvalidArgumentError("Expected NAMESPACE/NAME.");
+}
+
+/**
+ * Starts the updates, which are sent only while `isServing` returns true. Returns a function that
+ * triggers one immediately.
+ */
+function maintainEndpoint(
+  slice: ObjectName,
+  listen: string,
+  isServing: () => boolean,
+  { log, shutdown, fail }: Foreground,
+): () => void {
+  const { host } = parseAddress(listen);
+  if (isIP(host) === 0 || isLoopbackHost(host) || host === "0.0.0.0" || host === "::")
+    throw usageError(`--endpoint-slice needs the pod's IP address in --listen, got ${listen}`);
+  requireApiServer();
+  const poller = new Poller(realClock, {
+    intervalMs: UPDATE_INTERVAL_MS,
+    poll: async () => {
+      if (!isServing()) return;
+      await setEndpoint(slice, host).catch((error: unknown) =>
+        log.warn(`cannot update EndpointSlice ${slice.name}`, { error }),
+      );
+    },
+    onFailure: fail,
+  });
+  shutdown.register({
+    name: "endpoint",
+    phase: "stop accepting",
+    close: async () => poller.stop(),
+  });
+  return poller.wake;
 }

@@ -20,8 +20,9 @@ import type { RequestedRule } from "../../../gateway/s3/protocol/notification-xm
 import { formatWebsiteUrl } from "../../../gateway/s3/protocol/website.ts";
 import { coversEventType, EVENT_TYPES } from "../../../gateway/store/notification-rules.ts";
 import { formatWebhookArn } from "../../../gateway/webhooks/webhook.ts";
+import { type FlagsOf } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
-import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { describeEncryption, describeRule, formatEncryption } from "./info.ts";
 import { parseBucketUrl } from "./s3-url.ts";
 import { bucketEncryption, bucketNotification, bucketWebsite } from "./subresources.ts";
@@ -41,21 +42,6 @@ the webhook, --prefix and --suffix are optional, and select the rules to remove.
 Example:
   kelp s3 notify s3://photos thumbnails --events 'ObjectCreated:*' --suffix .jpg`;
 
-interface SettingFlags extends S3Flags {
-  readonly off?: true;
-}
-
-interface WebsiteFlags extends SettingFlags {
-  readonly index?: string;
-  readonly error?: string;
-}
-
-interface NotifyFlags extends SettingFlags {
-  readonly events?: readonly string[];
-  readonly prefix?: string;
-  readonly suffix?: string;
-}
-
 export function registerBucketSettings(s3: Command): void {
   s3Subcommand(s3, "encrypt", "encrypt a bucket's new objects by default")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
@@ -74,7 +60,19 @@ export function registerBucketSettings(s3: Command): void {
         ]);
       }),
     );
-  s3Subcommand(s3, "website", "serve a bucket as a static website")
+  declareWebsite(s3).action((url, flags) =>
+    withS3(flags, (client) => setWebsite(client, url, flags)),
+  );
+  declareNotify(s3).action((url, webhook, flags) => {
+    if (webhook === undefined && !flags.off) throw usageError("specify a webhook, or --off");
+    return withS3(flags, (client) => setNotifications(client, url, webhook, flags));
+  });
+}
+
+type WebsiteFlags = FlagsOf<typeof declareWebsite>;
+
+function declareWebsite(s3: Command) {
+  return s3Subcommand(s3, "website", "serve a bucket as a static website")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--index <name>", "index document (default: unchanged, or index.html)")
     .option("--error <key>", 'error document, or "" for none (default: unchanged)')
@@ -82,9 +80,13 @@ export function registerBucketSettings(s3: Command): void {
       new Option("--off", "remove the website and its rules").conflicts(["index", "error"]),
     )
     .option(...JSON_OPTION)
-    .addHelpText("after", WEBSITE_HELP)
-    .action((url, flags) => withS3(flags, (client) => setWebsite(client, url, flags)));
-  s3Subcommand(s3, "notify", "send a bucket's events to a webhook")
+    .addHelpText("after", WEBSITE_HELP);
+}
+
+type NotifyFlags = FlagsOf<typeof declareNotify>;
+
+function declareNotify(s3: Command) {
+  return s3Subcommand(s3, "notify", "send a bucket's events to a webhook")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .argument("[webhook]", "a name from kelp webhook ls")
     .option("--events <list>", `event types (default: ${DEFAULT_EVENTS.join()})`, parseEvents)
@@ -92,11 +94,7 @@ export function registerBucketSettings(s3: Command): void {
     .option("--suffix <text>", "only keys that end with this text")
     .addOption(new Option("--off", "remove rules instead of adding one").conflicts("events"))
     .option(...JSON_OPTION)
-    .addHelpText("after", NOTIFY_HELP)
-    .action((url, webhook, flags) => {
-      if (webhook === undefined && !flags.off) throw usageError("specify a webhook, or --off");
-      return withS3(flags, (client) => setNotifications(client, url, webhook, flags));
-    });
+    .addHelpText("after", NOTIFY_HELP);
 }
 
 async function setWebsite(client: S3Client, url: S3Url, flags: WebsiteFlags): Promise<void> {

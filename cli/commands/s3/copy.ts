@@ -7,6 +7,7 @@ import type { Headers, S3Client } from "../../../client/s3/s3-client.ts";
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import {
   formatBytes,
+  formatCount,
   formatDuration,
   formatQuantity,
   sanitize,
@@ -18,16 +19,18 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { integerParser, parseSize } from "../../args/parsers.ts";
+import { type FlagsOf } from "../../args/subcommand.ts";
 import { printJson, writeOutAsync } from "../../output/output.ts";
-import { JSON_OPTION, type S3Flags, s3Subcommand, warn, withS3 } from "./connect.ts";
+import { Progress } from "../../output/progress.ts";
+import { JSON_OPTION, s3Subcommand, warn, withS3 } from "./connect.ts";
 import {
   type CopyRequest,
+  type CopyStep,
   formatPlace,
   type Place,
   planCopy,
   STANDARD_STREAM,
 } from "./copy-plan.ts";
-import { CopyProgress } from "./copy-progress.ts";
 import { asDirectory, isS3Url, parseObjectUrl, parseS3Url } from "./s3-url.ts";
 
 const DEFAULT_CONCURRENCY = 8;
@@ -52,19 +55,28 @@ Examples:
   kelp s3 cp -r s3://photos/2026 ./2026
   tar -cz src | kelp s3 cp - s3://backups/src.tar.gz`;
 
-interface CopyFlags extends S3Flags {
-  readonly recursive?: true;
-  readonly contentType?: string;
-  readonly storageClass?: string;
-  readonly sse?: true;
-  readonly sseKmsKey?: string;
-  readonly concurrency: number;
-  readonly partSize: number;
-  readonly quiet?: true;
+export function registerCopy(s3: Command): void {
+  declareCp(s3).action(async (places, flags) => {
+    const request = toCopyRequest(places, flags);
+    await withS3(flags, (client) =>
+      request.target === STANDARD_STREAM
+        ? printObjects(client, request.sources as readonly S3Url[])
+        : withInterrupt(client, () => copyAll(client, request, flags)),
+    );
+  });
+  s3Subcommand(s3, "cat", "write objects to standard output")
+    .argument("<urls...>", "s3://BUCKET/KEY", (text, urls: readonly S3Url[] = []) => [
+      ...urls,
+      parseObjectUrl(text),
+    ])
+    .addHelpText("after", "\nOn a terminal, control characters are replaced with question marks.")
+    .action((urls, flags) => withS3(flags, (client) => printObjects(client, urls)));
 }
 
-export function registerCopy(s3: Command): void {
-  s3Subcommand(s3, "cp", "upload, download or copy objects")
+type CopyFlags = FlagsOf<typeof declareCp>;
+
+function declareCp(s3: Command) {
+  return s3Subcommand(s3, "cp", "upload, download or copy objects")
     .usage("[options] <source...> <target>")
     .argument("<paths...>", "one or more sources, then the target", parsePlaces)
     .option("-r, --recursive", "copy the contents of a directory or bucket")
@@ -85,22 +97,7 @@ export function registerCopy(s3: Command): void {
     )
     .option("-q, --quiet", "print only errors")
     .option(...JSON_OPTION)
-    .addHelpText("after", HELP)
-    .action(async (places, flags) => {
-      const request = toCopyRequest(places, flags);
-      await withS3(flags, (client) =>
-        request.target === STANDARD_STREAM
-          ? printObjects(client, request.sources as readonly S3Url[])
-          : withInterrupt(client, () => copyAll(client, request, flags)),
-      );
-    });
-  s3Subcommand(s3, "cat", "write objects to standard output")
-    .argument("<urls...>", "s3://BUCKET/KEY", (text, urls: readonly S3Url[] = []) => [
-      ...urls,
-      parseObjectUrl(text),
-    ])
-    .addHelpText("after", "\nOn a terminal, control characters are replaced with question marks.")
-    .action((urls, flags) => withS3(flags, (client) => printObjects(client, urls)));
+    .addHelpText("after", HELP);
 }
 
 function parsePlaces(text: string, previous: readonly Place[] = []): Place[] {
@@ -272,4 +269,64 @@ async function* toPrintable(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<s
     yield text.replace(/[^\t\n]+/g, sanitize);
   }
   yield decoder.decode();
+}
+
+const REDRAW_INTERVAL_MS = 100;
+
+class CopyProgress {
+  files = 0;
+  bytes = 0;
+  readonly #startMs = performance.now();
+  readonly #bar = new Progress("cp", process.stderr);
+  readonly #total = { files: 0, bytes: 0, isFinal: false };
+  #timer: NodeJS.Timeout | undefined;
+
+  get elapsedMs(): number {
+    return performance.now() - this.#startMs;
+  }
+
+  get rate(): string {
+    return `${formatBytes((1_000 * this.bytes) / this.elapsedMs)}/s`;
+  }
+
+  /**
+   * Shows the bar until `stop`. The total is counted from `steps` in the background, so that the
+   * copy neither waits for a complete listing nor holds one in memory.
+   */
+  async show(steps: AsyncIterable<CopyStep>): Promise<void> {
+    this.#timer = setInterval(() => this.#draw(), REDRAW_INTERVAL_MS);
+    let hasStream = false;
+    for await (const step of steps) {
+      if (this.#timer === undefined) return;
+      if (step.type !== "transfer") continue;
+      this.#total.files += 1;
+      this.#total.bytes += step.size ?? 0;
+      hasStream ||= step.size === undefined;
+    }
+    this.#total.isFinal = !hasStream;
+  }
+
+  /** Prints a line above the bar. */
+  print(line: string): void {
+    this.#bar.clear();
+    process.stdout.write(`${line}\n`);
+    if (this.#timer !== undefined) this.#draw();
+  }
+
+  stop(): void {
+    clearInterval(this.#timer);
+    this.#timer = undefined;
+    this.#bar.clear();
+  }
+
+  #draw(): void {
+    const { files, bytes, isFinal } = this.#total;
+    if (!isFinal) {
+      process.stderr.write(`\r\x1b[2Kcp ${formatBytes(this.bytes)}, ${this.rate}`);
+      return;
+    }
+    const count = files > 1 ? `, ${formatCount(this.files)}/${formatCount(files)}` : "";
+    const label = `${formatBytes(this.bytes)} of ${formatBytes(bytes)}, ${this.rate}${count}`;
+    this.#bar.show({ done: Math.min(this.bytes, bytes), total: bytes, label });
+  }
 }

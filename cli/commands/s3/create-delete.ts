@@ -13,35 +13,21 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
-import { addConfirmOption, requireConfirmation } from "../../args/subcommand.ts";
+import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
 import {
   BYPASS_OPTION,
   JSON_OPTION,
   type S3Flags,
   s3Subcommand,
-  type VersionFlags,
   versionQuery,
   withS3,
 } from "./connect.ts";
 import { asDirectory, parseBucketUrl, parseS3Url } from "./s3-url.ts";
 import { bucketLock } from "./subresources.ts";
 
-interface CreateFlags extends S3Flags {
-  readonly objectLock?: true;
-}
-
-interface DeleteFlags extends S3Flags, VersionFlags {
-  readonly bypassGovernance?: true;
-}
-
 export function registerCreateAndDelete(s3: Command): void {
-  s3Subcommand(s3, "mb", "create a bucket")
-    .alias("create")
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
-    .option("--object-lock", "enable object lock and versioning permanently")
-    .option(...JSON_OPTION)
-    .action((url, flags) => withS3(flags, (client) => createBucket(client, url, flags)));
+  declareMb(s3).action((url, flags) => withS3(flags, (client) => createBucket(client, url, flags)));
   addConfirmOption(s3Subcommand(s3, "rb", "delete a bucket"))
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--force", "delete the bucket even if it is not empty")
@@ -66,7 +52,31 @@ export function registerCreateAndDelete(s3: Command): void {
         ]);
       }),
     );
-  addConfirmOption(s3Subcommand(s3, "rm", "delete an object or a directory"))
+  declareRm(s3).action((url, flags) => {
+    if (flags.bypassGovernance && flags.versionId === undefined) {
+      throw usageError("--bypass-governance needs --version-id");
+    }
+    if (flags.recursive) {
+      requireConfirmation(flags, `this deletes every object in ${formatS3Url(asDirectory(url))}`);
+    }
+    return withS3(flags, (client) => (flags.recursive ? removeAll : removeOne)(client, url, flags));
+  });
+}
+
+type CreateFlags = FlagsOf<typeof declareMb>;
+
+function declareMb(s3: Command) {
+  return s3Subcommand(s3, "mb", "create a bucket")
+    .alias("create")
+    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+    .option("--object-lock", "enable object lock and versioning permanently")
+    .option(...JSON_OPTION);
+}
+
+type DeleteFlags = FlagsOf<typeof declareRm>;
+
+function declareRm(s3: Command) {
+  return addConfirmOption(s3Subcommand(s3, "rm", "delete an object or a directory"))
     .argument("<url>", "s3://BUCKET/KEY", parseS3Url)
     .option("-r, --recursive", "delete all objects in a directory or bucket")
     .addOption(
@@ -74,18 +84,7 @@ export function registerCreateAndDelete(s3: Command): void {
     )
     .option(...BYPASS_OPTION)
     .option(...JSON_OPTION)
-    .addHelpText("after", "\nIn a versioned bucket, this adds delete markers and keeps the data.")
-    .action((url, flags) => {
-      if (flags.bypassGovernance && flags.versionId === undefined) {
-        throw usageError("--bypass-governance needs --version-id");
-      }
-      if (flags.recursive) {
-        requireConfirmation(flags, `this deletes every object in ${formatS3Url(asDirectory(url))}`);
-      }
-      return withS3(flags, (client) =>
-        (flags.recursive ? removeAll : removeOne)(client, url, flags),
-      );
-    });
+    .addHelpText("after", "\nIn a versioned bucket, this adds delete markers and keeps the data.");
 }
 
 async function createBucket(client: S3Client, url: S3Url, flags: CreateFlags): Promise<void> {

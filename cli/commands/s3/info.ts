@@ -19,7 +19,7 @@ import {
   withS3,
 } from "./connect.ts";
 import { formatDefaultRetention, formatRetention } from "./lock.ts";
-import { parseBucketOrObjectUrl } from "./s3-url.ts";
+import { parseS3Url } from "./s3-url.ts";
 import {
   bucketEncryption,
   bucketLock,
@@ -30,7 +30,7 @@ import {
 
 export function registerInfo(s3: Command): void {
   s3Subcommand(s3, "info", "show a bucket's settings or an object's details")
-    .argument("<url>", "s3://BUCKET or s3://BUCKET/KEY", parseBucketOrObjectUrl)
+    .argument("<url>", "s3://BUCKET or s3://BUCKET/KEY", parseS3Url)
     .option(...VERSION_OPTION)
     .option(...JSON_OPTION)
     .action((url, flags) => {

@@ -11,6 +11,7 @@ import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { type FlagsOf } from "../../args/subcommand.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -32,21 +33,22 @@ const ENTRY_COLUMNS = [
 ];
 const USAGE_COLUMNS = [SIZE_COLUMN, { title: "OBJECTS", ...RIGHT }, { title: "LOCATION" }];
 
-interface ListFlags extends S3Flags {
-  readonly recursive?: true;
-}
-
 export function registerListings(s3: Command): void {
-  s3Subcommand(s3, "ls", "list buckets, or the objects with a prefix")
-    .argument("[url]", "s3://BUCKET or s3://BUCKET/PREFIX (default: list buckets)", parseS3Url)
-    .option("-r, --recursive", "list all keys instead of grouping them by directory")
-    .option(...JSON_OPTION)
-    .action((url, flags) => withS3(flags, (client) => list(client, url, flags)));
+  declareLs(s3).action((url, flags) => withS3(flags, (client) => list(client, url, flags)));
   s3Subcommand(s3, "du", "count the objects and bytes in buckets or a directory")
     .argument("[url]", "s3://BUCKET or s3://BUCKET/DIRECTORY (default: each bucket)", parseS3Url)
     .option(...JSON_OPTION)
     .addHelpText("after", "\nNoncurrent versions and incomplete uploads are not counted.")
     .action((url, flags) => withS3(flags, (client) => printUsage(client, url, flags)));
+}
+
+type ListFlags = FlagsOf<typeof declareLs>;
+
+function declareLs(s3: Command) {
+  return s3Subcommand(s3, "ls", "list buckets, or the objects with a prefix")
+    .argument("[url]", "s3://BUCKET or s3://BUCKET/PREFIX (default: list buckets)", parseS3Url)
+    .option("-r, --recursive", "list all keys instead of grouping them by directory")
+    .option(...JSON_OPTION);
 }
 
 async function list(client: S3Client, url: S3Url | undefined, flags: ListFlags): Promise<void> {

@@ -11,20 +11,18 @@ import { usageError } from "../../../cluster/base/operation-error.ts";
 import { legalHoldXml, retentionXml } from "../../../gateway/s3/protocol/object-lock.ts";
 import type { LockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { integerParser } from "../../args/parsers.ts";
-import { addConfirmOption, type ConfirmFlags, requireConfirmation } from "../../args/subcommand.ts";
+import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
 import {
   BYPASS_OPTION,
   JSON_OPTION,
   rejectVersionOfBucket,
-  type S3Flags,
   s3Subcommand,
   VERSION_OPTION,
-  type VersionFlags,
   versionQuery,
   withS3,
 } from "./connect.ts";
-import { parseBucketOrObjectUrl, parseObjectUrl } from "./s3-url.ts";
+import { parseObjectUrl, parseS3Url } from "./s3-url.ts";
 import { bucketLock, bucketVersioning, putXml } from "./subresources.ts";
 
 const DAY_MS = 86_400_000;
@@ -41,39 +39,13 @@ Examples:
   kelp s3 lock s3://backups/db.tar --mode governance --until 2040-01-01
   kelp s3 lock s3://backups/db.tar --off --bypass-governance`;
 
-interface LockFlags extends S3Flags, VersionFlags, ConfirmFlags {
-  readonly mode?: keyof typeof MODES;
-  readonly days?: number;
-  /** In milliseconds since the epoch. */
-  readonly until?: number;
-  readonly off?: true;
-  readonly bypassGovernance?: true;
-}
-
 export function registerLocks(s3: Command): void {
-  const lock = s3Subcommand(s3, "lock", "protect versions from deletion for a period")
-    .argument("<url>", "s3://BUCKET or s3://BUCKET/KEY", parseBucketOrObjectUrl)
-    .addOption(
-      new Option("--mode <mode>", "retention mode").choices(["governance", "compliance"] as const),
-    )
-    .option("--days <n>", "retention period", integerParser(MAX_DAYS))
-    .addOption(
-      new Option("--until <date>", "end of an object's retention, in UTC")
-        .argParser(parseDate)
-        .conflicts("days"),
-    )
-    .addOption(new Option("--off", "remove the retention").conflicts(["mode", "days", "until"]))
-    .option(...VERSION_OPTION)
-    .option(...BYPASS_OPTION);
-  addConfirmOption(lock)
-    .option(...JSON_OPTION)
-    .addHelpText("after", HELP)
-    .action((url, flags) => {
-      checkLockFlags(url, flags);
-      return withS3(flags, (client) =>
-        (url.key === "" ? lockBucket : lockObject)(client, url, flags),
-      );
-    });
+  declareLock(s3).action((url, flags) => {
+    checkLockFlags(url, flags);
+    return withS3(flags, (client) =>
+      (url.key === "" ? lockBucket : lockObject)(client, url, flags),
+    );
+  });
   s3Subcommand(s3, "hold", "protect a version from deletion until further notice")
     .argument("<url>", "s3://BUCKET/KEY", parseObjectUrl)
     .option("--off", "release the legal hold")
@@ -88,6 +60,27 @@ export function registerLocks(s3: Command): void {
         ]);
       }),
     );
+}
+
+type LockFlags = FlagsOf<typeof declareLock>;
+
+function declareLock(s3: Command) {
+  return addConfirmOption(s3Subcommand(s3, "lock", "protect versions from deletion for a period"))
+    .argument("<url>", "s3://BUCKET or s3://BUCKET/KEY", parseS3Url)
+    .addOption(
+      new Option("--mode <mode>", "retention mode").choices(["governance", "compliance"] as const),
+    )
+    .option("--days <n>", "retention period", integerParser(MAX_DAYS))
+    .addOption(
+      new Option("--until <date>", "end of an object's retention, in UTC")
+        .argParser(parseDate)
+        .conflicts("days"),
+    )
+    .addOption(new Option("--off", "remove the retention").conflicts(["mode", "days", "until"]))
+    .option(...VERSION_OPTION)
+    .option(...BYPASS_OPTION)
+    .option(...JSON_OPTION)
+    .addHelpText("after", HELP);
 }
 
 function parseDate(text: string): number {

@@ -9,9 +9,10 @@ export function isS3Url(text: string): boolean {
   return text.startsWith(SCHEME);
 }
 
+/** Accepts `photos` or `photos/cat.jpg`, with or without `s3://`. */
 export function parseS3Url(text: string): S3Url {
-  const [bucket = "", ...segments] = text.slice(SCHEME.length).split("/");
-  if (isS3Url(text) && BUCKET.test(bucket)) return { bucket, key: segments.join("/") };
+  const [bucket = "", ...segments] = text.slice(isS3Url(text) ? SCHEME.length : 0).split("/");
+  if (BUCKET.test(bucket)) return { bucket, key: segments.join("/") };
   throw new InvalidArgumentError("Expected s3://BUCKET or s3://BUCKET/KEY.");
 }
 
@@ -21,14 +22,9 @@ export function parseObjectUrl(text: string): S3Url {
   throw new InvalidArgumentError("Expected an object, such as s3://photos/cat.jpg.");
 }
 
-/** Accepts `photos` or `photos/cat.jpg`, with or without `s3://`. */
-export function parseBucketOrObjectUrl(text: string): S3Url {
-  return parseS3Url(isS3Url(text) ? text : SCHEME + text);
-}
-
 /** Accepts `photos` or `s3://photos`. */
 export function parseBucketUrl(text: string): S3Url {
-  const url = parseBucketOrObjectUrl(text);
+  const url = parseS3Url(text);
   if (url.key === "") return url;
   throw new InvalidArgumentError("Expected a bucket without a key, such as s3://photos.");
 }

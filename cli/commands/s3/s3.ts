@@ -1,5 +1,6 @@
 /** `kelp s3`: works with buckets and objects through an S3 gateway, like `aws s3`. */
 import type { Command } from "@commander-js/extra-typings";
+import { registerBucketRules } from "./bucket-rules.ts";
 import { registerBucketSettings } from "./bucket-settings.ts";
 import { registerCopy } from "./copy.ts";
 import { registerCreateAndDelete } from "./create-delete.ts";
@@ -33,5 +34,6 @@ export function registerS3(program: Command): void {
   registerSharing(s3);
   registerLocks(s3);
   registerBucketSettings(s3);
+  registerBucketRules(s3);
   registerLocate(s3);
 }

@@ -6,24 +6,23 @@ import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import { type S3Client, textOf } from "../../../client/s3/s3-client.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
+import { type FlagsOf } from "../../args/subcommand.ts";
 import { shellQuote } from "../../output/banner.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
-import { JSON_OPTION, type S3Flags, s3Subcommand, withS3 } from "./connect.ts";
+import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { parseBucketUrl, parseObjectUrl } from "./s3-url.ts";
 
-interface ShareFlags extends S3Flags {
-  /** In seconds. */
-  readonly expires: number;
-  readonly upload?: true;
-}
-
-interface PublicFlags extends S3Flags {
-  readonly write?: true;
-  readonly off?: true;
-}
-
 export function registerSharing(s3: Command): void {
-  s3Subcommand(s3, "share", "print a temporary link to an object")
+  declareShare(s3).action((url, flags) => withS3(flags, (client) => share(client, url, flags)));
+  declarePublic(s3).action((url, flags) =>
+    withS3(flags, (client) => setPublicAccess(client, url, flags)),
+  );
+}
+
+type ShareFlags = FlagsOf<typeof declareShare>;
+
+function declareShare(s3: Command) {
+  return s3Subcommand(s3, "share", "print a temporary link to an object")
     .argument("<url>", "s3://BUCKET/KEY", parseObjectUrl)
     .addOption(
       new Option("--expires <duration>", "how long the link is valid, at most 7d")
@@ -31,9 +30,13 @@ export function registerSharing(s3: Command): void {
         .default(parseExpiry("1h"), "1h"),
     )
     .option("--upload", "create a link for uploading with PUT instead")
-    .option(...JSON_OPTION)
-    .action((url, flags) => withS3(flags, (client) => share(client, url, flags)));
-  s3Subcommand(s3, "public", "allow or stop anonymous access to a bucket")
+    .option(...JSON_OPTION);
+}
+
+type PublicFlags = FlagsOf<typeof declarePublic>;
+
+function declarePublic(s3: Command) {
+  return s3Subcommand(s3, "public", "allow or stop anonymous access to a bucket")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--write", "also allow anyone to upload and overwrite objects")
     .addOption(new Option("--off", "remove the access again").conflicts("write"))
@@ -42,8 +45,7 @@ export function registerSharing(s3: Command): void {
       "after",
       "\nAnyone can then download objects, but cannot list or delete them. Other\n" +
         "statements in the bucket policy are kept.",
-    )
-    .action((url, flags) => withS3(flags, (client) => setPublicAccess(client, url, flags)));
+    );
 }
 
 function parseExpiry(text: string): number {

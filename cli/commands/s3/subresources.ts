@@ -6,6 +6,7 @@ import type { XmlElement } from "../../../client/s3/protocol/xml-reader.ts";
 import { encodeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import type { S3Client, S3Request } from "../../../client/s3/s3-client.ts";
 import { encryptionRuleXml, readEncryptionRule } from "../../../gateway/s3/protocol/encryption.ts";
+import { lifecycleXml, readLifecycleRules } from "../../../gateway/s3/protocol/lifecycle-xml.ts";
 import {
   notificationXml,
   readNotification,
@@ -81,4 +82,11 @@ export const bucketNotification = bucketSetting(
   "NotificationConfiguration",
   (root) => readNotification(root, () => ""),
   notificationXml,
+);
+
+export const bucketLifecycle = bucketSetting(
+  "lifecycle",
+  "LifecycleConfiguration",
+  readLifecycleRules,
+  lifecycleXml,
 );

@@ -1,4 +1,9 @@
-/** `kelp watch`: a live status screen on a terminal, or one line per change otherwise. */
+/**
+ * `kelp watch`: a live status screen on a terminal, or one line per change otherwise. It draws on
+ * the alternate screen, and reads input in raw mode, so Ctrl-C arrives as a key.
+ */
+
+import type { ReadStream, WriteStream } from "node:tty";
 import type { Command } from "@commander-js/extra-typings";
 import { formatCount, formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import type { ClusterEvent } from "../../../cluster/coordination/cluster-log.ts";
@@ -9,9 +14,83 @@ import { subcommand } from "../../args/subcommand.ts";
 import { addControllerOptions, type ControllerFlags } from "../../connect/controller.ts";
 import { formatJsonLine, terminalOptions } from "../../output/output.ts";
 import type { Cell } from "../../output/table.ts";
+import { truncateStyled } from "../../output/text.ts";
 import { followCluster, type WatchedCluster } from "./cluster-feed.ts";
 import { formatStatus } from "./status-screen.ts";
-import { canDraw, Terminal } from "./terminal.ts";
+
+/** Switches to the alternate screen and hides the cursor. */
+const ENTER = "\x1b[?1049h\x1b[?25l";
+const LEAVE = "\x1b[?25h\x1b[?1049l";
+const HOME = "\x1b[H";
+const CLEAR_LINE = "\x1b[2K";
+const CLEAR_BELOW = "\x1b[J";
+
+export type TerminalInput = Pick<
+  ReadStream,
+  "isTTY" | "setRawMode" | "on" | "off" | "resume" | "pause"
+>;
+export type TerminalOutput = Pick<WriteStream, "columns" | "write" | "on" | "off">;
+
+interface TerminalOptions {
+  readonly input: TerminalInput;
+  readonly output: TerminalOutput;
+  readonly onKey: (key: string) => void;
+  readonly onResize: () => void;
+}
+
+/** Dumb terminals, such as those in editors, do not support cursor movement. */
+export function canDraw(
+  { isTTY }: { readonly isTTY?: boolean },
+  { TERM }: Readonly<Record<string, string | undefined>>,
+): boolean {
+  return isTTY === true && TERM !== "dumb";
+}
+
+export class Terminal {
+  readonly #options: TerminalOptions;
+  #isOpen = true;
+
+  constructor(options: TerminalOptions) {
+    this.#options = options;
+    const { input, output, onResize } = options;
+    output.write(ENTER);
+    output.on("resize", onResize);
+    if (!input.isTTY) return;
+    input.setRawMode(true);
+    input.on("data", this.#onData);
+    input.resume();
+  }
+
+  /**
+   * Redraws the screen in one write, to avoid flicker. The lines must fit the terminal's height.
+   */
+  draw(lines: readonly string[]): void {
+    if (!this.#isOpen) return;
+    const { columns } = this.#options.output;
+    const rows = lines.map((line) => `${CLEAR_LINE}${truncateStyled(line.trimEnd(), columns)}`);
+    // Clear before writing the last line: clearing after a full-width line erases its last
+    // character.
+    const last = rows.pop() ?? "";
+    this.#options.output.write(`${HOME}${[...rows, `${CLEAR_BELOW}${last}`].join("\r\n")}`);
+  }
+
+  /** Idempotent. */
+  readonly close = (): void => {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    const { input, output, onResize } = this.#options;
+    output.off("resize", onResize);
+    output.write(LEAVE);
+    if (!input.isTTY) return;
+    input.off("data", this.#onData);
+    input.setRawMode(false);
+    input.pause();
+  };
+
+  readonly #onData = (bytes: Buffer): void => {
+    for (const key of bytes.toString()) this.#options.onKey(key);
+  };
+}
 
 /**
  * A summary of the cluster. A change in the replica counts (`copies`) alone does not produce a new

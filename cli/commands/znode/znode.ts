@@ -20,7 +20,12 @@ import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { withFile } from "../../args/map-file.ts";
 import { parseSize } from "../../args/parsers.ts";
-import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
+import {
+  addConfirmOption,
+  type FlagsOf,
+  requireConfirmation,
+  subcommand,
+} from "../../args/subcommand.ts";
 import { addServerOptions, type ConnectionFlags, withClient } from "../../connect/zookeeper.ts";
 import { formatJsonLine, pageOut, writeOut } from "../../output/output.ts";
 import { formatBytesForTerminal } from "../../output/printable.ts";
@@ -158,10 +163,15 @@ function registerReading(znode: Command): void {
           for (const each of await listSubtree(client, path)) print(formatJsonLine({ path: each }));
       }),
     );
-  addPathCommand(znode, "watch", "print changes to a znode until Ctrl-C")
+  declareWatch(znode).action(watch);
+}
+
+type WatchFlags = FlagsOf<typeof declareWatch>;
+
+function declareWatch(znode: Command) {
+  return addPathCommand(znode, "watch", "print changes to a znode until Ctrl-C")
     .option("-r, --recursive", "also watch all descendants")
-    .option("--count <n>", "exit after this many events", parseUnsigned)
-    .action(watch);
+    .option("--count <n>", "exit after this many events", parseUnsigned);
 }
 
 interface ListFlags extends Flags {
@@ -196,11 +206,6 @@ async function* formatListing(
   }
 }
 
-interface WatchFlags extends Flags {
-  readonly recursive?: true;
-  readonly count?: number;
-}
-
 async function watch(path: string, flags: WatchFlags): Promise<void> {
   const abort = new AbortController();
   const interrupted = (): void => abort.abort();
@@ -229,10 +234,6 @@ async function watch(path: string, flags: WatchFlags): Promise<void> {
   if (abort.signal.aborted) process.exitCode = EXIT_CODE.interrupted;
 }
 
-interface DataFlags extends Flags {
-  readonly file?: string;
-}
-
 function registerWriting(znode: Command): void {
   addPathCommand(znode, "set", "set a znode's data")
     .argument("[data]", "new data; - for standard input")
@@ -253,7 +254,13 @@ function registerWriting(znode: Command): void {
         );
       });
     });
-  addPathCommand(znode, "create", "create a znode and print its path", parseNewPath)
+  declareCreate(znode).action(create);
+}
+
+type CreateFlags = FlagsOf<typeof declareCreate>;
+
+function declareCreate(znode: Command) {
+  return addPathCommand(znode, "create", "create a znode and print its path", parseNewPath)
     .argument("[data]", "initial data; - for standard input")
     .option("-f, --file <file>", "read the data from a file")
     .option("-p, --parents", "create missing parents; succeed if the znode exists")
@@ -264,16 +271,7 @@ function registerWriting(znode: Command): void {
       "delete the znode once it is childless and unmodified for this long",
       parseUnsigned,
     )
-    .option("--acl <list>", "ACL, e.g. world:anyone:r", parseAcl)
-    .action(create);
-}
-
-interface CreateFlags extends DataFlags {
-  readonly parents?: true;
-  readonly sequential?: true;
-  readonly container?: true;
-  readonly ttl?: number;
-  readonly acl?: ReturnType<typeof parseAcl>;
+    .option("--acl <list>", "ACL, e.g. world:anyone:r", parseAcl);
 }
 
 async function create(path: string, text: string | undefined, flags: CreateFlags): Promise<void> {

@@ -22,7 +22,10 @@ const MAX_ID_LENGTH = 255;
 const MAX_DAYS = 2 ** 31 - 1;
 
 export function readLifecycle(body: XmlSource): readonly LifecycleRule[] {
-  const root = readXml(body, "LifecycleConfiguration");
+  return readLifecycleRules(readXml(body, "LifecycleConfiguration"));
+}
+
+export function readLifecycleRules(root: XmlElement): readonly LifecycleRule[] {
   checkChildren(root, "Rule");
   const elements = childrenNamed(root, "Rule");
   if (elements.length === 0 || elements.length > MAX_LIFECYCLE_RULES) {

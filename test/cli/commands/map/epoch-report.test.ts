@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { buildEpochReport, decodeEntry, formatEntryName } from "../../../../admin/view/epochs.ts";
-import { formatEpochReport } from "../../../../cli/commands/map/epoch-report.ts";
+import { formatEpochReport } from "../../../../cli/commands/map/epochs.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { EpochRecord } from "../../../../cluster/map/epoch-record.ts";

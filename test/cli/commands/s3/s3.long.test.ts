@@ -393,6 +393,34 @@ describe("sharing", () => {
   });
 });
 
+test("versioning changes only with --on or --off", async () => {
+  expect((await json("versioning", "bucket")).versioning).toBe("off");
+  expect((await json("versioning", "bucket", "--on")).versioning).toBe("enabled");
+  expect((await json("versioning", "bucket", "--off")).versioning).toBe("suspended");
+});
+
+test("policy prints, removes and restores a bucket policy", async () => {
+  await succeed("public", "bucket");
+  const [policy, file] = [await succeed("policy", "bucket"), join(directory, "policy.json")];
+  await succeed("policy", "bucket", "--off");
+  expect((await s3("policy", "bucket")).err).toContain("NoSuchBucketPolicy");
+  fs.writeFileSync(file, policy);
+  await succeed("policy", "bucket", file);
+  expect(await succeed("policy", "bucket")).toBe(policy);
+});
+
+test("lifecycle changes only the rule for its prefix", async () => {
+  const lifecycle = (...args: string[]) => json("lifecycle", "bucket", ...args);
+  await lifecycle("--upload-days", "7");
+  await lifecycle("--prefix", "logs/", "--days", "1", "--yes");
+  await lifecycle("--prefix", "logs/", "--days", "30", "--version-days", "2", "--yes");
+  const logs = { filter: { prefix: "logs/" }, expirationDays: 30, noncurrentDays: 2 };
+  expect(await lifecycle()).toMatchObject([{ abortDays: 7 }, logs]);
+  expect(await lifecycle("--off")).toMatchObject([logs]);
+  await lifecycle("--off", "--prefix", "logs/");
+  expect(await lifecycle()).toEqual([]);
+});
+
 describe("object lock", () => {
   const CONFIRM = "--yes";
   const GOVERNANCE = ["--mode", "governance"];
@@ -551,7 +579,11 @@ test("notify adds, replaces and removes the selected rules", async () => {
 });
 
 test.each([
-  ["ls photos", 2, "Expected s3://BUCKET"],
+  ["ls /photos", 2, "Expected s3://BUCKET"],
+  ["ls photos", 3, "NoSuchBucket"],
+  ["lifecycle bucket --days 1", 3, "--yes"],
+  ["lifecycle bucket --off", 3, "no lifecycle rule"],
+  ["policy bucket /dev/null", 3, "Malformed"],
   ["ls s3://bucket/none", 1, "no keys start with"],
   ["ls --secret-key wrong", 3, "SignatureDoesNotMatch"],
   ["ls --endpoint http://127.0.0.1:1", 75, "Check that the gateway is running"],

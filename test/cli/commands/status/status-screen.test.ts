@@ -15,7 +15,7 @@ import {
   Terminal,
   type TerminalInput,
   type TerminalOutput,
-} from "../../../../cli/commands/status/terminal.ts";
+} from "../../../../cli/commands/status/watch.ts";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import type { ClusterEvent } from "../../../../cluster/coordination/cluster-log.ts";
 import { countPgKinds, type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";

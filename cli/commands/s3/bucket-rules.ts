@@ -1,0 +1,136 @@
+/** `kelp s3 versioning`, `policy` and `lifecycle`. Given only a bucket, each shows its setting. */
+import { type Command, Option } from "@commander-js/extra-typings";
+import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
+import type { S3Client } from "../../../client/s3/s3-client.ts";
+import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import type { LifecycleRule } from "../../../gateway/s3/protocol/lifecycle.ts";
+import { readInput } from "../../args/map-file.ts";
+import { parsePositive } from "../../args/parsers.ts";
+import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
+import { print, writeOut } from "../../output/output.ts";
+import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
+import { parseBucketUrl } from "./s3-url.ts";
+import { bucketLifecycle, bucketVersioning } from "./subresources.ts";
+
+export function registerBucketRules(s3: Command): void {
+  s3Subcommand(s3, "versioning", "show or set whether a bucket keeps old versions")
+    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+    .option("--on", "keep overwritten and deleted versions")
+    .addOption(new Option("--off", "suspend versioning; existing versions stay").conflicts("on"))
+    .option(...JSON_OPTION)
+    .action((url, flags) =>
+      withS3(flags, async (client) => {
+        if (flags.on || flags.off)
+          await bucketVersioning.put(client, url, flags.on ? "Enabled" : "Suspended");
+        const versioning = (await bucketVersioning.get(client, url))?.toLowerCase();
+        await print(flags, { bucket: url.bucket, versioning }, () => [
+          `${formatS3Url(url)}: versioning is ${versioning}\n`,
+        ]);
+      }),
+    );
+  s3Subcommand(s3, "policy", "print or replace a bucket's policy")
+    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+    .argument("[file]", "the new policy as JSON; - for standard input")
+    .option("--off", "remove the policy")
+    .action((url, file, flags) =>
+      withS3(flags, async (client) => {
+        if (flags.off && file !== undefined) throw usageError("--off cannot be used with a file");
+        const request = { ...url, query: { policy: "" } };
+        if (flags.off) await client.send({ method: "DELETE", ...request });
+        else if (file !== undefined)
+          await client.send({ method: "PUT", ...request, body: [readInput(file)] });
+        else {
+          const { body } = await client.send({ method: "GET", ...request });
+          await writeOut(process.stdout, [`${body.toString().trimEnd()}\n`]);
+        }
+      }),
+    );
+  declareLifecycle(s3).action((url, flags) =>
+    withS3(flags, async (client) => {
+      const rules = await updateLifecycle(client, url, flags);
+      await print(flags, rules, () =>
+        rules.length === 0
+          ? [`${formatS3Url(url)} has no lifecycle rules\n`]
+          : rules.map((rule) => `${describeRule(url, rule)}\n`),
+      );
+    }),
+  );
+}
+
+function declareLifecycle(s3: Command) {
+  return addConfirmOption(s3Subcommand(s3, "lifecycle", "show or set when objects expire"))
+    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+    .option("--prefix <text>", "change the rule for this key prefix", "")
+    .option("--days <n>", "delete objects after this many days", parsePositive)
+    .option("--version-days <n>", "delete old versions after this many days", parsePositive)
+    .option("--upload-days <n>", "abort incomplete uploads after this many days", parsePositive)
+    .addOption(
+      new Option("--off", "remove the rule").conflicts(["days", "versionDays", "uploadDays"]),
+    )
+    .option(...JSON_OPTION)
+    .addHelpText(
+      "after",
+      "\nA new rule replaces those with the same prefix and no tag or size filter.",
+    );
+}
+
+/** Applies the change that the flags ask for, if any, and returns the bucket's rules. */
+async function updateLifecycle(
+  client: S3Client,
+  url: S3Url,
+  flags: FlagsOf<typeof declareLifecycle>,
+) {
+  const { prefix, days, versionDays, uploadDays, off } = flags;
+  const current = (await bucketLifecycle.get(client, url)) ?? [];
+  if (!(off || days || versionDays || uploadDays)) return current;
+  const rules = current.filter(
+    (rule) => (rule.filter.prefix ?? "") !== prefix || hasOtherFilters(rule),
+  );
+  // The gateway sends U+FFFD for a character that XML cannot represent.
+  if (JSON.stringify(rules).includes("\ufffd")) {
+    throw new OperationError("REJECTED", "saving would alter a control character in another rule");
+  }
+  if (!off) {
+    const rule: LifecycleRule = {
+      // The server assigns an ID.
+      id: "",
+      isEnabled: true,
+      filter: { prefix, tags: [] },
+      hasLegacyPrefix: false,
+      expirationDays: days,
+      noncurrentDays: versionDays,
+      abortDays: uploadDays,
+      removesDeleteMarkers: false,
+    };
+    if (days || versionDays)
+      requireConfirmation(flags, `${describeRule(url, rule)}, including existing ones`);
+    rules.push(rule);
+  } else if (rules.length === current.length) {
+    throw new OperationError("NOT_FOUND", `no lifecycle rule has just the prefix "${prefix}"`);
+  }
+  await (rules.length === 0
+    ? bucketLifecycle.remove(client, url)
+    : bucketLifecycle.put(client, url, rules));
+  return rules;
+}
+
+function hasOtherFilters({ filter }: LifecycleRule): boolean {
+  return filter.tags.length > 0 || (filter.sizeGreaterThan ?? filter.sizeLessThan) !== undefined;
+}
+
+function describeRule({ bucket }: S3Url, rule: LifecycleRule): string {
+  const after = (action: string, days?: number) =>
+    days && `${action} after ${formatQuantity(days, "day")}`;
+  const effects = [
+    !rule.isEnabled && "disabled",
+    hasOtherFilters(rule) && "filtered by tag or size",
+    after("abort uploads", rule.abortDays),
+    after("delete objects", rule.expirationDays),
+    rule.expiresAtMs !== undefined && `delete objects from ${formatTime(rule.expiresAtMs)}`,
+    after("delete old versions", rule.noncurrentDays),
+    rule.retainedVersions && `keep the newest ${rule.retainedVersions}`,
+    rule.removesDeleteMarkers && "remove expired delete markers",
+  ];
+  return `${formatS3Url({ bucket, key: `${rule.filter.prefix ?? ""}*` })}: ${effects.filter(Boolean).join(", ")}`;
+}
