@@ -106,7 +106,8 @@ function prepareScheme(scheme: Scheme, whatIf: WhatIf, nowMs: () => number) {
     return { outcome: measureOutcome(whatIf, old, after === before ? old : mapPool(changed)) };
   };
   const time: Measurement = () => ({ speed: changed && measureSpeed(changed, after, nowMs) });
-  return { row: { name: scheme.name, description: scheme.description }, place, time };
+  const name = scheme.convertMap ? `CRUSH ${scheme.name}` : scheme.name;
+  return { row: { name, description: scheme.description }, place, time };
 }
 
 function findUnsupportedFeature(scheme: Scheme, { before, after }: WhatIf): string | undefined {

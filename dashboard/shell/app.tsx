@@ -1,5 +1,6 @@
 /** The frame around the pages: signing in, navigation and the theme. */
 import { LogOut, Menu as MenuIcon, SearchX, SunMoon } from "lucide";
+import { type ComponentChildren, Fragment } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { SessionView } from "../../admin/view/schemas.ts";
 import { describeError, refreshSession, session, signIn, signOut } from "../client/api.ts";
@@ -7,12 +8,11 @@ import { followCluster, live, staleness } from "../client/live.ts";
 import { linkTo, route } from "../client/route.ts";
 import { useStore } from "../client/store.ts";
 import { useQuery } from "../client/use-query.ts";
-import { Button, Icon } from "../ui/controls.tsx";
+import { Button, Field, Icon, useInput } from "../ui/controls.tsx";
 import { HEALTH } from "../ui/health.ts";
 import { Badge, Empty, Loaded, Loading, Notice, Page } from "../ui/layout.tsx";
-import { Dialog, OverlayHost, showError } from "../ui/overlays.tsx";
-import { PAGES, type PageEntry } from "./pages.ts";
-import { SignInForm, Splash } from "./sign-in.tsx";
+import { Dialog, OverlayHost, showError, useSubmit } from "../ui/overlays.tsx";
+import { PAGE_GROUPS, type PageEntry } from "./pages.ts";
 import { StaleBanner } from "./stale-banner.tsx";
 import "./shell.css";
 
@@ -65,7 +65,9 @@ async function startSession(token: string | undefined): Promise<unknown> {
 
 function Frame({ user, isSignedIn }: { user: User; isSignedIn: boolean }) {
   const { page } = useStore(route);
-  const pages = PAGES.filter(({ isForAllUsers }) => user.isAdmin || isForAllUsers);
+  const pages = Object.values(PAGE_GROUPS)
+    .flat()
+    .filter(({ isForAllUsers }) => user.isAdmin || isForAllUsers);
   const entry = page === "" ? pages[0] : pages.find(({ id }) => id === page);
   const main = useRef<HTMLElement>(null);
   useEffect(() => (isSignedIn ? followCluster() : undefined), [isSignedIn]);
@@ -114,16 +116,23 @@ function Sidebar(props: {
         />
       </div>
       <nav aria-label="Pages">
-        {pages.map((entry) => (
-          <a
-            key={entry.id}
-            href={linkTo(entry.id)}
-            aria-current={entry === current ? "page" : undefined}
-            onClick={() => setOpen(false)}
-          >
-            <Icon of={entry.icon} />
-            {entry.title}
-          </a>
+        {Object.entries(PAGE_GROUPS).map(([heading, entries]) => (
+          <Fragment key={heading}>
+            {user.isAdmin && <small>{heading}</small>}
+            {entries
+              .filter((entry) => pages.includes(entry))
+              .map((entry) => (
+                <a
+                  key={entry.id}
+                  href={linkTo(entry.id)}
+                  aria-current={entry === current ? "page" : undefined}
+                  onClick={() => setOpen(false)}
+                >
+                  <Icon of={entry.icon} />
+                  {entry.title}
+                </a>
+              ))}
+          </Fragment>
         ))}
       </nav>
       <div class="account">
@@ -176,3 +185,41 @@ function switchTheme(): void {
 }
 
 document.documentElement.style.colorScheme = localStorage.getItem(THEME_KEY) ?? "";
+
+function Splash({ title, children }: { title: string; children: ComponentChildren }) {
+  return (
+    <main class="splash">
+      <div class="card">
+        <img src="/logo.svg" alt="" width={44} height={44} />
+        <h1>{title}</h1>
+        {children}
+      </div>
+    </main>
+  );
+}
+
+/** `notice` says why the user has to sign in. */
+function SignInForm({ notice }: { notice?: ComponentChildren }) {
+  const accessKey = useInput();
+  const secretKey = useInput();
+  const { onSubmit, isBusy, errorNotice } = useSubmit(() =>
+    signIn({ accessKey: accessKey.value.trim(), secretKey: secretKey.value.trim() }),
+  );
+  return (
+    <form class="stack" onSubmit={onSubmit}>
+      <Field label="Access key">
+        <input required autocomplete="username" spellcheck={false} {...accessKey} />
+      </Field>
+      <Field label="Secret key">
+        <input required type="password" autocomplete="current-password" {...secretKey} />
+      </Field>
+      {errorNotice || notice}
+      <Button type="submit" kind="primary" isBusy={isBusy}>
+        Sign in
+      </Button>
+      <p class="muted">
+        Or run <code>kelp dashboard</code> to get a sign-in link.
+      </p>
+    </form>
+  );
+}

@@ -26,84 +26,94 @@ export interface PageEntry {
   readonly load: () => Promise<ComponentType>;
 }
 
-export const PAGES: readonly PageEntry[] = [
-  {
-    id: "overview",
-    title: "Overview",
-    icon: Gauge,
-    load: async () => (await import("../pages/overview/overview.tsx")).OverviewPage,
-  },
-  {
-    id: "cluster",
-    title: "Cluster",
-    icon: Server,
-    load: async () => (await import("../pages/cluster/cluster.tsx")).ClusterPage,
-  },
-  {
-    id: "buckets",
-    title: "Buckets",
-    icon: FolderOpen,
-    isForAllUsers: true,
-    load: async () => (await import("../pages/buckets/buckets.tsx")).BucketsPage,
-  },
-  {
-    id: "volumes",
-    title: "Volumes",
-    icon: HardDrive,
-    load: async () => (await import("../pages/volumes/volumes.tsx")).VolumesPage,
-  },
-  {
-    id: "file-systems",
-    title: "File systems",
-    icon: FolderTree,
-    load: async () => (await import("../pages/file-systems/file-systems.tsx")).FileSystemsPage,
-  },
-  {
-    id: "placement",
-    title: "Placement",
-    icon: Shuffle,
-    load: async () => (await import("../pages/placement/placement.tsx")).PlacementPage,
-  },
-  {
-    id: "users",
-    title: "Users",
-    icon: Users,
-    load: async () => (await import("../pages/users/users.tsx")).UsersPage,
-  },
-  {
-    id: "encryption",
-    title: "Encryption",
-    icon: KeyRound,
-    load: async () => (await import("../pages/encryption/encryption.tsx")).EncryptionPage,
-  },
-  {
-    id: "webhooks",
-    title: "Webhooks",
-    icon: Webhook,
-    load: async () => (await import("../pages/webhooks/webhooks.tsx")).WebhooksPage,
-  },
-  {
-    id: "pools",
-    title: "Pools",
-    icon: Database,
-    load: async () => (await import("../pages/pools/pools.tsx")).PoolsPage,
-  },
-  {
-    id: "monitors",
-    title: "Monitors",
-    icon: Network,
-    load: async () => (await import("../pages/monitors/monitors.tsx")).MonitorsPage,
-  },
-  {
-    id: "configuration",
-    title: "Configuration",
-    icon: SlidersHorizontal,
-    load: async () => (await import("../pages/configuration/configuration.tsx")).ConfigurationPage,
-  },
-  {
-    id: "history",
-    title: "Map history",
-    icon: History,
-    load: async () => (await import("../pages/history/history.tsx")).HistoryPage,
-  },
-];
+/** The pages by navigation heading. */
+export const PAGE_GROUPS: Readonly<Record<string, readonly PageEntry[]>> = {
+  Status: [
+    {
+      id: "overview",
+      title: "Overview",
+      icon: Gauge,
+      load: async () => (await import("../pages/overview/overview.tsx")).OverviewPage,
+    },
+    {
+      id: "cluster",
+      title: "Cluster",
+      icon: Server,
+      load: async () => (await import("../pages/cluster/cluster.tsx")).ClusterPage,
+    },
+  ],
+  Storage: [
+    {
+      id: "buckets",
+      title: "Buckets",
+      icon: FolderOpen,
+      isForAllUsers: true,
+      load: async () => (await import("../pages/buckets/buckets.tsx")).BucketsPage,
+    },
+    {
+      id: "volumes",
+      title: "Volumes",
+      icon: HardDrive,
+      load: async () => (await import("../pages/volumes/volumes.tsx")).VolumesPage,
+    },
+    {
+      id: "file-systems",
+      title: "File systems",
+      icon: FolderTree,
+      load: async () => (await import("../pages/file-systems/file-systems.tsx")).FileSystemsPage,
+    },
+  ],
+  S3: [
+    {
+      id: "users",
+      title: "Users",
+      icon: Users,
+      load: async () => (await import("../pages/users/users.tsx")).UsersPage,
+    },
+    {
+      id: "encryption",
+      title: "Encryption",
+      icon: KeyRound,
+      load: async () => (await import("../pages/encryption/encryption.tsx")).EncryptionPage,
+    },
+    {
+      id: "webhooks",
+      title: "Webhooks",
+      icon: Webhook,
+      load: async () => (await import("../pages/webhooks/webhooks.tsx")).WebhooksPage,
+    },
+  ],
+  Advanced: [
+    {
+      id: "pools",
+      title: "Pools",
+      icon: Database,
+      load: async () => (await import("../pages/pools/pools.tsx")).PoolsPage,
+    },
+    {
+      id: "placement",
+      title: "Placement",
+      icon: Shuffle,
+      load: async () => (await import("../pages/placement/placement.tsx")).PlacementPage,
+    },
+    {
+      id: "monitors",
+      title: "Monitors",
+      icon: Network,
+      load: async () => (await import("../pages/monitors/monitors.tsx")).MonitorsPage,
+    },
+    {
+      id: "configuration",
+      title: "Configuration",
+      icon: SlidersHorizontal,
+      load: async () =>
+        (await import("../pages/configuration/configuration.tsx")).ConfigurationPage,
+    },
+    {
+      id: "history",
+      title: "Map history",
+      icon: History,
+      load: async () => (await import("../pages/history/history.tsx")).HistoryPage,
+    },
+  ],
+};

@@ -74,9 +74,9 @@ describeInBrowser("the Buckets page", () => {
     await page.getByText("332 files uploaded").waitFor();
     expect(await listKeys("sample-data")).toHaveLength(332);
     await page.getByRole("cell", { name: "332" }).waitFor();
-    await button(page, "Clear uploads").click();
 
     await link(page, "sample-data").click();
+    await page.getByRole("region", { name: "Uploads" }).waitFor({ state: "detached" });
     await link(page, "images/").click();
     await link(page, "lagoon.jpg").click();
     await expectImageWidth(page, 1440);

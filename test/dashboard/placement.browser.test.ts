@@ -32,7 +32,11 @@ async function simulate(page: Page, item: string, action: string): Promise<void>
 
 const finished = (page: Page) => page.getByText("Calculated in this browser").waitFor();
 const rowOf = (page: Page, scheme: string) =>
-  page.locator("tr", { has: page.getByText(scheme, { exact: true }) });
+  page.locator("tr", {
+    has: page
+      .getByText(scheme, { exact: true })
+      .or(page.getByText(`CRUSH ${scheme}`, { exact: true })),
+  });
 
 describeInBrowser("the Placement page", () => {
   const cluster = useLocalCluster("--monitors", "1", "--osds", "4");
@@ -51,6 +55,7 @@ describeInBrowser("the Placement page", () => {
     const before = await readUpSets();
     const page = await open("#/placement");
     await page.getByLabel("Pool").selectOption({ label: "lab" });
+    await page.getByRole("button", { name: "Reset" }).click();
     await expect.poll(() => readPgCounts(page), POLL).toEqual(countPgs(before));
 
     await page.locator('[data-name="osd.2"]').click();
@@ -78,6 +83,8 @@ describeInBrowser("the Placement page", () => {
       await cluster.kelp("bench", "placement", ...options),
     );
     const page = await open("#/placement/made-up", { expectedErrors: /worker/ });
+    await rowOf(page, "CRUSH straw2").getByText("× optimum").waitFor();
+    await page.getByRole("button", { name: "Reset" }).click();
     await finished(page);
     const balances = [
       ...report.schemes.map(({ name, balance }) => [name, balance] as const),

@@ -1,6 +1,6 @@
 /** Shows the progress of uploads in a corner of every page. */
 import { ChevronDown, ChevronUp, RotateCw, X } from "lucide";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import {
   formatBytes,
   formatCount,
@@ -17,6 +17,7 @@ import type { Bucket } from "./s3.ts";
 import type { UploadSource } from "./upload-file.ts";
 import { cancel, enqueue, isPending, retry, type Upload, uploads } from "./upload-queue.ts";
 import "./buckets.css";
+import { route } from "../../client/route.ts";
 
 const MAX_ROWS = 30;
 const ROW_ORDER = ["active", "failed", "queued", "cancelled", "done"] as const;
@@ -30,9 +31,19 @@ export function startUploads(bucket: Bucket, sources: readonly UploadSource[]): 
 function UploadTray() {
   const all = useStore(uploads);
   const [isOpen, setOpen] = useState(true);
+  // After navigating, the tray would cover another page. Keep it only if it needs attention.
+  useEffect(
+    () =>
+      route.subscribe(() => {
+        if (!uploads.value.some((upload) => isPending(upload) || upload.state === "failed"))
+          uploads.set([]);
+      }),
+    [],
+  );
   if (all.length === 0) return null;
   const inState = (wanted: Upload["state"]) => all.filter(({ state }) => state === wanted);
   const [pending, done, failed] = [all.filter(isPending), inState("done"), inState("failed")];
+  const isDone = done.length === all.length;
   const counted = [...pending, ...done];
   const totalBytes = counted.reduce((sum, { size }) => sum + size, 0);
   const sentBytes = done
@@ -64,12 +75,14 @@ function UploadTray() {
             Cancel all
           </Button>
         )}
-        <Button
-          kind="quiet"
-          icon={isOpen ? ChevronDown : ChevronUp}
-          label={isOpen ? "Collapse" : "Expand"}
-          onClick={() => setOpen(!isOpen)}
-        />
+        {!isDone && (
+          <Button
+            kind="quiet"
+            icon={isOpen ? ChevronDown : ChevronUp}
+            label={isOpen ? "Collapse" : "Expand"}
+            onClick={() => setOpen(!isOpen)}
+          />
+        )}
         {pending.length === 0 && (
           <Button kind="quiet" icon={X} label="Clear uploads" onClick={() => uploads.set([])} />
         )}
@@ -77,7 +90,7 @@ function UploadTray() {
       {pending.length > 0 && (
         <Meter label="All uploads" tone="moving" fraction={sentBytes / totalBytes} />
       )}
-      {isOpen && (
+      {isOpen && !isDone && (
         <ul>
           {ROW_ORDER.flatMap(inState)
             .slice(0, MAX_ROWS)

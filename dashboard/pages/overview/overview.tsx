@@ -1,17 +1,26 @@
+import { Bell, BellOff, FolderOpen, Server, Shuffle, X, Zap } from "lucide";
+import type { ComponentChildren } from "preact";
+import { useEffect } from "preact/hooks";
 import {
   formatBytes,
   formatCount,
   formatPercent,
   formatQuantity,
 } from "../../../cluster/base/format.ts";
-import { live } from "../../client/live.ts";
-import { useStore } from "../../client/store.ts";
-import { Meter, Page, Stat } from "../../ui/layout.tsx";
+import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
+import { capitalize, path, request, session } from "../../client/api.ts";
+import { live, staleness } from "../../client/live.ts";
+import { linkTo } from "../../client/route.ts";
+import { Store, useStore } from "../../client/store.ts";
+import { Button, Copyable, Icon } from "../../ui/controls.tsx";
+import { HEALTH } from "../../ui/health.ts";
+import { Badge, Card, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
+import { showError } from "../../ui/overlays.tsx";
 import { EventsCard } from "../cluster/events.tsx";
+import { openStopDialog } from "../cluster/osd-actions.tsx";
 import { RecoveryCard } from "../cluster/recovery.tsx";
+import { SampleDataButton } from "../cluster/sample-data-button.tsx";
 import { LatencyChart, ThroughputChart } from "./charts.tsx";
-import { GettingStarted } from "./getting-started.tsx";
-import { HealthCard } from "./health.tsx";
 import "./overview.css";
 
 export function OverviewPage() {
@@ -80,5 +89,128 @@ function Ratio({ count, total }: { count: number; total: number }) {
       <strong class={count < total ? "warning" : ""}>{formatCount(count)}</strong>{" "}
       <small>of {formatCount(total)}</small>
     </>
+  );
+}
+
+/** A cluster without buckets still stores some metadata, and snapshots of the znode tree. */
+const MAX_EMPTY_BYTES = 1 << 20;
+
+/** Undefined until the first status arrives. */
+const isShown = new Store<boolean | undefined>(undefined);
+
+function GettingStarted() {
+  const storedBytes = useStore(live.status)?.storedBytes;
+  const canManage = useStore(session)?.canManageOsds;
+  useEffect(() => {
+    if (storedBytes !== undefined) isShown.set(isShown.value ?? storedBytes <= MAX_EMPTY_BYTES);
+  }, [storedBytes]);
+  if (!useStore(isShown)) return null;
+  const dismiss = (
+    <Button kind="quiet" icon={X} label="Hide these steps" onClick={() => isShown.set(false)} />
+  );
+  return (
+    <Card title="Get started" actions={dismiss}>
+      <ol class="overview-steps">
+        <Step title="Store some objects" text="They are replicated across the OSDs.">
+          {canManage ? (
+            <SampleDataButton />
+          ) : (
+            <a class="button" href={linkTo("buckets")}>
+              <Icon of={FolderOpen} /> Create a bucket
+            </a>
+          )}
+        </Step>
+        <Step title="Lose an OSD" text="Watch the cluster restore the missing replicas.">
+          <a class="button" href={linkTo("cluster")} onClick={canManage ? offerKill : undefined}>
+            <Icon of={canManage ? Zap : Server} /> {canManage ? "Kill an OSD" : "Mark an OSD out"}
+          </a>
+        </Step>
+        <Step title="Explore placement" text="See how CRUSH differs from other schemes.">
+          <a class="button" href={linkTo("placement")}>
+            <Icon of={Shuffle} /> Compare placements
+          </a>
+        </Step>
+      </ol>
+    </Card>
+  );
+}
+
+function offerKill(): void {
+  const row = live.osds.value?.rows.findLast(({ isUp }) => isUp);
+  if (row !== undefined) openStopDialog(row.osd, "kill");
+}
+
+function Step(props: { title: string; text: string; children: ComponentChildren }) {
+  return (
+    <li>
+      <div>
+        <h3>{props.title}</h3>
+        <p class="muted">{props.text}</p>
+        {props.children}
+      </div>
+    </li>
+  );
+}
+
+function HealthCard() {
+  const health = useStore(live.status)?.health;
+  const isStale = useStore(staleness) !== undefined;
+  if (health === undefined) return <Loading />;
+  const { label, tone: currentTone } = HEALTH[health.status];
+  const tone = isStale ? "neutral" : currentTone;
+  return (
+    <section class="card overview-health" aria-label="Health">
+      <header class={tone}>
+        <Icon of={TONE_ICONS[tone]} />
+        <div>
+          <h2>{isStale ? `Last known health: ${label}` : label}</h2>
+          <p class="muted">{summarize(health)}</p>
+        </div>
+        <a class="button" href={linkTo("cluster")}>
+          View cluster
+        </a>
+      </header>
+      {health.checks.map((check) => (
+        <Check key={check.code} check={check} />
+      ))}
+    </section>
+  );
+}
+
+function summarize({ checks }: HealthReport): string {
+  const mutedCount = checks.filter(({ isMuted }) => isMuted).length;
+  const failingCount = checks.length - mutedCount;
+  if (checks.length === 0) return "All health checks pass.";
+  return `${formatQuantity(failingCount, "failing check")}${mutedCount > 0 ? `, ${mutedCount} muted` : ""}.`;
+}
+
+function Check({ check }: { check: HealthCheck }) {
+  const { code, severity, summary, explanation, details, command, isMuted } = check;
+  const toggleMute = (): void => {
+    const url = path`/health/mutes/${code}`;
+    (isMuted ? request("DELETE", url) : request("PUT", url, {})).catch(showError);
+  };
+  return (
+    <article class="overview-check" aria-label={code}>
+      <div>
+        <div class="row">
+          <h3>{capitalize(summary)}</h3>
+          <Badge tone={isMuted ? "neutral" : HEALTH[severity].tone}>{code}</Badge>
+        </div>
+        <p class="muted">{isMuted ? "Muted until the check clears or gets worse." : explanation}</p>
+        {details.length > 0 && (
+          <details>
+            <summary>Details</summary>
+            <pre>{details.join("\n")}</pre>
+          </details>
+        )}
+      </div>
+      <div class="row">
+        <Copyable text={command} label="Copy the command" />
+        <Button kind="quiet" icon={isMuted ? Bell : BellOff} onClick={toggleMute}>
+          {isMuted ? "Unmute" : "Mute"}
+        </Button>
+      </div>
+    </article>
   );
 }

@@ -110,20 +110,20 @@ describe("compareSchemes", () => {
 
   test("balances again after a removal, without using the removed OSDs", () => {
     const rows = compare(generateCluster({ hosts: 3 }), { kind: "removed", item: "host1" });
-    const { loads = [], stddev } = rows.get("straw2 + upmap")?.outcome ?? {};
+    const { loads = [], stddev } = rows.get("CRUSH straw2 + upmap")?.outcome ?? {};
     expect(stddev).toBeLessThan(1);
     expect(loads.reduce((sum, { pgCount }) => sum + pgCount, 0)).toBe(2 * PG_COUNT);
   });
 
   test("gives no numbers for schemes without weights if the weights differ", () => {
     const rows = compare(CLUSTER, { kind: "reweighted", item: "osd.0", factor: 2 });
-    expect(unsupportedNames(rows)).toEqual(["uniform", "jump"]);
+    expect(unsupportedNames(rows)).toEqual(["CRUSH uniform", "jump"]);
   });
 
   test("gives no numbers for schemes without a hierarchy if the rule has several levels", () => {
     const rows = compare(withSteps("step choose firstn 2 type host step choose firstn 2 type osd"));
     expect(unsupportedNames(rows)).toEqual(["hrw", "ring", "jump"]);
-    const { loads = [] } = rows.get("straw2")?.outcome ?? {};
+    const { loads = [] } = rows.get("CRUSH straw2")?.outcome ?? {};
     expect(loads.reduce((sum, { load }) => sum + load, 0)).toBeCloseTo(8);
   });
 });
