@@ -55,8 +55,9 @@ async function ask(consequence: string): Promise<boolean> {
     `${wrapHanging(`kelp: ${consequence}`, process.stderr.columns || 80)}\nProceed? [y/N] `,
   );
   const lines = createInterface({ input: process.stdin });
-  const { value = "" } = await lines[Symbol.asyncIterator]().next();
+  const { value = "", done } = await lines[Symbol.asyncIterator]().next();
   lines.close();
+  if (done) process.stderr.write("\n");
   return /^y(?:es)?$/i.test(value.trim());
 }
 

@@ -110,7 +110,7 @@ Everyday commands:
 
 ${Object.entries(COMMANDS).slice(1).map(formatGroup).join("\n")}
 
-Most have the subcommands ls, info, create, set and rm.
+The usual subcommands are ls, info, create, set and rm.
 See also: kelp <command> --help, kelp --help --all, kelp --version
 `;
 

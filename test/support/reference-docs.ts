@@ -90,10 +90,12 @@ ${NOTICE}
 kelp config set osd backfills-max 2      # all OSDs
 kelp config set osd.3 backfills-max 4    # one OSD
 kelp config rm osd.3 backfills-max
+kelp config info osd.3                   # effective values and their sources
 kelp config ls
 \`\`\`
 
-These settings are stored in the cluster, and running daemons pick up changes without a restart
+A setting applies to all daemons (\`global\`), one type or one daemon, and the most specific value wins.
+Settings are stored in the cluster, and running daemons pick up changes without a restart
 unless noted. Monitors are configured in [zoo.cfg](monitors.md), and gateways mostly with
 [command-line options](cli.md#kelp-gateway-run).
 

@@ -21,11 +21,12 @@ import { useComparison } from "./use-comparison.ts";
 
 export function Simulation(props: { cluster: Cluster; poolId: number; pgCount: number }) {
   const { cluster: before, poolId, pgCount } = props;
-  const [changes, setChanges] = useState<readonly ItemChange[]>(() => {
-    // Start with an example, so that there is data movement to compare.
+  // Until the first change, an example provides data movement to compare.
+  const [example] = useState<readonly ItemChange[]>(() => {
     const osd = listItems(describeTopology(before)).find(({ id }) => id >= 0);
     return osd === undefined ? [] : [{ kind: "added", item: osd.name }];
   });
+  const [changes, setChanges] = useState(example);
   const [itemName, setItemName] = useState<string>();
   const [schemeName, setSchemeName] = useState<string>();
   const { whatIf, problems, root, items, ideal } = useMemo(() => {
@@ -38,8 +39,9 @@ export function Simulation(props: { cluster: Cluster; poolId: number; pgCount: n
   const item = items.find(({ name }) => name === itemName) ?? items.find(({ id }) => id >= 0);
   const scheme = comparison.rows.find(({ name }) => name === schemeName) ?? comparison.rows[0];
   const addChange = (change: ItemChange): void => {
-    const problem = applyChanges(before, [...changes, change]).problems.at(-1);
-    if (problem === undefined) setChanges([...changes, change]);
+    const next = changes === example ? [change] : [...changes, change];
+    const problem = applyChanges(before, next).problems.at(-1);
+    if (problem === undefined) setChanges(next);
     else showError(`This change is not possible: ${problem}`);
   };
   const { map, ruleId, devices } = whatIf.after;
