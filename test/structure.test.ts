@@ -95,7 +95,7 @@ const FILE_WRITERS = [
   /^(?:agent\/supervisor\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.
   /^cli\/(?:main|args\/map-file|args\/output-file)\.ts$/,
-  /^cli\/commands\/(?:bench\/|object\/object-io|s3\/(?:copy-plan|local-files)|volume\/files|znode\/migrate)/,
+  /^cli\/commands\/(?:bench\/|object\/object-io|s3\/copy-plan|volume\/files|znode\/migrate)/,
 ];
 
 function writesFiles(source: string): boolean {

@@ -29,7 +29,12 @@ import {
   MAX_COMMAND_NAME_LENGTH,
 } from "../../cluster/message/command.ts";
 import { parseDuration } from "../args/parsers.ts";
-import { type ConfirmFlags, optionGroup, requireConfirmation } from "../args/subcommand.ts";
+import {
+  type ConfirmFlags,
+  type FlagsOf,
+  optionGroup,
+  requireConfirmation,
+} from "../args/subcommand.ts";
 import { DelayedProgress } from "../output/delayed-progress.ts";
 import { type DryRunReport, printDryRun } from "../output/impact.ts";
 import { print } from "../output/output.ts";
@@ -38,11 +43,7 @@ import { addQueryOptions, type MapFlags } from "./latest-map.ts";
 
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
-export interface ControllerFlags extends MapFlags, ConfirmFlags {
-  readonly timeout?: number;
-  readonly force?: true;
-  readonly dryRun?: true;
-}
+export type ControllerFlags = FlagsOf<typeof addForceOptions> & ConfirmFlags;
 
 export const addControllerOptions = optionGroup((command) =>
   addQueryOptions(command).option(

@@ -20,7 +20,7 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import { optionGroup } from "../args/subcommand.ts";
+import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
 import { waitForSession } from "./zookeeper.ts";
 
 export const COORDINATOR_VARIABLE = "KELP_COORDINATOR";
@@ -28,11 +28,7 @@ export const KEY_FILE_VARIABLE = "KELP_KEY_FILE";
 
 const LOCAL_HINT = "For a local cluster, run kelp up, or pass its data directory with --dir PATH.";
 
-export interface CoordinatorFlags {
-  readonly coordinator?: string;
-  readonly keyFile?: string;
-  readonly dir?: string | undefined;
-}
+export type CoordinatorFlags = FlagsOf<typeof addClusterOptions>;
 
 export interface ClusterLocation {
   readonly coordinator: string;
@@ -46,7 +42,7 @@ export interface ClusterLocation {
 export const addClusterOptions = optionGroup((command) => {
   // Commands such as `osd run` already use --dir for the OSD's data directory.
   const hasDir = command.options.some(({ long }) => long === "--dir");
-  const withDir: Command<[], { dir?: string }> = hasDir
+  const withDir: Command<[], { dir?: string | undefined }> = hasDir
     ? command
     : command.option("--dir <path>", DIRECTORY_HELP);
   return withDir

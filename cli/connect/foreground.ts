@@ -12,12 +12,9 @@ import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { describeFailure, EXIT_CODE } from "../args/errors.ts";
 import { parseDuration, parseLogLevel } from "../args/parsers.ts";
-import { optionGroup } from "../args/subcommand.ts";
+import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
 
-export interface DaemonFlags {
-  readonly sessionTimeout: number;
-  readonly logLevel: LogLevel;
-}
+export type DaemonFlags = FlagsOf<typeof addDaemonOptions>;
 
 /** Adds --session-timeout, with the daemon's own default, and --log-level. */
 export const addDaemonOptions = optionGroup(

@@ -13,17 +13,10 @@ import { errorWithHint, OperationError } from "../../cluster/base/operation-erro
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
-import { optionGroup } from "../args/subcommand.ts";
+import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
 import { withCluster } from "./coordinator.ts";
 
-export interface EndpointFlags {
-  readonly endpoint?: URL | undefined;
-  readonly dir?: string;
-  readonly accessKey?: string;
-  readonly secretKey?: string;
-  readonly region?: string;
-  readonly caBundle?: string;
-}
+export type EndpointFlags = FlagsOf<typeof addEndpointOptions>;
 
 type Credentials = Pick<Required<S3Endpoint>, "accessKey" | "secretKey" | "sessionToken">;
 

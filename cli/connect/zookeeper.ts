@@ -19,18 +19,17 @@ import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { parseDuration } from "../args/parsers.ts";
-import { optionGroup } from "../args/subcommand.ts";
-import { addTlsOptions, openServerNetwork, type TlsFlags } from "./server-tls.ts";
+import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
+import { addTlsOptions, openServerNetwork } from "./server-tls.ts";
 
 const DEFAULT_SERVER = "127.0.0.1:2181";
 const SERVER_HELP =
   "ZooKeeper connect string, host:port,host:port/path (default: " +
   `$KELP_COORDINATOR, the local cluster, or ${DEFAULT_SERVER})`;
 
-export interface ServerFlags extends TlsFlags {
-  readonly server?: string;
+export type ServerFlags = Omit<FlagsOf<typeof addServerOptions>, "dir"> & {
   readonly dir?: string | undefined;
-}
+};
 
 export const addServerOptions = optionGroup((command) =>
   addTlsOptions(

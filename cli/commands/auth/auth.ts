@@ -90,7 +90,18 @@ export function registerAuth(program: Command): void {
     .argument("<name>", "name of the credential", parseName)
     .requiredOption("--out <file>", "credential file to create or replace")
     .option("--grace <duration>", "how long the old key stays valid (default: 1h)", parseDuration)
-    .action(rotate);
+    .action(async (name, flags) => {
+      const { out, grace: graceMs = DEFAULT_GRACE_MS } = flags;
+      const { entry, hasWrappedKey } = await withController(flags, async (context) => {
+        await requireReplaceable(name, out, context.session);
+        return await runOperation(context, rotateCredential, { name, graceMs }, saveTo(out));
+      });
+      const until = `${formatTime(Date.now() + graceMs)} UTC`;
+      await printIssued(flags, entry, [
+        `Copy the file over the old one${graceMs === 0 || hasWrappedKey ? " now" : ""}.\n`,
+        ...(graceMs > 0 ? [`Daemons accept the old key until ${until}.\n`] : []),
+      ]);
+    });
   addQueryOptions(subcommand(auth, "revoke", "revoke a credential and close its connections"))
     .alias("rm")
     .argument("<name>", "name of the credential", parseName)
@@ -162,19 +173,6 @@ async function list(flags: MapFlags): Promise<void> {
       ? ["no credentials; issue one with kelp auth create\n"]
       : formatTable(columns, rows, options),
   );
-}
-
-async function rotate(name: string, flags: MapFlags & { out: string; grace?: number }) {
-  const { out, grace: graceMs = DEFAULT_GRACE_MS } = flags;
-  const { entry, hasWrappedKey } = await withController(flags, async (context) => {
-    await requireReplaceable(name, out, context.session);
-    return await runOperation(context, rotateCredential, { name, graceMs }, saveTo(out));
-  });
-  const until = `${formatTime(Date.now() + graceMs)} UTC`;
-  await printIssued(flags, entry, [
-    `Copy the file over the old one${graceMs === 0 || hasWrappedKey ? " now" : ""}.\n`,
-    ...(graceMs > 0 ? [`Daemons accept the old key until ${until}.\n`] : []),
-  ]);
 }
 
 async function requireReplaceable(

@@ -14,7 +14,7 @@ import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { integerParser, parseDuration, parseSize } from "../../args/parsers.ts";
-import { type FlagsOf } from "../../args/subcommand.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { addEndpointOptions, resolveEndpoint } from "../../connect/s3-endpoint.ts";
 import { printJson } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";

@@ -6,16 +6,16 @@ import { runOperation } from "../../../admin/operations/operation.ts";
 import { formatSubject } from "../../../client/damage.ts";
 import { formatCount, formatQuantity, sanitize, truncate } from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
-import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
+import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { parsePg } from "../../args/parsers.ts";
 import {
   addConfirmOption,
-  type ConfirmFlags,
+  type FlagsOf,
   requireConfirmation,
   subcommand,
 } from "../../args/subcommand.ts";
 import { withInterrupt } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
 import { createJsonPrinter, createTextPrinter } from "../../output/findings.ts";
 
 const CONTROLLER_TIMEOUT_MS = 60_000;
@@ -26,29 +26,28 @@ Checks that every object that a bucket, volume or file system needs exists. It
 does not read object data, but includes the corruption that deep scrubs found.
 Exits with 1 if data is damaged or could not be checked.`;
 
-interface CheckFlags extends MapFlags, ConfirmFlags {
-  readonly pg?: PgId;
-  readonly repair?: true;
-}
+type CheckFlags = FlagsOf<typeof declareCheck>;
 
 export function registerCheck(program: Command): void {
-  const check = subcommand(
-    program,
-    "check",
-    "list damaged keys, volumes and files, and repair them",
-  );
-  addConfirmOption(addQueryOptions(check))
+  declareCheck(program).action(async (flags) => {
+    if (flags.yes && !flags.repair) throw usageError("--yes requires --repair");
+    await runCheck(flags);
+  });
+}
+
+function declareCheck(program: Command) {
+  return addConfirmOption(
+    addQueryOptions(
+      subcommand(program, "check", "list damaged keys, volumes and files, and repair them"),
+    ),
+  )
     .option("--pg <pg>", "list the data that depends on this PG, e.g. 1.2f", parsePg)
     .addOption(
       new Option("--repair", "salvage what survived; only a preview unless confirmed").conflicts(
         "pg",
       ),
     )
-    .addHelpText("after", HELP)
-    .action(async (flags) => {
-      if (flags.yes && !flags.repair) throw usageError("--yes requires --repair");
-      await runCheck(flags);
-    });
+    .addHelpText("after", HELP);
 }
 
 /** Prints the findings. Throws unless everything was checked and is intact. */

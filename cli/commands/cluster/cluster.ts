@@ -19,6 +19,7 @@ import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { parseDuration } from "../../args/parsers.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import {
   type ClusterLocation,
   COORDINATOR_VARIABLE,
@@ -31,19 +32,25 @@ import type { MapFlags } from "../../connect/latest-map.ts";
 import { addQueryOptions } from "../../connect/latest-map.ts";
 import { printJson } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
-
-interface InitFlags extends MapFlags {
-  readonly ifNotExists?: true;
-  readonly wait?: number;
-  readonly set?: readonly CentralEntry[];
-}
+import type { RecoverFlags } from "./recover.ts";
 
 export function registerCluster(program: Command): void {
   const cluster = program
     .command("cluster")
     .summary("create, identify or recover a cluster")
     .description("Create a cluster on a coordinator, show its identity, or recover its monitors.");
-  addQueryOptions(cluster.command("init"))
+  declareInit(cluster).action(init);
+  addQueryOptions(cluster.command("info").aliases(["show", "stat"]))
+    .summary("show the cluster ID, creation time and epoch")
+    .description("Show the cluster ID, its creation time and the current map epoch.")
+    .action(info);
+  registerRecovery(cluster);
+}
+
+type InitFlags = FlagsOf<typeof declareInit>;
+
+function declareInit(cluster: Command) {
+  return addQueryOptions(cluster.command("init"))
     .summary("create a cluster and, if needed, its key file")
     .description(
       "Create a cluster on a coordinator: Kelp's monitors or ZooKeeper 3.8 or later. Its " +
@@ -61,13 +68,7 @@ export function registerCluster(program: Command): void {
       "--set <setting>",
       "initial setting of a new cluster, e.g. controller/pool-default-size=2 (repeatable)",
       collectSetting,
-    )
-    .action(init);
-  addQueryOptions(cluster.command("info").aliases(["show", "stat"]))
-    .summary("show the cluster ID, creation time and epoch")
-    .description("Show the cluster ID, its creation time and the current map epoch.")
-    .action(info);
-  registerRecovery(cluster);
+    );
 }
 
 /** The actions are loaded on demand, because they import most of the monitor and the OSD. */
@@ -102,7 +103,10 @@ function registerRecovery(cluster: Command): void {
         "only replace missing map incrementals, in a cluster that has a quorum",
       ).conflicts(rebuildOptions),
     )
-    .action(async (osds, flags) => (await import("./recover.ts")).recover(osds, flags));
+    .action(async (osds, flags) => {
+      const { recover } = await import("./recover.ts");
+      await recover(osds, flags satisfies Pick<typeof flags, keyof RecoverFlags>);
+    });
 }
 
 function collectSetting(argument: string, previous: readonly CentralEntry[] = []): CentralEntry[] {

@@ -16,32 +16,26 @@ import {
   type RunningController,
   runController,
 } from "../../../monitor/controller/daemon/controller-process.ts";
-import {
-  addCertificateOptions,
-  type CertificateFlags,
-  readCertificatePaths,
-} from "../../args/certificate-options.ts";
-import {
-  addClusterOptions,
-  type CoordinatorFlags,
-  resolveCluster,
-} from "../../connect/coordinator.ts";
-import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
+import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
+import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
+import type { Foreground } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 
-interface Flags extends CoordinatorFlags, DaemonFlags, CertificateFlags {
-  readonly name: string;
-  readonly listen: string;
-  readonly advertise?: string;
-  readonly http?: string;
-  readonly dashboard?: string;
-  readonly dashboardUrl?: string;
-}
+type Flags = FlagsOf<typeof declareController>;
 
 export function registerController(program: Command): void {
+  declareController(program).action(run);
+}
+
+function declareController(program: Command) {
   const timeoutHelp = "ZooKeeper session timeout; a standby controller takes over when it expires";
   const controller = addClusterOptions(program.command("controller"));
-  addDaemonOptions(controller, CONTROLLER_SESSION_TIMEOUT_MS, timeoutHelp)
+  return addDaemonOptions(
+    addCertificateOptions(controller),
+    CONTROLLER_SESSION_TIMEOUT_MS,
+    timeoutHelp,
+  )
     .summary("run a standalone controller")
     .description(
       "Run a controller in the foreground. One controller is elected active and is the " +
@@ -63,9 +57,7 @@ export function registerController(program: Command): void {
     )
     .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
     .option("--dashboard <address>", "serve the dashboard and the admin API on this address")
-    .option("--dashboard-url <url>", "URL of the dashboard behind a reverse proxy", parseUrl)
-    .action(run);
-  addCertificateOptions(controller);
+    .option("--dashboard-url <url>", "URL of the dashboard behind a reverse proxy", parseUrl);
 }
 
 async function run(flags: Flags): Promise<void> {

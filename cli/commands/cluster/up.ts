@@ -26,7 +26,7 @@ import { lockDirectory } from "../../../agent/layout/lock.ts";
 import { Agent } from "../../../agent/local/agent.ts";
 import { type ConnectionInfo, LocalCluster } from "../../../agent/local/local-cluster.ts";
 import { hostCount } from "../../../agent/local/local-layout.ts";
-import { type PrepareOptions, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
+import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -35,10 +35,11 @@ import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { describeFailure } from "../../args/errors.ts";
 import { parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { sendToParent, startDetached } from "../../connect/detached.ts";
 import { onParentExit } from "../../connect/foreground.ts";
 import { formatBanner, shellQuote } from "../../output/banner.ts";
-import { type OutputFlags, printJson, terminalOptions, writeOut } from "../../output/output.ts";
+import { printJson, terminalOptions, writeOut } from "../../output/output.ts";
 
 /**
  * Shutdown deadline. Gateways, OSDs and monitors stop in turn, and each may use its full timeout.
@@ -49,13 +50,14 @@ const DEREGISTER_TIMEOUT_MS = 1_000;
 /** Highest S3 port, leaving room for the ports of additional gateways. */
 const MAX_S3_PORT = 65_000;
 
-interface Flags extends OutputFlags, PrepareOptions {
-  readonly dir?: string;
-  readonly detach?: true;
+export function registerUp(program: Command): void {
+  declareUp(program).action(up);
 }
 
-export function registerUp(program: Command): void {
-  program
+type Flags = FlagsOf<typeof declareUp>;
+
+function declareUp(program: Command) {
+  return program
     .command("up")
     .summary("start a complete cluster on this machine")
     .description(
@@ -83,8 +85,7 @@ export function registerUp(program: Command): void {
     .option("--no-nfs", "turn the NFS server off")
     .option("--fresh", "delete the existing cluster and create a new one")
     .option("--detach", "run in the background; stop with kelp down")
-    .option("--json", "print the connection details as JSON when ready")
-    .action(up);
+    .option("--json", "print the connection details as JSON when ready");
 }
 
 async function up(flags: Flags): Promise<void> {

@@ -1,65 +1,86 @@
-/** `kelp fs`: creates, changes and removes file systems. */
-import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+/** `kelp fs`: creates, inspects, changes and removes file systems. */
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import {
   createFileSystem,
+  describeResult,
+  getFileSystem,
+  listFileSystems,
   openFileSystems,
   removeFileSystem,
   updateFileSystem,
 } from "../../../admin/operations/file-systems.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
-import { formatQuantity } from "../../../cluster/base/format.ts";
+import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
+import {
+  formatMountCommand,
+  PLATFORMS,
+  splitServerAddress,
+} from "../../../admin/view/mount-command.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatQuantity,
+  formatTime,
+} from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
+import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { checkNotRemoving, DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
+import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import {
   addConfirmOption,
   type ConfirmFlags,
+  type FlagsOf,
   optionGroup,
   subcommand,
 } from "../../args/subcommand.ts";
-import { perform, withInterrupt } from "../../connect/controller.ts";
+import { perform, withController, withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { shellQuote } from "../../output/banner.ts";
 import { print } from "../../output/output.ts";
-import { registerMountCommand } from "./mount-command.ts";
-import { formatDetails, registerReports } from "./reports.ts";
+import {
+  formatFields,
+  formatTable,
+  listField,
+  RIGHT,
+  type TableOptions,
+} from "../../output/table.ts";
 
 const CREATE_HELP = `
 By default, a file system belongs to the group "default", has no quota, and is
 writable by every user, but only over loopback.`;
 
-interface SettingFlags extends MapFlags {
-  readonly clients?: readonly string[];
-  readonly readOnly?: boolean;
-  readonly rootSquash?: boolean;
-  readonly quota?: number;
-  readonly maxFiles?: number;
-  readonly group?: string;
-}
-
-interface CreateFlags extends SettingFlags {
-  readonly pool?: string;
-  readonly owner?: { readonly uid: number; readonly gid: number };
-  readonly mode?: number;
-}
-
 export function registerFs(program: Command): void {
   const fs = subcommand(program, "fs", "manage shared file systems, which mount over NFS");
-  addSettingOptions(subcommand(fs, "create", "create an empty file system"))
-    .argument("<name>", "file system name: letters, digits, -, _ and .")
-    .option("--pool <name>", "existing pool for file data (default: filesystems)")
-    .option("--owner <uid:gid>", "owner of the root directory (default: 0:0)", parseOwner)
-    .option("--mode <octal>", "mode of the root directory (default: 1777)", parseMode)
-    .addHelpText("after", CREATE_HELP)
-    .action(create);
-  addSettingOptions(subcommand(fs, "set", "change a file system's access, quota or server group"))
-    .argument("<fs>", "file system name")
-    .option("--no-read-only", "allow changes again")
-    .option("--no-root-squash", "give root its privileges again")
-    .action(set);
+  declareCreate(fs).action(create);
+  declareSet(fs).action(set);
   addConfirmOption(addQueryOptions(subcommand(fs, "rm", "remove a file system with all its files")))
     .argument("<fs>", "file system name")
     .action(remove);
   registerReports(fs);
   registerMountCommand(fs);
+}
+
+type SettingFlags = FlagsOf<typeof declareSet>;
+
+function declareSet(fs: Command) {
+  return addSettingOptions(
+    subcommand(fs, "set", "change a file system's access, quota or server group"),
+  )
+    .argument("<fs>", "file system name")
+    .option("--no-read-only", "allow changes again")
+    .option("--no-root-squash", "give root its privileges again");
+}
+
+type CreateFlags = FlagsOf<typeof declareCreate>;
+
+function declareCreate(fs: Command) {
+  return addSettingOptions(subcommand(fs, "create", "create an empty file system"))
+    .argument("<name>", "file system name: letters, digits, -, _ and .")
+    .option("--pool <name>", "existing pool for file data (default: filesystems)")
+    .option("--owner <uid:gid>", "owner of the root directory (default: 0:0)", parseOwner)
+    .option("--mode <octal>", "mode of the root directory (default: 1777)", parseMode)
+    .addHelpText("after", CREATE_HELP);
 }
 
 const addSettingOptions = optionGroup((command) =>
@@ -139,4 +160,131 @@ function parseOwner(text: string) {
 function parseMode(text: string): number {
   if (/^0?[0-7]{3,4}$/.test(text)) return Number.parseInt(text, 8);
   throw new InvalidArgumentError("Expected an octal mode such as 755.");
+}
+
+const CHECK_HELP = `
+The check changes nothing, and can run while the file system is in use. It exits
+with status 1 if it finds a problem.`;
+
+function registerReports(fs: Command): void {
+  addQueryOptions(subcommand(fs, "ls", "list file systems"))
+    .addOption(new Option("--names", "print only names").conflicts("json"))
+    .action(async (flags) => {
+      const { fileSystems: entries } = await perform(flags, listFileSystems, {});
+      const formatNames = () => entries.map(({ name }) => `${name}\n`);
+      await print(flags, entries, flags.names ? formatNames : formatEntries);
+    });
+  addQueryOptions(subcommand(fs, "info", "show a file system's usage, settings and servers"))
+    .argument("<fs>", "file system name")
+    .action(async (name, flags) =>
+      print(flags, await perform(flags, getFileSystem, { name }), formatDetails),
+    );
+  addQueryOptions(subcommand(fs, "check", "check a file system's consistency"))
+    .argument("<fs>", "file system name")
+    .addHelpText("after", CHECK_HELP)
+    .action(check);
+}
+
+async function check(name: string, flags: MapFlags): Promise<void> {
+  const { runCheck } = await import("../cluster/check.ts");
+  await runCheck(flags, name);
+}
+
+function formatEntries(entries: readonly FileSystemEntry[], options: TableOptions): string[] {
+  if (entries.length === 0) return ["No file systems. To add one, run kelp fs create.\n"];
+  const columns = [
+    { title: "NAME" },
+    ...["USED", "QUOTA", "FILES"].map((title) => ({ title, ...RIGHT })),
+    ...["STATE", "GROUP", "SERVER"].map((title) => ({ title })),
+  ];
+  const rows = entries.map(({ name, usage, maxBytes, state, group, servers }) => [
+    name,
+    usage ? formatBytes(usage.bytes) : "?",
+    maxBytes > 0 ? formatBytes(maxBytes) : "none",
+    usage ? formatCount(usage.files) : "?",
+    state,
+    group,
+    servers.find(({ isActive }) => isActive)?.address ?? "",
+  ]);
+  return formatTable(columns, rows, options);
+}
+
+function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] {
+  const formatUsage = (
+    used: number | undefined,
+    limit: number,
+    format: (amount: number) => string,
+  ) => (used === undefined ? "unknown" : format(used)) + (limit > 0 ? ` of ${format(limit)}` : "");
+  const servers = entry.servers.map(
+    ({ address, host, isActive }) => `${address} on ${host} (${isActive ? "active" : "standby"})`,
+  );
+  return formatFields(
+    [
+      ["Name", entry.name],
+      ["ID", entry.id],
+      ["State", entry.state],
+      ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
+      ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
+      ["Pool", entry.pool],
+      ["Created", `${formatTime(entry.createdMs)} UTC`],
+      ["Access", entry.isReadOnly ? "read-only" : "read and write"],
+      ["Root squash", entry.squashesRoot ? "on" : "off"],
+      ...listField("Clients", entry.clients),
+      ["Group", entry.group],
+      ...listField("Servers", servers),
+    ],
+    options,
+  );
+}
+
+function registerMountCommand(fs: Command): void {
+  declareMountCommand(fs).action(printCommand);
+}
+
+type MountFlags = FlagsOf<typeof declareMountCommand>;
+
+function declareMountCommand(fs: Command) {
+  return addQueryOptions(
+    subcommand(fs, "mount-command", "print the command that mounts a file system"),
+  )
+    .argument("<fs>", "file system name")
+    .argument("[directory]", "existing directory to mount on (default: ./NAME)")
+    .addOption(new Option("--os <name>", "the client's system, if not this one").choices(PLATFORMS))
+    .option("--server <address>", "HOST or HOST:PORT (default: the active server)", parseServer);
+}
+
+async function printCommand(name: string, directory: string | undefined, flags: MountFlags) {
+  const { os = process.platform === "darwin" ? "macos" : "linux" } = flags;
+  const server = await withController(flags, async (context) => {
+    const { fileSystems } = await openFileSystems(context);
+    const record = await fileSystems.require(name);
+    checkNotRemoving(record);
+    const chosen = flags.server ?? findServer(await describeResult(context, async () => record));
+    const isLoopbackOnly = record.settings.clients.join() === DEFAULT_SETTINGS.clients.join();
+    if (isLoopbackOnly && !isLoopbackHost(chosen.host.replaceAll(/[[\]]/g, "")))
+      context.caller.progress.printLine(
+        `kelp: only loopback clients have access; to change that, run kelp fs set ${name} --clients LIST`,
+      );
+    return chosen;
+  });
+  const command = formatMountCommand(
+    name,
+    server,
+    os,
+    directory ? shellQuote(directory) : undefined,
+  );
+  await print(flags, { ...server, path: `/${name}`, command }, () => [`${command}\n`]);
+}
+
+function findServer({ servers, group }: FileSystemEntry) {
+  const server = splitServerAddress(servers[0]?.address ?? "");
+  if (server !== undefined) return server;
+  const hint = `Start one with kelp nfs run --group ${group}, or name one with --server.`;
+  throw errorWithHint("REJECTED", `no NFS server of group ${group} is running`, hint);
+}
+
+function parseServer(text: string) {
+  const server = splitServerAddress(text) ?? splitServerAddress(`${text}:${DEFAULT_NFS_PORT}`);
+  if (server !== undefined) return server;
+  throw new InvalidArgumentError("Expected HOST or HOST:PORT, with an IPv6 address in brackets.");
 }

@@ -20,7 +20,7 @@ import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/req
 import { readKeystoneConfig } from "../../../gateway/swift/keystone-config.ts";
 import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
-import { type FlagsOf } from "../../args/subcommand.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type Foreground, runInForeground } from "../../connect/foreground.ts";
 

@@ -11,17 +11,17 @@ import {
 } from "../../../agent/layout/data-directory.ts";
 import { type JoinedLayout, RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { sendToParent, startService } from "../../connect/detached.ts";
 
-interface Flags {
-  readonly dir?: string;
-  readonly detach?: true;
-  readonly systemd?: true;
-  readonly supervised?: true;
+export function registerAgent(program: Command): void {
+  declareAgent(program).action((flags) => run(flags, program.version() ?? ""));
 }
 
-export function registerAgent(program: Command): void {
-  program
+type Flags = FlagsOf<typeof declareAgent>;
+
+function declareAgent(program: Command) {
+  return program
     .command("agent")
     .summary("run this host's daemons, e.g. after a reboot")
     .description(
@@ -31,8 +31,7 @@ export function registerAgent(program: Command): void {
     .option("--dir <path>", HOST_DIRECTORY_HELP)
     .option("--detach", "run in the background")
     .addOption(new Option("--systemd", "install and start a systemd service").conflicts("detach"))
-    .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp())
-    .action((flags) => run(flags, program.version() ?? ""));
+    .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp());
 }
 
 async function run(flags: Flags, version: string): Promise<void> {

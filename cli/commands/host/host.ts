@@ -45,7 +45,18 @@ export function registerHost(program: Command): void {
   addChangeOptions(subcommand(host, "drain", "move all data off a host, and wait until it is done"))
     .argument("<host>", "host name")
     .option("--cancel", "mark the host's OSDs in again")
-    .action(drain);
+    .action(async (host, flags) => {
+      if (flags.cancel) return await changeHost(cancelDrain)(host, flags);
+      if (flags.dryRun)
+        return await printDryRun(flags, await performDryRun(flags, drainHost, { host }));
+      const result = await withInterrupt(flags, async (context) => {
+        const { osds } = await runOperation(context, drainHost, { host });
+        process.stderr.write(`draining ${host}; to cancel, run kelp host drain ${host} --cancel\n`);
+        await waitUntilDrained(context, osds, host);
+        return { host, osds, text: `host ${host} is drained; its OSDs are safe to destroy` };
+      });
+      await print(flags, result, ({ text }) => [`${text}\n`]);
+    });
   addQueryOptions(subcommand(host, "set", "add or remove a joined host's S3, NBD or NFS server"))
     .argument("<host>", "host name")
     .option("--gateway", "run an S3 gateway")
@@ -104,19 +115,6 @@ function changeHost(operation: typeof cancelDrain) {
     flags.dryRun
       ? printDryRun(flags, await performDryRun(flags, operation, { host, force }))
       : printMapChange(flags, await perform(flags, operation, { host, force }));
-}
-
-async function drain(host: string, flags: ControllerFlags & { readonly cancel?: true }) {
-  if (flags.cancel) return await changeHost(cancelDrain)(host, flags);
-  if (flags.dryRun)
-    return await printDryRun(flags, await performDryRun(flags, drainHost, { host }));
-  const result = await withInterrupt(flags, async (context) => {
-    const { osds } = await runOperation(context, drainHost, { host });
-    process.stderr.write(`draining ${host}; to cancel, run kelp host drain ${host} --cancel\n`);
-    await waitUntilDrained(context, osds, host);
-    return { host, osds, text: `host ${host} is drained; its OSDs are safe to destroy` };
-  });
-  await print(flags, result, ({ text }) => [`${text}\n`]);
 }
 
 const MAX_WIDTH = 80;

@@ -18,7 +18,7 @@ import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { parseCount, parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import { type Column, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
 
@@ -48,49 +48,42 @@ const MARKERS_HELP = `
 Each entry is marked + (added), - (removed), ~ (changed) or = (current value;
 the previous value is not retained).`;
 
-interface ListFlags extends MapFlags {
-  readonly lines?: number;
-  readonly from?: number;
-}
-
 export function registerEpochs(program: Command): void {
   const epochs = addQueryOptions(subcommand(program, "epochs", "list changes to the cluster map"))
     .enablePositionalOptions()
     .option("-n, --lines <n>", `number of epochs to list (default: ${EPOCHS_SHOWN})`, parsePositive)
     .option("--from <epoch>", "start at this epoch instead of listing the latest", parseCount)
-    .action(list);
+    .action(async (flags) => {
+      const { lines: count = EPOCHS_SHOWN, from } = flags;
+      await withCluster(flags, async ({ client }) => {
+        const newest = await newestEpoch(client);
+        const first = Math.max(1, from ?? newest - count + 1);
+        const records: EpochRecord[] = [];
+        // The oldest retained epoch may be later than `first`, so count records instead of epochs.
+        for await (const record of readHistory(client, { from: epoch(first), to: newest })) {
+          records.push(record);
+          if (records.length >= count) break;
+        }
+        await print(flags, records.map(toEpochJson), () =>
+          formatEpochs(records, terminalOptions()),
+        );
+      });
+    });
   addQueryOptions(subcommand(epochs, "info", "show the map entries that an epoch changed"))
     .argument("<epoch>", "epoch number", parseCount)
     .option("--all", "do not abbreviate long lists of entries")
     .addHelpText("after", MARKERS_HELP)
-    .action(show);
-}
-
-async function list(flags: ListFlags): Promise<void> {
-  const { lines: count = EPOCHS_SHOWN, from } = flags;
-  await withCluster(flags, async ({ client }) => {
-    const newest = await newestEpoch(client);
-    const first = Math.max(1, from ?? newest - count + 1);
-    const records: EpochRecord[] = [];
-    // The oldest retained epoch may be later than `first`, so count records instead of epochs.
-    for await (const record of readHistory(client, { from: epoch(first), to: newest })) {
-      records.push(record);
-      if (records.length >= count) break;
-    }
-    await print(flags, records.map(toEpochJson), () => formatEpochs(records, terminalOptions()));
-  });
-}
-
-async function show(epochNumber: number, flags: MapFlags & { readonly all?: true }): Promise<void> {
-  await withCluster(flags, async ({ client }) => {
-    const target = epoch(epochNumber);
-    const newest = await newestEpoch(client);
-    const record = await readEpoch(client, target);
-    if (record === undefined) throw unknownEpochError(epochNumber, newest);
-    const report = buildEpochReport(record, await readUndo(client, target));
-    const options = { ...terminalOptions(), all: flags.all === true };
-    await print(flags, report, () => formatEpochReport(report, options));
-  });
+    .action(async (epochNumber, flags) => {
+      await withCluster(flags, async ({ client }) => {
+        const target = epoch(epochNumber);
+        const newest = await newestEpoch(client);
+        const record = await readEpoch(client, target);
+        if (record === undefined) throw unknownEpochError(epochNumber, newest);
+        const report = buildEpochReport(record, await readUndo(client, target));
+        const options = { ...terminalOptions(), all: flags.all === true };
+        await print(flags, report, () => formatEpochReport(report, options));
+      });
+    });
 }
 
 export async function newestEpoch(client: ZooKeeperClient): Promise<Epoch> {

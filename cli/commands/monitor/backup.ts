@@ -34,29 +34,24 @@ import { readAdminWrappedKeys } from "../../../monitor/daemon/stored-credentials
 import { lastZxid } from "../../../monitor/tree/state.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseSize } from "../../args/parsers.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { resolveCluster, withSession } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import type { ConnectionFlags } from "../../connect/zookeeper.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { withTransfer } from "../znode/migrate.ts";
 import { parsePath } from "../znode/znode.ts";
 import { findClusterRoots, restoreSubtree } from "./restore-subtree.ts";
 
-interface BackupFlags extends MapFlags {
-  readonly out: string;
-  readonly config?: string;
-}
-
-interface RestoreFlags extends MapFlags, Pick<ConnectionFlags, "auth" | "maxRequestSize"> {
-  readonly path?: string;
-  readonly to?: string;
-  readonly config?: string;
-  readonly force?: true;
-}
-
 export function registerMonitorBackup(monitor: Command): void {
-  addQueryOptions(monitor.command("backup"))
+  declareBackup(monitor).action(backUp);
+  declareRestore(monitor).action(restore);
+}
+
+type BackupFlags = FlagsOf<typeof declareBackup>;
+
+function declareBackup(monitor: Command) {
+  return addQueryOptions(monitor.command("backup"))
     .summary("save the znode tree to an encrypted file")
     .description(
       "Save a consistent snapshot of the whole znode tree, with ACLs and stats, to a file " +
@@ -64,10 +59,13 @@ export function registerMonitorBackup(monitor: Command): void {
         "running monitors and includes every write acknowledged so far.",
     )
     .requiredOption("--out <file>", "snapshot file to write")
-    .option("--config <file>", "read the store of the stopped monitor with this zoo.cfg instead")
-    .action(backUp);
-  const online = (option: Option) => option.conflicts("config");
-  addQueryOptions(monitor.command("restore"))
+    .option("--config <file>", "read the store of the stopped monitor with this zoo.cfg instead");
+}
+
+type RestoreFlags = FlagsOf<typeof declareRestore>;
+
+function declareRestore(monitor: Command) {
+  return addQueryOptions(monitor.command("restore"))
     .summary("restore a subtree or a stopped monitor from a snapshot")
     .description(
       "Restore a snapshot file. With --path, replace one subtree on the running monitors, and " +
@@ -76,21 +74,28 @@ export function registerMonitorBackup(monitor: Command): void {
         "new ensemble. An existing store is renamed, not deleted.",
     )
     .argument("<file>", "snapshot file")
-    .addOption(online(new Option("--path <path>", "subtree to restore").argParser(parsePath)))
-    .addOption(online(new Option("--to <path>", "restore it to another path").argParser(parsePath)))
-    .addOption(online(new Option("--auth <scheme:credentials...>", "credentials for its ACLs")))
     .addOption(
-      online(
-        new Option("--max-request-size <size>", "the monitors' jute.maxbuffer, if raised"),
-      ).argParser(parseSize),
+      new Option("--path <path>", "subtree to restore").argParser(parsePath).conflicts("config"),
+    )
+    .addOption(
+      new Option("--to <path>", "restore it to another path")
+        .argParser(parsePath)
+        .conflicts("config"),
+    )
+    .addOption(
+      new Option("--auth <scheme:credentials...>", "credentials for its ACLs").conflicts("config"),
+    )
+    .addOption(
+      new Option("--max-request-size <size>", "the monitors' jute.maxbuffer, if raised")
+        .conflicts("config")
+        .argParser(parseSize),
     )
     .option("--config <file>", "restore the store of the stopped monitor with this zoo.cfg")
     .addOption(
       new Option("--force", "restore a store's cluster map without checking the OSDs").conflicts(
         "path",
       ),
-    )
-    .action(restore);
+    );
 }
 
 async function backUp(flags: BackupFlags): Promise<void> {

@@ -19,6 +19,7 @@ import {
   reconfiguredServers,
 } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { defaultClientAddress, listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { openServerNetwork } from "../../connect/server-tls.ts";
 import { addServerOptions, resolveServer, type ServerFlags } from "../../connect/zookeeper.ts";
 import { writeOut } from "../../output/output.ts";
@@ -40,10 +41,7 @@ const COLUMNS: readonly Column[] = [
   { title: "VERSION" },
 ];
 
-interface Flags extends ServerFlags {
-  readonly config?: string;
-  readonly json?: true;
-}
+type Flags = FlagsOf<typeof declareStatus>;
 
 type MemberAddress = Pick<ProbedMember, "name" | "address" | "isObserver">;
 
@@ -61,14 +59,17 @@ export function registerQuorum(program: Command): void {
 }
 
 export function addQuorumStatus(command: Command): void {
-  addServerOptions(command)
+  declareStatus(command).action(status);
+}
+
+function declareStatus(command: Command) {
+  return addServerOptions(command)
     .description(
       "Query every member's client port with the srvr four-letter command. Exits with 0 " +
         "if a leader and a majority respond, and with 1 otherwise.",
     )
     .option("-c, --config <file>", "read the members from this zoo.cfg")
-    .option("--json", "print the result as JSON")
-    .action(status);
+    .option("--json", "print the result as JSON");
 }
 
 async function status(flags: Flags): Promise<void> {

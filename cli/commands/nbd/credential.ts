@@ -14,9 +14,9 @@ import { usageError } from "../../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
-import { subcommand } from "../../args/subcommand.ts";
+import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { withController } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { parseLifetime, parseName } from "../auth/auth.ts";
@@ -26,15 +26,16 @@ const FILE_NAMES = ["ca-cert.pem", "client-cert.pem", "client-key.pem"] as const
 const DEFAULT_GRACE_MS = 7 * 86_400_000;
 const ROLE = "client";
 
-interface Flags extends MapFlags {
-  readonly out: string;
-  readonly lifetime?: number;
-  readonly rotate?: true;
-  readonly grace?: number;
+export function registerCredential(nbd: Command): void {
+  declareCredential(nbd).action(issue);
 }
 
-export function registerCredential(nbd: Command): void {
-  addQueryOptions(subcommand(nbd, "credential", "issue the TLS certificate of an NBD client"))
+type Flags = FlagsOf<typeof declareCredential>;
+
+function declareCredential(nbd: Command) {
+  return addQueryOptions(
+    subcommand(nbd, "credential", "issue the TLS certificate of an NBD client"),
+  )
     .description(
       "Issue the TLS certificate of an NBD client, such as a hypervisor, and write the " +
         "directory that QEMU, libvirt and libnbd expect. The client can open only the volumes " +
@@ -44,8 +45,7 @@ export function registerCredential(nbd: Command): void {
     .requiredOption("--out <directory>", "directory in which to create the files")
     .option("--lifetime <duration>", "validity of the certificate (default: 3650d)", parseLifetime)
     .option("--rotate", "replace the key of an existing client")
-    .option("--grace <duration>", "how long the old key stays valid (default: 7d)", parseDuration)
-    .action(issue);
+    .option("--grace <duration>", "how long the old key stays valid (default: 7d)", parseDuration);
 }
 
 async function issue(name: string, flags: Flags): Promise<void> {

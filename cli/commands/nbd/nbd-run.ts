@@ -7,7 +7,7 @@ import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
-import { type FlagsOf } from "../../args/subcommand.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
 

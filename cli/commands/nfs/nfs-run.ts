@@ -17,7 +17,7 @@ import {
   runNfsServer,
 } from "../../../fs/daemon/nfs-process.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
-import { type FlagsOf } from "../../args/subcommand.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type Foreground, runInForeground } from "../../connect/foreground.ts";
 import { type ObjectName, requireApiServer, setEndpoint } from "../../connect/kubernetes.ts";

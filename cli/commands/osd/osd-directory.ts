@@ -9,7 +9,6 @@ import {
   OperationError,
   toUsageError,
 } from "../../../cluster/base/operation-error.ts";
-import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { requireBaseline } from "../../../osd/daemon/baseline.ts";
 import {
   claimDirectory,
@@ -23,38 +22,29 @@ import type { FsckProgress } from "../../../osd/store/fsck.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseOsd } from "../../args/parsers.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type CommandContext,
-  type ControllerFlags,
   withController,
 } from "../../connect/controller.ts";
-import { type OutputFlags, print, printJson, writeOut } from "../../output/output.ts";
+import { print, printJson, writeOut } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 
 /** Minimum interval between progress updates. */
 const PROGRESS_INTERVAL_MS = 100;
 
-interface MkfsFlags extends ControllerFlags {
-  readonly dir: string;
-  readonly osd?: OsdId;
-  readonly blobStore?: BlobStoreKind;
-}
-
-interface FsckFlags extends OutputFlags {
-  readonly dir: string;
-  readonly repair?: boolean;
-  readonly trustMetadata?: boolean;
-}
-
-interface ExtractFlags extends OutputFlags {
-  readonly dir: string;
-  readonly out: string;
-}
-
 export function registerOsdDirectory(osd: Command): void {
+  declareMkfs(osd).action(runMkfs);
+  declareFsck(osd).action(runFsck);
+  declareExtract(osd).action(runExtract);
+}
+
+type MkfsFlags = FlagsOf<typeof declareMkfs>;
+
+function declareMkfs(osd: Command) {
   const directory = "data directory; must be empty or not exist";
-  addControllerOptions(osd.command("mkfs").requiredOption("--dir <path>", directory))
+  return addControllerOptions(osd.command("mkfs").requiredOption("--dir <path>", directory))
     .summary("initialize an OSD data directory")
     .description(
       "Initialize an OSD data directory. kelp osd run does this automatically for an " +
@@ -62,9 +52,13 @@ export function registerOsdDirectory(osd: Command): void {
         "ID to a new disk.",
     )
     .option("--osd <osd>", "OSD ID to use: a destroyed OSD's or an unused one", parseOsd)
-    .addOption(blobStoreOption())
-    .action(runMkfs);
-  osd
+    .addOption(blobStoreOption());
+}
+
+type FsckFlags = FlagsOf<typeof declareFsck>;
+
+function declareFsck(osd: Command) {
+  return osd
     .command("fsck")
     .summary("check a stopped OSD's store for corruption")
     .description(
@@ -77,9 +71,13 @@ export function registerOsdDirectory(osd: Command): void {
       "--trust-metadata",
       "accept records that pass their checksum but may be outdated; only for data with no other copy",
     )
-    .option("--json", "print one JSON line per finding, then a summary line")
-    .action(runFsck);
-  osd
+    .option("--json", "print one JSON line per finding, then a summary line");
+}
+
+type ExtractFlags = FlagsOf<typeof declareExtract>;
+
+function declareExtract(osd: Command) {
+  return osd
     .command("extract")
     .summary("copy what kelp cluster recover needs from a stopped OSD")
     .description(
@@ -88,8 +86,7 @@ export function registerOsdDirectory(osd: Command): void {
     )
     .requiredOption("--dir <path>", "OSD data directory")
     .requiredOption("--out <file>", "file to write")
-    .option("--json", "print the result as JSON")
-    .action(runExtract);
+    .option("--json", "print the result as JSON");
 }
 
 async function runExtract(flags: ExtractFlags): Promise<void> {
@@ -156,7 +153,7 @@ async function createOsd(
   }
 }
 
-async function runFsck({ dir, json, repair = false, trustMetadata }: FsckFlags): Promise<void> {
+async function runFsck({ dir, json, repair, trustMetadata }: FsckFlags): Promise<void> {
   const { osd, blobStore } = (await readIdentity(dir)) ?? {};
   if (osd === undefined) throw new OperationError("FAILED", `${dir} is not an OSD data directory`);
   await requireBaseline(dir);
@@ -175,7 +172,11 @@ async function runFsck({ dir, json, repair = false, trustMetadata }: FsckFlags):
     };
     const { fsckDirectory } = await import("../../../osd/store/offline-store.ts");
     let count = 0;
-    for await (const finding of fsckDirectory({ ...store, shouldRepair: repair, onProgress })) {
+    for await (const finding of fsckDirectory({
+      ...store,
+      shouldRepair: repair === true,
+      onProgress,
+    })) {
       if (!finding.isRepaired) count += 1;
       progress.clear();
       if (json === true) await printJson(finding);

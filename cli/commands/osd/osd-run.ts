@@ -9,13 +9,11 @@ import {
   TLS_VARIABLE,
 } from "../../../agent/layout/keyring.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
-import type { OsdId } from "../../../cluster/base/ids.ts";
 import { errorWithHint, toUsageError } from "../../../cluster/base/operation-error.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { keyToName } from "../../../cluster/config/config-reader.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
-import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { MIN_OSD_MEMORY, memoryBudget } from "../../../osd/config/osd-memory.ts";
 import { readIdentity } from "../../../osd/daemon/data-directory.ts";
@@ -23,37 +21,31 @@ import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { parseOsd, parseSize } from "../../args/parsers.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import {
   addClusterOptions,
   COORDINATOR_VARIABLE,
-  type CoordinatorFlags,
   KEY_FILE_VARIABLE,
   resolveCluster,
 } from "../../connect/coordinator.ts";
-import type { DaemonFlags } from "../../connect/foreground.ts";
 import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
 import { CONNECT_TIMEOUT_VARIABLE } from "../../connect/zookeeper.ts";
 
-interface Flags
-  extends CoordinatorFlags,
-    DaemonFlags,
-    Partial<Record<keyof typeof osdConfig, string>> {
-  readonly dir: string;
-  readonly listen: string;
-  readonly heartbeatListen?: string;
-  readonly advertise?: string;
-  readonly http?: string;
-  readonly host: string;
-  readonly class?: string;
-  readonly osd?: OsdId;
-  readonly existing?: true;
-  readonly memory?: number;
-  readonly blobStore?: BlobStoreKind;
-}
+type Flags = FlagsOf<typeof declareRun> & Partial<Record<keyof typeof osdConfig, string>>;
 
 export function registerRun(osd: Command, version: string): void {
-  const command = osd.command("run").requiredOption("--dir <path>", "OSD data directory");
-  const run = addDaemonOptions(addClusterOptions(command), OSD_SESSION_TIMEOUT_MS)
+  const run = declareRun(osd);
+  for (const [key, { about }] of Object.entries(osdConfig)) {
+    run.addOption(new Option(`--${keyToName(key)} <value>`, about).hideHelp());
+  }
+  run.action((flags) => startOsd(flags, version));
+}
+
+function declareRun(osd: Command) {
+  return addDaemonOptions(
+    addClusterOptions(osd.command("run").requiredOption("--dir <path>", "OSD data directory")),
+    OSD_SESSION_TIMEOUT_MS,
+  )
     .summary("run an OSD")
     .description(
       "Run an OSD in the foreground. With an empty data directory, the OSD joins the " +
@@ -94,10 +86,6 @@ export function registerRun(osd: Command, version: string): void {
     )
     .addOption(blobStoreOption())
     .addHelpText("after", "\nEvery OSD setting is also accepted as an option; see kelp config ls.");
-  for (const [key, { about }] of Object.entries(osdConfig)) {
-    run.addOption(new Option(`--${keyToName(key)} <value>`, about).hideHelp());
-  }
-  run.action((flags) => startOsd(flags, version));
 }
 
 function parseMemory(text: string): number {

@@ -1,8 +1,20 @@
 /** `kelp pg`: inspects, scrubs and repairs placement groups. */
 
 import { type Command, Option } from "@commander-js/extra-typings";
+import { unknownOsdError } from "../../../admin/operations/osds.ts";
+import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
+import { formatBytes, formatCount, formatDuration } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import type { PgId } from "../../../cluster/map/pg-id.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
+import {
+  formatPgState,
+  isInState,
+  PG_STATES,
+  type PgState,
+  type PgStateName,
+  pgState,
+} from "../../../cluster/map/pg-state.ts";
 import {
   MAX_PG_PAGE_SIZE,
   type PgFilter,
@@ -10,8 +22,9 @@ import {
   STUCK_STATES,
   type StuckState,
 } from "../../../cluster/message/query.ts";
+import { NONE } from "../../../crush/map/types.ts";
 import { parseDuration, parseOsd, parsePg } from "../../args/parsers.ts";
-import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
   addControllerOptions,
@@ -28,8 +41,15 @@ import {
   terminalOptions,
   writeOutAsync,
 } from "../../output/output.ts";
-import { buildPgFilter, formatPgs, type PgFilterFlags, toPgJson } from "./pg-list.ts";
-import { buildPgMapping, findObject, formatPgMapping } from "./pg-mapping.ts";
+import {
+  type Cell,
+  type Column,
+  formatTable,
+  RIGHT,
+  type TableOptions,
+} from "../../output/table.ts";
+import { requirePool } from "../pool/pool-list.ts";
+import { buildPgMapping, findObject, formatOsdSet, formatPgMapping } from "./pg-mapping.ts";
 import { registerPgPrimaryCommands } from "./pg-primary.ts";
 
 const PG = "PG ID, e.g. 1.2f";
@@ -86,23 +106,13 @@ function registerMap(pg: Command): void {
     });
 }
 
-interface ListFlags extends ControllerFlags, PgFilterFlags {}
-
 function registerListings(pg: Command): void {
-  addControllerOptions(subcommand(pg, "ls", "list PGs"))
-    .option("--pool <name>", "only PGs in this pool")
-    .option("--osd <osd>", "only PGs on this OSD", parseOsd)
-    .option("--state <states...>", "only PGs in all of these states, e.g. active+degraded")
-    .addOption(
-      new Option("--stuck <condition>", "only PGs stuck in this condition").choices(STUCK_STATES),
-    )
-    .option("--for <duration>", "with --stuck: minimum time stuck, e.g. 5m", parseDuration)
-    .action((flags) =>
-      withController(flags, async (controller) => {
-        const filter = await buildPgFilter(flags, () => controller.map());
-        await streamOut(formatListing(controller, filter, flags), flags);
-      }),
-    );
+  declareList(pg).action((flags) =>
+    withController(flags, async (controller) => {
+      const filter = await buildPgFilter(flags, () => controller.map());
+      await streamOut(formatListing(controller, filter, flags), flags);
+    }),
+  );
   addControllerOptions(
     subcommand(pg, "dump", "list all PGs; with --json, add pool and OSD statistics"),
   ).action((flags) =>
@@ -115,8 +125,19 @@ function registerListings(pg: Command): void {
   );
 }
 
+function declareList(pg: Command) {
+  return addControllerOptions(subcommand(pg, "ls", "list PGs"))
+    .option("--pool <name>", "only PGs in this pool")
+    .option("--osd <osd>", "only PGs on this OSD", parseOsd)
+    .option("--state <states...>", "only PGs in all of these states, e.g. active+degraded")
+    .addOption(
+      new Option("--stuck <condition>", "only PGs stuck in this condition").choices(STUCK_STATES),
+    )
+    .option("--for <duration>", "with --stuck: minimum time stuck, e.g. 5m", parseDuration);
+}
+
 /** JSON output bypasses the pager. */
-async function streamOut(chunks: AsyncIterable<string>, { json }: ListFlags): Promise<void> {
+async function streamOut(chunks: AsyncIterable<string>, { json }: ControllerFlags): Promise<void> {
   if (json === true) await writeOutAsync(process.stdout, chunks);
   else await pageOut(chunks);
 }
@@ -167,4 +188,103 @@ async function* listPages(
     yield rows;
     after = next;
   } while (after !== undefined);
+}
+
+const PG_COLUMNS: readonly Column[] = [
+  { title: "PG", minWidth: 6 },
+  { title: "OBJECTS", ...RIGHT },
+  { title: "BYTES", ...RIGHT, minWidth: 8 },
+  { title: "DEGR", ...RIGHT },
+  { title: "MISPL", ...RIGHT },
+  { title: "UP", minWidth: 9 },
+  { title: "ACTING", minWidth: 9 },
+];
+const STATE: Column = { title: "STATE" };
+const STUCK: Column = { title: "FOR", ...RIGHT, minWidth: 7 };
+
+interface PgTableOptions extends TableOptions {
+  /** Adds a column showing how long each PG has been stuck in this condition. */
+  readonly stuck?: StuckState | undefined;
+}
+
+export function formatPgs(
+  rows: readonly PgRow[],
+  { stuck, ...options }: PgTableOptions = {},
+): string[] {
+  const columns = [...PG_COLUMNS, ...(stuck === undefined ? [] : [STUCK]), STATE];
+  const cells = rows.map((row) => [
+    formatPgId(row.pg),
+    formatCount(row.objects),
+    formatBytes(row.bytes),
+    formatCount(row.degraded),
+    formatCount(row.misplaced),
+    formatSetWithPrimary(row.up, row.upPrimary),
+    formatSetWithPrimary(row.acting, row.actingPrimary),
+    ...(stuck === undefined ? [] : [formatStuckTime(row, stuck)]),
+    stateCell(row),
+  ]);
+  return formatTable(columns, cells, options);
+}
+
+interface PgJson extends Omit<PgRow, "pg" | "state"> {
+  readonly pg: string;
+  readonly state: string;
+}
+
+export function toPgJson({ pg, state, ...row }: PgRow): PgJson {
+  return { ...row, pg: formatPgId(pg), state: formatPgState(state) };
+}
+
+function stateCell({ state, unfound }: PgRow): Cell {
+  const text = `${formatPgState(state)}${unfound > 0 ? ` (${unfound} unfound)` : ""}`;
+  if (state === 0 || !isInState(state, "active")) return { text, style: "bad" };
+  return isInState(state, "clean") ? text : { text, style: "warning" };
+}
+
+function formatStuckTime({ troubleMs }: PgRow, stuck: StuckState): string {
+  const sinceMs = troubleMs[stuck];
+  return sinceMs === undefined ? "-" : formatDuration(sinceMs);
+}
+
+/** Appends the primary, as in "[1,2,3]p3", if it is not the first OSD. */
+function formatSetWithPrimary(osds: readonly number[], primary: number | undefined): string {
+  const shown = osds.map((osd) => (osd === NONE ? null : osd));
+  const first = shown.find((osd) => osd !== null);
+  const isPrimaryFirst = primary === undefined || primary === first;
+  return `${formatOsdSet(shown)}${isPrimaryFirst ? "" : `p${primary}`}`;
+}
+
+const UNKNOWN = "unknown";
+
+export type PgFilterFlags = FlagsOf<typeof declareList>;
+
+/** Converts `pg ls` options to the controller's filter. Reads the map only for --pool and --osd. */
+export async function buildPgFilter(
+  { pool, osd, state = [], stuck, for: sinceMs = 0 }: PgFilterFlags,
+  map: () => Promise<OsdMap>,
+): Promise<PgFilter> {
+  if (stuck === undefined && sinceMs > 0) {
+    throw new OperationError("INVALID", "--for requires --stuck, e.g. --stuck inactive --for 5m");
+  }
+  const stateNames = state
+    .flatMap((text) => text.split(/[+,]/))
+    .filter((stateName) => stateName !== "");
+  const poolId = pool === undefined ? undefined : requirePool(await map(), pool).pool;
+  if (osd !== undefined && !(await map()).osds.has(osd)) throw unknownOsdError(osd);
+  return {
+    pool: poolId,
+    osd,
+    states: stateNames
+      .filter((stateName) => stateName !== UNKNOWN)
+      .reduce((bits, stateName) => bits | parseState(stateName), 0),
+    unknown: stateNames.includes(UNKNOWN),
+    stuck: stuck === undefined ? undefined : { state: stuck, minDurationMs: sinceMs },
+  };
+}
+
+function parseState(stateName: string): PgState {
+  const name = PG_STATES.find((known): known is PgStateName => known === stateName);
+  if (name !== undefined) return pgState(name);
+  const known = [...PG_STATES, UNKNOWN];
+  throw new OperationError("INVALID", formatUnknownName({ kind: "state" }, stateName, known));
 }

@@ -20,7 +20,7 @@ import type { RequestedRule } from "../../../gateway/s3/protocol/notification-xm
 import { formatWebsiteUrl } from "../../../gateway/s3/protocol/website.ts";
 import { coversEventType, EVENT_TYPES } from "../../../gateway/store/notification-rules.ts";
 import { formatWebhookArn } from "../../../gateway/webhooks/webhook.ts";
-import { type FlagsOf } from "../../args/subcommand.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { describeEncryption, describeRule, formatEncryption } from "./info.ts";

@@ -19,7 +19,7 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { integerParser, parseSize } from "../../args/parsers.ts";
-import { type FlagsOf } from "../../args/subcommand.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { printJson, writeOutAsync } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { JSON_OPTION, s3Subcommand, warn, withS3 } from "./connect.ts";

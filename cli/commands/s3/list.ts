@@ -11,7 +11,7 @@ import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { type FlagsOf } from "../../args/subcommand.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import {
   formatJsonArray,
   pageOut,

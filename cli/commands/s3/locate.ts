@@ -8,8 +8,8 @@ import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { parseCount } from "../../args/parsers.ts";
-import { subcommand } from "../../args/subcommand.ts";
-import { addOsdOptions, type ControllerFlags, withController } from "../../connect/controller.ts";
+import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
+import { addOsdOptions, withController } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import { formatTable, RIGHT } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
@@ -27,29 +27,29 @@ const COLUMNS = [
   { title: "OBJECT" },
 ];
 
-interface Flags extends ControllerFlags {
-  readonly versionId?: string;
-  readonly limit: number;
+export function registerLocate(s3: Command): void {
+  declareLocate(s3).action((url, flags) =>
+    withController(flags, async (context) => {
+      const location = await findLocation(context, url, flags).catch((cause: unknown) => {
+        if (!(cause instanceof ServiceError)) throw cause;
+        const message = `${formatS3Url(url)}: ${cause.message}`;
+        throw new OperationError("REJECTED", message, { cause });
+      });
+      await print(flags, location, () => formatLocation(url, location));
+    }),
+  );
 }
 
-export function registerLocate(s3: Command): void {
-  addOsdOptions(subcommand(s3, "locate", "show the PGs and OSDs that store an object"))
+type Flags = FlagsOf<typeof declareLocate>;
+
+function declareLocate(s3: Command) {
+  return addOsdOptions(subcommand(s3, "locate", "show the PGs and OSDs that store an object"))
     .argument("<url>", "s3://BUCKET/KEY, or s3://TENANT:BUCKET/KEY", parseObjectUrl)
     .option(...VERSION_OPTION)
     .option("--limit <n>", "maximum number of stripes to show", parseCount, DEFAULT_LIMIT)
     .addHelpText(
       "after",
       "\nThis command needs the cluster key or an admin credential, not S3 keys.",
-    )
-    .action((url, flags) =>
-      withController(flags, async (context) => {
-        const location = await findLocation(context, url, flags).catch((cause: unknown) => {
-          if (!(cause instanceof ServiceError)) throw cause;
-          const message = `${formatS3Url(url)}: ${cause.message}`;
-          throw new OperationError("REJECTED", message, { cause });
-        });
-        await print(flags, location, () => formatLocation(url, location));
-      }),
     );
 }
 

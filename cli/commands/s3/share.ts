@@ -6,7 +6,7 @@ import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import { type S3Client, textOf } from "../../../client/s3/s3-client.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
-import { type FlagsOf } from "../../args/subcommand.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { shellQuote } from "../../output/banner.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";

@@ -17,7 +17,7 @@ import type { HealthReport } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES } from "../../../monitor/controller/health/health-codes.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { parseDuration, parsePositive } from "../../args/parsers.ts";
-import { subcommand } from "../../args/subcommand.ts";
+import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type CommandContext,
@@ -26,7 +26,7 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/latest-map.ts";
 import {
   formatJsonLine,
   print,
@@ -99,10 +99,15 @@ export function registerStatus(program: Command): void {
       );
     }),
   );
-  addQueryOptions(subcommand(program, "log", "print the cluster log"))
+  declareLog(program).action(log);
+}
+
+type LogFlags = FlagsOf<typeof declareLog>;
+
+function declareLog(program: Command) {
+  return addQueryOptions(subcommand(program, "log", "print the cluster log"))
     .option("-n, --lines <n>", `number of events to print (default: ${LOG_LINES})`, parsePositive)
-    .option("-f, --follow", "keep printing new events until Ctrl-C")
-    .action(log);
+    .option("-f, --follow", "keep printing new events until Ctrl-C");
 }
 
 /** If no controller responds, prints what the cluster map shows and then rethrows the timeout. */
@@ -133,26 +138,18 @@ async function status(controller: CommandContext, flags: ControllerFlags): Promi
   }
 }
 
-interface HealthFlags extends ControllerFlags {
-  readonly detail?: true;
-  readonly check?: true;
-}
+type HealthFlags = FlagsOf<typeof declareHealth>;
 
 function registerHealth(program: Command): void {
-  const health = addControllerOptions(subcommand(program, "health", "show or mute health checks"))
-    // Lets `health mute` take options with the same names as `health`.
-    .enablePositionalOptions()
-    .option("--detail", "explain each check, list affected items and suggest a command")
-    .option("--check", "exit with 1 unless the status is HEALTH_OK")
-    .action((flags) =>
-      withController(flags, async (controller) => {
-        const { health: report } = await controller.request({ type: "queryHealth" }, "health");
-        await printHealth(flags, report);
-        if (flags.check === true && report.status !== "HEALTH_OK") {
-          process.exitCode = EXIT_CODE.failure;
-        }
-      }),
-    );
+  const health = declareHealth(program).action((flags) =>
+    withController(flags, async (controller) => {
+      const { health: report } = await controller.request({ type: "queryHealth" }, "health");
+      await printHealth(flags, report);
+      if (flags.check === true && report.status !== "HEALTH_OK") {
+        process.exitCode = EXIT_CODE.failure;
+      }
+    }),
+  );
   addControllerOptions(subcommand(health, "mute", "mute a health check"))
     .argument("<code>", "health code, e.g. OSD_DOWN", parseHealthCode)
     .option("--for <duration>", "how long to mute, e.g. 1h (default: no time limit)", parseDuration)
@@ -172,6 +169,16 @@ function registerHealth(program: Command): void {
     );
 }
 
+function declareHealth(program: Command) {
+  return (
+    addControllerOptions(subcommand(program, "health", "show or mute health checks"))
+      // Lets `health mute` take options with the same names as `health`.
+      .enablePositionalOptions()
+      .option("--detail", "explain each check, list affected items and suggest a command")
+      .option("--check", "exit with 1 unless the status is HEALTH_OK")
+  );
+}
+
 /** Rejects unknown codes, because muting a misspelled code would silently do nothing. */
 function parseHealthCode(text: string): string {
   const code = text.toUpperCase();
@@ -189,11 +196,6 @@ async function printHealth(
     ...formatHealth(report, { detail: flags.detail === true, paint }),
     ...notes,
   ]);
-}
-
-interface LogFlags extends MapFlags {
-  readonly lines?: number;
-  readonly follow?: true;
 }
 
 async function log({ lines = LOG_LINES, ...flags }: LogFlags): Promise<void> {

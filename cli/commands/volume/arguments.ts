@@ -9,12 +9,7 @@ import {
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { parseSize } from "../../args/parsers.ts";
 import { optionGroup, subcommand } from "../../args/subcommand.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-
-export interface LayoutFlags extends MapFlags {
-  readonly pool?: string;
-  readonly objectSize?: number;
-}
+import { addQueryOptions } from "../../connect/latest-map.ts";
 
 export function volumeCommand(parent: Command, name: string, summary: string) {
   return addQueryOptions(subcommand(parent, name, summary));

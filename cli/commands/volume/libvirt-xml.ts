@@ -15,7 +15,7 @@ import {
   readRegistrations,
 } from "../../../cluster/coordination/registration.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
 import { volumeCommand } from "./arguments.ts";
 import { withVolumes } from "./session.ts";
@@ -31,21 +31,21 @@ interface NbdAddress {
   readonly tls: boolean;
 }
 
-interface DiskFlags extends MapFlags {
-  readonly server?: NbdAddress;
-  readonly target: string;
+export function registerLibvirtXml(volume: Command): void {
+  declareLibvirtXml(volume).action(printDisk);
 }
 
-export function registerLibvirtXml(volume: Command): void {
-  volumeCommand(volume, "libvirt-xml", "print the disk definition for a libvirt VM")
+type DiskFlags = FlagsOf<typeof declareLibvirtXml>;
+
+function declareLibvirtXml(volume: Command) {
+  return volumeCommand(volume, "libvirt-xml", "print the disk definition for a libvirt VM")
     .argument("<volume>", "NAME, or NAME@SNAPSHOT for a read-only disk", parseSpec)
     .option(
       "--server <url>",
       "nbd://HOST:PORT, or nbds:// for TLS (default: a running server, preferably on this host)",
       parseServer,
     )
-    .option("--target <device>", "name of the virtio disk", parseTarget, "vda")
-    .action(printDisk);
+    .option("--target <device>", "name of the virtio disk", parseTarget, "vda");
 }
 
 async function printDisk(spec: VolumeSpec, flags: DiskFlags): Promise<void> {

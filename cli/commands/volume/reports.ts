@@ -9,7 +9,6 @@ import {
 import { formatSpec, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { Usage } from "../../../block/volume/usage.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
 import {
   formatFields,
@@ -36,7 +35,20 @@ interface VolumeUsage extends Usage {
 export function registerReports(volume: Command): void {
   volumeCommand(volume, "ls", "list volumes")
     .addOption(new Option("--names", "print only names, including snapshots").conflicts("json"))
-    .action(list);
+    .action(async (flags) => {
+      const summaries: VolumeSummary[] = [];
+      const names: string[] = [];
+      await withVolumes(flags, async ({ volumes, viewContext }) => {
+        const context = await viewContext();
+        for await (const volume of volumes.catalog.list()) {
+          const { name, snapshots } = volume;
+          if (flags.names)
+            names.push(`${name}\n`, ...snapshots.map((each) => `${name}@${each.name}\n`));
+          else summaries.push(summarizeVolume(volume, context));
+        }
+      });
+      await print(flags, summaries, flags.names ? () => names : formatSummaries);
+    });
   volumeCommand(volume, "info", "show a volume's snapshots, clones, attachments and grants")
     .argument("<volume>", "volume name", parseVolumeName)
     .action(async (name, flags) => {
@@ -55,21 +67,6 @@ export function registerReports(volume: Command): void {
         formatUsage,
       );
     });
-}
-
-async function list(flags: MapFlags & { readonly names?: true }): Promise<void> {
-  const summaries: VolumeSummary[] = [];
-  const names: string[] = [];
-  await withVolumes(flags, async ({ volumes, viewContext }) => {
-    const context = await viewContext();
-    for await (const volume of volumes.catalog.list()) {
-      const { name, snapshots } = volume;
-      if (flags.names)
-        names.push(`${name}\n`, ...snapshots.map((each) => `${name}@${each.name}\n`));
-      else summaries.push(summarizeVolume(volume, context));
-    }
-  });
-  await print(flags, summaries, flags.names ? () => names : formatSummaries);
 }
 
 async function measure({ volumes, progress }: VolumeSession, name: string | undefined) {

@@ -20,10 +20,11 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
+import type { FlagsOf } from "../../args/subcommand.ts";
 import { type CommandContext, withInterrupt } from "../../connect/controller.ts";
 import type { MapFlags } from "../../connect/latest-map.ts";
 import { print } from "../../output/output.ts";
-import { addLayoutOptions, type LayoutFlags, parseVolumeName, volumeCommand } from "./arguments.ts";
+import { addLayoutOptions, parseVolumeName, volumeCommand } from "./arguments.ts";
 import {
   checkOutputPath,
   fillHoles,
@@ -34,17 +35,22 @@ import {
 } from "./files.ts";
 import { changeVolume, openVolumeSession, type VolumeSession } from "./session.ts";
 
-interface ExportFlags extends MapFlags {
-  readonly force?: true;
-  readonly from?: string;
-}
+type ExportFlags = FlagsOf<typeof declareExportDiff>;
 
 export function registerTransfers(volume: Command): void {
   addLayoutOptions(volumeCommand(volume, "import", "create a volume from a raw disk image"))
     .argument("<file>", "file or block device; - for standard input")
     .argument("<name>", "name of the new volume", parseVolumeName)
     .option("--raw", "import the bytes even if they look like another format")
-    .action(runImport);
+    .action(async (path, name, flags) => {
+      const { objectSize, pool, raw: isRaw } = flags;
+      const summary = await importFrom(path, name, flags, (context, ...io) =>
+        runOperation(context, importVolume, { name, objectSize, pool, isRaw }, ...io),
+      );
+      await print(flags, summary, () => [
+        `Imported volume ${name} (${formatBytes(summary.size)}).\n`,
+      ]);
+    });
   volumeCommand(volume, "import-diff", "apply a diff to a volume, and take its end snapshot")
     .argument("<file>", 'file in the format "rbd diff v1"; - for standard input')
     .argument("<volume>", "volume name", parseVolumeName)
@@ -52,11 +58,17 @@ export function registerTransfers(volume: Command): void {
   exportCommand(volume, "export", "write a volume or snapshot to a raw disk image").action(
     runExport,
   );
-  exportCommand(volume, "export-diff", "write the changes since a snapshot to a diff")
-    .option("--from <snapshot>", "start snapshot (default: include all data)", (text) =>
-      checkName("snapshot", text),
-    )
-    .action(runExportDiff);
+  declareExportDiff(volume).action(runExportDiff);
+}
+
+function declareExportDiff(volume: Command) {
+  return exportCommand(
+    volume,
+    "export-diff",
+    "write the changes since a snapshot to a diff",
+  ).option("--from <snapshot>", "start snapshot (default: include all data)", (text) =>
+    checkName("snapshot", text),
+  );
 }
 
 function exportCommand(volume: Command, name: string, summary: string) {
@@ -64,14 +76,6 @@ function exportCommand(volume: Command, name: string, summary: string) {
     .argument("<volume>", "NAME@SNAPSHOT, or the NAME of an unattached volume", parseSpec)
     .argument("<file>", "output file; - for standard output")
     .option("--force", "replace an existing file");
-}
-
-async function runImport(path: string, name: string, flags: LayoutFlags & { readonly raw?: true }) {
-  const { objectSize, pool, raw: isRaw } = flags;
-  const summary = await importFrom(path, name, flags, (context, ...io) =>
-    runOperation(context, importVolume, { name, objectSize, pool, isRaw }, ...io),
-  );
-  await print(flags, summary, () => [`Imported volume ${name} (${formatBytes(summary.size)}).\n`]);
 }
 
 async function runImportDiff(path: string, name: string, flags: MapFlags): Promise<void> {

@@ -24,7 +24,7 @@ const READ_BYTES = 256 << 10;
 const PROGRESS_DELAY_MS = 1_000;
 const REDRAW_INTERVAL_MS = 100;
 
-export interface ExportFlags extends ConnectionFlags, OutputFlags {
+export interface ExportFlags extends Omit<ConnectionFlags, "maxRequestSize">, OutputFlags {
   readonly exclude?: readonly string[];
 }
 

@@ -26,7 +26,7 @@ import {
   requireConfirmation,
   subcommand,
 } from "../../args/subcommand.ts";
-import { addServerOptions, type ConnectionFlags, withClient } from "../../connect/zookeeper.ts";
+import { addServerOptions, withClient } from "../../connect/zookeeper.ts";
 import { formatJsonLine, pageOut, writeOut } from "../../output/output.ts";
 import { formatBytesForTerminal } from "../../output/printable.ts";
 import {
@@ -40,7 +40,7 @@ import {
   statJson,
 } from "./format.ts";
 import { COUNTER_MODES } from "./import.ts";
-import { runExport, runImport } from "./migrate.ts";
+import { type ExportFlags, type ImportFlags, runExport, runImport } from "./migrate.ts";
 import { deleteAll, drawTree, listSubtree } from "./subtree.ts";
 
 export interface WatchOptions {
@@ -90,10 +90,6 @@ function formatEvent({ type, path }: WatchEvent, { isJson, wallMs }: WatchOption
   return `${formatZnodeTime(wallMs())}  ${type.padEnd(20)}${path}\n`;
 }
 
-interface Flags extends ConnectionFlags {
-  readonly json?: true;
-}
-
 /** Maximum stat requests in flight for `ls --long`. */
 const STAT_WINDOW = 200;
 
@@ -126,13 +122,9 @@ function addCommand(znode: Command, name: string, summary: string) {
 }
 
 function registerReading(znode: Command): void {
-  addPathCommand(znode, "ls", "list a znode's children")
-    .option("-l, --long", "include size, child count and modification time")
-    .option("--after <name>", "list only names that sort after this one")
-    .option("--limit <n>", "maximum number of names", parseUnsigned)
-    .action((path, flags) =>
-      withClient(flags, (client) => pageOut(formatListing(client, path, flags))),
-    );
+  declareList(znode).action((path, flags) =>
+    withClient(flags, (client) => pageOut(formatListing(client, path, flags))),
+  );
   addPathCommand(znode, "get", "print a znode's data (binary as a hex dump on a terminal)").action(
     (path, flags) =>
       withClient(flags, async (client) => {
@@ -166,6 +158,13 @@ function registerReading(znode: Command): void {
   declareWatch(znode).action(watch);
 }
 
+function declareList(znode: Command) {
+  return addPathCommand(znode, "ls", "list a znode's children")
+    .option("-l, --long", "include size, child count and modification time")
+    .option("--after <name>", "list only names that sort after this one")
+    .option("--limit <n>", "maximum number of names", parseUnsigned);
+}
+
 type WatchFlags = FlagsOf<typeof declareWatch>;
 
 function declareWatch(znode: Command) {
@@ -174,11 +173,7 @@ function declareWatch(znode: Command) {
     .option("--count <n>", "exit after this many events", parseUnsigned);
 }
 
-interface ListFlags extends Flags {
-  readonly long?: true;
-  readonly after?: string;
-  readonly limit?: number;
-}
+type ListFlags = FlagsOf<typeof declareList>;
 
 async function* formatListing(
   client: ZooKeeperClient,
@@ -362,7 +357,9 @@ function registerMigration(znode: Command): void {
       "leave out these subtrees",
       (path: string, earlier: readonly string[] = []) => [...earlier, parsePath(path)],
     )
-    .action(runExport);
+    .action((path, file, flags) =>
+      runExport(path, file, flags satisfies Pick<typeof flags, keyof ExportFlags>),
+    );
   addCommand(znode, "import", "create the znodes of an exported subtree")
     .argument("<file>", "file from kelp znode export; - for standard input")
     .option("--to <path>", "new path of the subtree (default: its old path)", parsePath)
@@ -373,7 +370,9 @@ function registerMigration(znode: Command): void {
         .default("children"),
     )
     .option("--max-request-size <size>", "the server's jute.maxbuffer, if raised", parseSize)
-    .action(runImport);
+    .action((file, flags) =>
+      runImport(file, flags satisfies Pick<typeof flags, keyof ImportFlags>),
+    );
 }
 
 /** Returns undefined if neither an argument nor a file was given. */

@@ -4,7 +4,7 @@ import {
   formatPgs,
   type PgFilterFlags,
   toPgJson,
-} from "../../../../cli/commands/pg/pg-list.ts";
+} from "../../../../cli/commands/pg/pg.ts";
 import {
   formatInconsistencies,
   formatPgQuery,
