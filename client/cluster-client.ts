@@ -5,10 +5,9 @@
  */
 import { assertDefined } from "../cluster/base/assert.ts";
 import type { Clock, Timer } from "../cluster/base/clock.ts";
-import { ClusterError, isClusterError } from "../cluster/base/error.ts";
+import { ClusterError, isClusterError, type PgUnavailableError } from "../cluster/base/error.ts";
 import type { Epoch, PeerName, PoolId } from "../cluster/base/ids.ts";
 import type { Log } from "../cluster/base/log.ts";
-import type { PgUnavailableError } from "../cluster/base/pg-unavailable.ts";
 import { Waiters } from "../cluster/base/waiters.ts";
 import { MapSubscription } from "../cluster/coordination/map-subscription.ts";
 import { RECOVERY_AUTHOR } from "../cluster/coordination/recoveries.ts";
@@ -16,8 +15,11 @@ import { isInLostPg } from "../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
 import type { PgId } from "../cluster/map/pg-id.ts";
 import type { ClientMessage, ObjectStep, PgCommand } from "../cluster/message/osd-op.ts";
-import type { Transport, TransportHandler } from "../cluster/net/transport.ts";
-import { MESSAGE_OVERHEAD } from "../cluster/net/transport.ts";
+import {
+  MESSAGE_OVERHEAD,
+  type Transport,
+  type TransportHandler,
+} from "../cluster/net/transport.ts";
 import { afterMicrotasks } from "../cluster/runtime/after-microtasks.ts";
 import type { ZooKeeperClient } from "../cluster/zookeeper/client/client.ts";
 import { type ListCursor, type ListedPage, listPage } from "./list-page.ts";

@@ -1,9 +1,8 @@
 /** Clients that a successor can fence (invariants B2 and F2). */
 import type { Clock } from "../cluster/base/clock.ts";
-import { ClusterError, isClusterError } from "../cluster/base/error.ts";
+import { ClusterError, isClusterError, PgUnavailableError } from "../cluster/base/error.ts";
 import type { Epoch, PeerName, PoolId } from "../cluster/base/ids.ts";
 import type { Log } from "../cluster/base/log.ts";
-import { PgUnavailableError } from "../cluster/base/pg-unavailable.ts";
 import type { Failure } from "../cluster/message/osd-op.ts";
 import type { ClusterClient } from "./cluster-client.ts";
 import type { ReportDamage } from "./damage.ts";

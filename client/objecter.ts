@@ -11,9 +11,13 @@
  *   requests one by one, and a new request must not overtake those that have yet to fail.
  */
 import { assert } from "../cluster/base/assert.ts";
-import { ClusterError, type ClusterErrorCode, isClusterError } from "../cluster/base/error.ts";
+import {
+  ClusterError,
+  type ClusterErrorCode,
+  isClusterError,
+  type PgUnavailableError,
+} from "../cluster/base/error.ts";
 import type { OsdId, PoolId } from "../cluster/base/ids.ts";
-import type { PgUnavailableError } from "../cluster/base/pg-unavailable.ts";
 import { TransientMap } from "../cluster/base/transient-map.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
 import type { ClientMessage, Operate, StepResult } from "../cluster/message/osd-op.ts";

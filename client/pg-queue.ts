@@ -9,8 +9,8 @@
  * only once it is known to be active. It then stays active until its mapping changes (invariant O4).
  */
 import { assert } from "../cluster/base/assert.ts";
+import { PgUnavailableError } from "../cluster/base/error.ts";
 import type { OsdId, PoolId } from "../cluster/base/ids.ts";
-import { PgUnavailableError } from "../cluster/base/pg-unavailable.ts";
 import { TransientMap } from "../cluster/base/transient-map.ts";
 import { Waiters } from "../cluster/base/waiters.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";

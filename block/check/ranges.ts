@@ -15,8 +15,7 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Catalog } from "../volume/catalog.ts";
-import { checkResult } from "../volume/environment.ts";
-import { MissingObjectError } from "../volume/errors.ts";
+import { checkResult, MissingObjectError } from "../volume/environment.ts";
 import { viewOf } from "../volume/layers.ts";
 import {
   CONCURRENCY,

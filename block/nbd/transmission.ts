@@ -8,9 +8,9 @@
 import { setMaxListeners } from "node:events";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { PgUnavailableError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
-import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import {
   type BudgetAccount,

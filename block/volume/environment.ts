@@ -1,8 +1,10 @@
 /** What volumes need from the cluster. block/connect supplies it, and so does the simulator. */
+
+import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { FencingEnvironment } from "../../client/fencing.ts";
 import { createChecks, type Service } from "../../client/service.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { BLOCK_APPLICATION, BLOCK_POOL_NAME } from "../../cluster/map/pool-info.ts";
-import { MissingObjectError } from "./errors.ts";
 
 export type { LockClient, ObjectClient } from "../../client/fencing.ts";
 
@@ -32,4 +34,21 @@ export function reportIfMissing(
   error: unknown,
 ): void {
   if (error instanceof MissingObjectError) reportDamage?.({ kind: "volume", name }, error.problem);
+}
+
+/** A data object or a page of the object map is lost (invariant B8). */
+export class MissingObjectError extends OperationError {
+  readonly problem: string;
+
+  constructor({ pool, object }: ObjectAddress) {
+    const problem = `object ${object} is missing from pool ${pool}`;
+    super("IO", `${problem}; run kelp check`);
+    this.problem = problem;
+  }
+}
+
+/** The error for work that could destroy data if the catalog or a page is outdated (invariant C15). */
+export function revertedError({ pool, object }: ObjectAddress): OperationError {
+  const problem = `object ${object} in pool ${pool} may be outdated, because its PG was declared lost`;
+  return new OperationError("IO", `${problem}; run kelp check`);
 }

@@ -18,8 +18,12 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
 import { Catalog } from "./catalog.ts";
-import type { BlockEnvironment, LockClient, ObjectClient } from "./environment.ts";
-import { revertedError } from "./errors.ts";
+import {
+  type BlockEnvironment,
+  type LockClient,
+  type ObjectClient,
+  revertedError,
+} from "./environment.ts";
 import { CONCURRENCY, listPageNumbers, ObjectMap } from "./object-map.ts";
 import type { LockOwner, VolumeRecord, VolumeRef } from "./record.ts";
 import { WritableMap } from "./writable-map.ts";

@@ -9,7 +9,7 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { VolumeTransaction } from "./catalog.ts";
-import { revertedError } from "./errors.ts";
+import { revertedError } from "./environment.ts";
 import { BASE_LAYER, findGarbage, findVisible, pruneBranches } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type MapPage, type ObjectId, PAGE_OBJECTS, pageOf } from "./object-map.ts";

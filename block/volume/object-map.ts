@@ -17,8 +17,12 @@ import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
-import { checkResult, type ObjectClient, omapEntriesOf } from "./environment.ts";
-import { MissingObjectError } from "./errors.ts";
+import {
+  checkResult,
+  MissingObjectError,
+  type ObjectClient,
+  omapEntriesOf,
+} from "./environment.ts";
 import type { Version } from "./layers.ts";
 import { MAX_OBJECTS, type VolumeRecord, volumeRecord } from "./record.ts";
 

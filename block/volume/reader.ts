@@ -5,8 +5,7 @@ import { type ByteRange, type ObjectRange, splitRange } from "../../client/strip
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
-import { checkResult, type ObjectClient } from "./environment.ts";
-import { MissingObjectError } from "./errors.ts";
+import { checkResult, MissingObjectError, type ObjectClient } from "./environment.ts";
 import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { type ReadContext, Resolver, type ViewRef } from "./resolver.ts";
 

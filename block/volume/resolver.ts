@@ -7,8 +7,7 @@
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { Catalog } from "./catalog.ts";
-import type { ObjectClient } from "./environment.ts";
-import { MissingObjectError } from "./errors.ts";
+import { MissingObjectError, type ObjectClient } from "./environment.ts";
 import { findVisible, type Version, type View, viewOf } from "./layers.ts";
 import { MAX_PAGES, type MapPage, ObjectMap, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { MAX_LINEAGE, MAX_OBJECTS, type VolumeRecord, type VolumeRef } from "./record.ts";

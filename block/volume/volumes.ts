@@ -10,16 +10,14 @@
 import { withFailFast } from "../../client/fencing.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
-import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type VolumeTransaction } from "./catalog.ts";
-import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
-import { MissingObjectError } from "./errors.ts";
+import { type BlockEnvironment, MissingObjectError, reportIfMissing } from "./environment.ts";
 import { AttachedError, checkDetached, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
 import { countClones, type Progress, progressOf, runMaintenance } from "./maintenance.ts";

@@ -7,8 +7,12 @@ import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep } from "../../cluster/message/osd-op.ts";
-import { checkResult, type ObjectClient, omapEntriesOf } from "./environment.ts";
-import { MissingObjectError } from "./errors.ts";
+import {
+  checkResult,
+  MissingObjectError,
+  type ObjectClient,
+  omapEntriesOf,
+} from "./environment.ts";
 import type { Version } from "./layers.ts";
 import {
   CONCURRENCY,

@@ -14,8 +14,12 @@ import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
-import { checkResult, type ObjectClient } from "./environment.ts";
-import { MissingObjectError, revertedError } from "./errors.ts";
+import {
+  checkResult,
+  MissingObjectError,
+  type ObjectClient,
+  revertedError,
+} from "./environment.ts";
 import { findGarbage, listViews, type Version, type View } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type ObjectId, pageOf } from "./object-map.ts";

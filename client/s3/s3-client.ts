@@ -4,6 +4,7 @@ import { setMaxListeners } from "node:events";
 import http, { type IncomingHttpHeaders, type IncomingMessage } from "node:http";
 import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
+import { sizeOf } from "../../cluster/base/bytes.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { type Hints, S3ClientError } from "./client-error.ts";
 import { S3Error } from "./protocol/s3-error.ts";
@@ -244,10 +245,6 @@ export class S3Client {
       this.hints,
     );
   }
-}
-
-export function sizeOf(chunks: readonly Uint8Array[]): number {
-  return chunks.reduce((sum, { byteLength }) => sum + byteLength, 0);
 }
 
 /** Returns "" if there is no such child. Unlike `optionalText`, it allows long, encoded keys. */

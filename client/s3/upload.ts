@@ -5,6 +5,7 @@
  * becomes visible, and stores it for downloads to check.
  */
 
+import { sizeOf } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -16,7 +17,7 @@ import { selectStoredHeaders } from "./protocol/object-headers.ts";
 import { encodeUri, formatS3Url, type S3Url } from "./protocol/uri.ts";
 import { childrenNamed, requiredChild, requiredText } from "./protocol/xml-reader.ts";
 import { encodeXml, fieldsXml, type XmlNode } from "./protocol/xml-writer.ts";
-import { type Headers, type S3Client, sizeOf, textOf } from "./s3-client.ts";
+import { type Headers, type S3Client, textOf } from "./s3-client.ts";
 
 const CRC32_HEADER = "x-amz-checksum-crc32";
 const FULL_OBJECT = { "x-amz-checksum-type": "FULL_OBJECT" };

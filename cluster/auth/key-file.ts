@@ -7,7 +7,7 @@
 import { randomBytes } from "node:crypto";
 import { type FileHandle, readFile, realpath, stat } from "node:fs/promises";
 import { toHex } from "../base/bytes.ts";
-import { ClusterError, messageOf } from "../base/error.ts";
+import { type ClusterError, configError, messageOf } from "../base/error.ts";
 import { writeDurableFile } from "../kv/durable-file.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 import { type Credential, parseCredential } from "./credential.ts";
@@ -93,8 +93,4 @@ function createError(path: string, cause: unknown): ClusterError {
   const exists = (cause as NodeJS.ErrnoException).code === "EEXIST";
   const reason = exists ? "the file already exists and will not be overwritten" : messageOf(cause);
   return configError(`cannot create the cluster key ${path}: ${reason}`, cause);
-}
-
-function configError(message: string, cause?: unknown): ClusterError {
-  return new ClusterError("CONFIG_INVALID", message, { cause });
 }

@@ -5,7 +5,7 @@
  */
 
 import { type Clock, sleep } from "../base/clock.ts";
-import { ClusterError, isClusterError } from "../base/error.ts";
+import { ClusterError, configError, isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { EMPTY_MAP } from "../map/incremental.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
@@ -133,10 +133,6 @@ async function explainNoAuth<T>(attempt: () => Promise<T>): Promise<T> {
       cause,
     );
   }
-}
-
-function configError(message: string, cause?: unknown): ClusterError {
-  return new ClusterError("CONFIG_INVALID", message, { cause });
 }
 
 function formatAcl(acl: readonly Acl[]): string {

@@ -10,7 +10,7 @@
  *   deadlock. Senders bound them by checking `isSendQueueFull`.
  */
 import { assert } from "../base/assert.ts";
-import { toWellFormed } from "../base/bytes.ts";
+import { sizeOf, toWellFormed } from "../base/bytes.ts";
 import type { Clock, Timer } from "../base/clock.ts";
 import { CLUSTER_ERRORS, ClusterError, type ClusterErrorCode } from "../base/error.ts";
 import { describePrincipal } from "../base/principal.ts";
@@ -28,8 +28,15 @@ import { FramedStream } from "./framed-stream.ts";
 import { RequestServer } from "./request-server.ts";
 import { RequestTable, type TimedOptions } from "./request-table.ts";
 import type { ByteStream } from "./stream.ts";
-import type { InboundMessage, OutboundMessage, TransportHandler } from "./transport.ts";
-import { assertWithinLimits, MESSAGE_LIMITS, MESSAGE_OVERHEAD, payloadSize } from "./transport.ts";
+import {
+  assertWithinLimits,
+  type InboundMessage,
+  MESSAGE_LIMITS,
+  MESSAGE_OVERHEAD,
+  type OutboundMessage,
+  payloadSize,
+  type TransportHandler,
+} from "./transport.ts";
 
 export const HANDSHAKE_TIMEOUT_MS = 5_000;
 /** Default for requests that specify no timeout. */
@@ -290,10 +297,6 @@ export class Connection<Message> {
     this.#write(chunks);
     this.#updateReading();
   }
-}
-
-function sizeOf(chunks: readonly Uint8Array[]): number {
-  return chunks.reduce((bytes, chunk) => bytes + chunk.byteLength, 0);
 }
 
 /** Error codes unknown to this version become REMOTE_FAILED. */

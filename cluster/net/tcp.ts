@@ -10,6 +10,7 @@ import {
   connect,
   createServer,
   isIP,
+  type LookupFunction,
   type OnReadOpts,
   type Server,
   Socket,
@@ -17,7 +18,6 @@ import {
 import type { TLSSocket } from "node:tls";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import { uninitializedBytes } from "../wire/writer.ts";
-import { shareLookups } from "./lookup.ts";
 import type { ByteStream, Listener, StreamHandler, StreamNetwork } from "./stream.ts";
 import {
   acceptTls,
@@ -373,4 +373,31 @@ class TcpStream implements ByteStream {
     this.#closeReason ??= reason;
     this.destroy();
   }
+}
+
+// Name resolution for outgoing connections. Nothing is cached, so every dial sees the current
+// address of a name.
+//
+// getaddrinfo cannot be cancelled, and Node runs only two calls at a time. If each retry started a
+// new call, one name whose DNS server does not respond would delay the lookups of all other names.
+
+type LookupCallback = Parameters<LookupFunction>[2];
+
+/** Returns a lookup function whose concurrent calls for one name share a single query. */
+export function shareLookups(lookup: LookupFunction): LookupFunction {
+  const inFlight = new Map<string, LookupCallback[]>();
+  return (host, options, callback) => {
+    const key = JSON.stringify([host, options]);
+    const waiting = inFlight.get(key);
+    if (waiting !== undefined) {
+      waiting.push(callback);
+      return;
+    }
+    const callbacks = [callback];
+    lookup(host, options, (...result) => {
+      inFlight.delete(key);
+      for (const each of callbacks) each(...result);
+    });
+    inFlight.set(key, callbacks);
+  };
 }

@@ -1,8 +1,8 @@
 /** Connects the file system library and the NFS server to a cluster. */
 import { randomBytes } from "node:crypto";
 import { type ConnectionOptions, ServiceConnection } from "../../client/service-connection.ts";
+import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
-import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import { readEpochNode } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";

@@ -1,6 +1,6 @@
 /** Applies an export's options to a call (invariant F5), and identifies the call and its caller. */
 import { hash } from "node:crypto";
-import { memoize } from "../../cluster/base/memoize.ts";
+import { memoize } from "../../cluster/base/cache.ts";
 import { isInRange, parseIpRange } from "../../cluster/net/ip-range.ts";
 import { freshXxh64, payloadChecksum } from "../../cluster/wire/checksum.ts";
 import { bytes, encode, list, record, str, u32, u64 } from "../../cluster/wire/codec.ts";

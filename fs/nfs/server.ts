@@ -1,11 +1,16 @@
 /** Serves NFS and MOUNT on one TCP port. */
+
+import { AUTH_NONE, AUTH_SYS, type ResultOf } from "../rpc/message.ts";
 import { registerPrograms } from "../rpc/rpcbind.ts";
 import { RpcServer, type RpcServerOptions } from "../rpc/server.ts";
-import { allowsHost } from "./access.ts";
+import { type Call, createService, type Service } from "../rpc/service.ts";
+import { ROOT_INO } from "../store/schema.ts";
+import { allowsHost, callerOf } from "./access.ts";
+import { toFailure } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
-import { createMountService } from "./mount.ts";
+import { signerOf } from "./handles.ts";
 import { createNfsService } from "./procedures.ts";
-import { MOUNT, NFS } from "./protocol.ts";
+import { type Failure, MOUNT, NFS } from "./protocol.ts";
 
 export interface NfsServerOptions extends Pick<RpcServerOptions, "clock" | "log" | "observe"> {
   readonly exports: ExportTable;
@@ -28,4 +33,57 @@ export class NfsServer extends RpcServer {
 /** Resolves with a function that removes the registration. Rejects with CANNOT_LISTEN. */
 export function registerWithRpcbind(boundAddress: string): Promise<() => Promise<void>> {
   return registerPrograms([NFS, MOUNT], boundAddress);
+}
+
+// The MOUNT protocol, which turns a path into a file handle. The server keeps no list of mounts.
+
+/** The memory reserved for a list of exports. */
+const EXPORT_LIST_COST = 1 << 20;
+
+function createMountService(exports: ExportTable): Service {
+  const ignore = { run: async () => ({}) };
+  return createService(MOUNT, {
+    null: ignore,
+    mnt: { run: ({ path }, call) => mount(exports, path, call).catch(toMountFailure) },
+    dump: { run: async () => ({ mounts: [] }) },
+    umnt: ignore,
+    umntall: ignore,
+    export: {
+      run: async (_, { peer }) => ({
+        exports: exports
+          .list()
+          .filter(({ options }) => allowsHost(options, peer.host))
+          .map(({ name, options }) => ({ path: `/${name}`, clients: options.clients })),
+      }),
+      resultCost: () => EXPORT_LIST_COST,
+    },
+  });
+}
+
+/** Resolves `/NAME/DIRECTORY/...` with the caller's permissions, without following symlinks. */
+async function mount(
+  exports: ExportTable,
+  path: string,
+  call: Call,
+): Promise<ResultOf<typeof MOUNT, "mnt">> {
+  const [exportName, ...names] = path.split("/").filter((name) => name !== "");
+  const exported = exportName === undefined ? undefined : await exports.findByName(exportName);
+  if (exported === undefined) return { status: "NOENT" };
+  if (!allowsHost(exported.options, call.peer.host)) return { status: "ACCES" };
+  let directory = ROOT_INO;
+  for (const name of names) {
+    const files = await exported.fileSystem();
+    const { inode } = await files.lookup(callerOf(call, exported.options), { directory, name });
+    if (inode === undefined) return { status: "NOENT" };
+    if (inode.type !== "directory") return { status: "NOTDIR" };
+    directory = inode.ino;
+  }
+  const handle = signerOf(exported).sign(directory);
+  return { status: "OK", handle, flavors: [AUTH_SYS, AUTH_NONE] };
+}
+
+/** MOUNT has no STALE status. */
+function toMountFailure(error: unknown): Failure {
+  const failure = toFailure(error);
+  return failure.status === "STALE" ? { status: "NOENT" } : failure;
 }

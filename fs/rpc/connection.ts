@@ -10,14 +10,14 @@
  */
 
 import { setMaxListeners } from "node:events";
-import { EMPTY_BYTES, transientBytes } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, sizeOf, transientBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
+import { PgUnavailableError } from "../../cluster/base/error.ts";
 import type { BudgetAccount, BudgetGroup, MemoryBudget } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
-import { encodeRefusal, encodeResult, LAST_FRAGMENT, MARK_SIZE, sizeOf } from "./message.ts";
+import { encodeRefusal, encodeResult, LAST_FRAGMENT, MARK_SIZE } from "./message.ts";
 import { type Call, decodeCall, type Peer, type RefusedCall, type Service } from "./service.ts";
 
 /** Leaves room for the headers of a 1 MiB WRITE. */

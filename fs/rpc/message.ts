@@ -1,6 +1,6 @@
 /** The messages of ONC RPC version 2, and their record marking over TCP (RFC 5531). */
 import { assert } from "../../cluster/base/assert.ts";
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, sizeOf } from "../../cluster/base/bytes.ts";
 import { type Codec, checked, record, type TypeOf } from "../../cluster/wire/codec.ts";
 import type { Reader } from "../../cluster/wire/reader.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
@@ -117,10 +117,6 @@ export const payload: Codec<readonly Uint8Array[]> = {
   },
   decode: (input) => [anyOpaque.decode(input)],
 };
-
-export function sizeOf(parts: readonly Uint8Array[]): number {
-  return parts.reduce((sum, part) => sum + part.length, 0);
-}
 
 export function encodeCall<Args>(
   header: Omit<CallHeader, "direction" | "rpcVersion" | "verifier">,

@@ -8,8 +8,7 @@
 
 import { guardClient, type LockClient, type ObjectClient } from "../../client/fencing.ts";
 import { sleep } from "../../cluster/base/clock.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
-import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
+import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import {

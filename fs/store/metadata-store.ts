@@ -8,9 +8,8 @@
  */
 
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { FileError } from "./errors.ts";
 import {

@@ -3,8 +3,7 @@
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import { createChecks } from "../../client/service.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
-import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
+import { isClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { FileError } from "./errors.ts";
 
 export type StoreClient = Pick<ClusterClient, "operate">;

@@ -9,7 +9,9 @@ import { createDamageReporter } from "../../client/damage-reports.ts";
 import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { peerName } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
@@ -24,10 +26,11 @@ import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
-import { Metrics } from "../../cluster/runtime/metrics.ts";
+import { counter, Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { AccessLog } from "../http/access-log.ts";
 import { signOrigin } from "../http/dashboard-access.ts";
 import { S3Server } from "../http/server.ts";
 import { CATALOG_UPDATE_INTERVAL_MS, updateCatalog } from "../jobs/catalog-update.ts";
@@ -43,8 +46,9 @@ import type { RootedPool } from "../store/roots.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { type AssemblyOptions, assembleGateway } from "./assemble-gateway.ts";
+import type { GatewayConfig } from "./gateway-config.ts";
 import { addCertificateMetric } from "./gateway-metrics.ts";
-import { type AccessLogOptions, openAccessLog } from "./open-access-log.ts";
+import { fileDestination, LogWriter, standardOutput } from "./log-writer.ts";
 import { watchConfig } from "./watch-config.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
@@ -229,4 +233,42 @@ async function withController<T>(
   } finally {
     await transport.close(0);
   }
+}
+
+// Connects the S3 access log to its destination, its metric and the central configuration.
+
+export const DROPPED_LINES = counter({
+  name: "s3_access_log_dropped_lines_total",
+  help: "Access log lines dropped because the destination was slow or failed.",
+});
+
+interface AccessLogOptions {
+  /** Turns the access log on, whatever the central configuration says. */
+  readonly accessLog?: boolean | undefined;
+  /** Defaults to standard output. */
+  readonly accessLogFile?: string | undefined;
+  readonly log: Log;
+  readonly shutdown: Shutdown;
+}
+
+async function openAccessLog(
+  { accessLog: isForced, accessLogFile: path, log, shutdown }: AccessLogOptions,
+  { config, metrics }: { config: GatewayConfig; metrics: Metrics },
+): Promise<AccessLog> {
+  const destination = path === undefined ? standardOutput : fileDestination(path);
+  if (isForced && path !== undefined) {
+    await destination(new Uint8Array()).catch((cause: Error) => {
+      const message = `cannot write the access log: ${cause.message}; check --access-log-file`;
+      throw new ClusterError("CONFIG_INVALID", message, { cause });
+    });
+  }
+  const { dropped } = metrics.add({ dropped: DROPPED_LINES });
+  const onDropped = (lineCount: number): void => dropped.add(lineCount);
+  const writer = new LogWriter({ destination, clock: realClock, log, onDropped });
+  shutdown.register({ name: "access log", phase: "drain", close: () => writer.close() });
+  return new AccessLog(
+    realClock,
+    (line) => writer.append(line),
+    () => config.values.accessLog,
+  );
 }

@@ -9,20 +9,22 @@
  * that work on the same key can send duplicates, but neither skips ahead.
  */
 
+import { createHash } from "node:crypto";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import type { WebhookRef } from "../../client/class/bucket-index/index-values.ts";
+import type { StoredEvent, WebhookRef } from "../../client/class/bucket-index/index-values.ts";
+import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
+import { formatVersionId } from "../s3/protocol/names.ts";
 import { ServiceError } from "../service-error.ts";
 import type { EventDelivery, IndexedKey } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";
 import { isBacklogFull, type Webhook } from "../webhooks/webhook.ts";
-import type { WebhookClient } from "../webhooks/webhook-client.ts";
+import type { WebhookClient, WebhookMessage } from "../webhooks/webhook-client.ts";
 import type { WebhookStore } from "../webhooks/webhook-store.ts";
-import { formatEventMessage } from "./event-message.ts";
 
 /** Keys in progress per webhook. The limit applies to first attempts and to retries separately. */
 export const MAX_CONCURRENT_KEYS = 16;
@@ -237,4 +239,51 @@ class WebhookQueue {
 function ignoreDiscardedShard(error: unknown) {
   if (!isIndexError(error, "GONE")) throw error;
   return { events: [], isComplete: true };
+}
+
+// Formats a recorded event as an Amazon S3 event message.
+
+interface EventLocation {
+  readonly region: string;
+  readonly bucketId: string;
+  readonly key: string;
+}
+
+function formatEventMessage(
+  { region, bucketId, key }: EventLocation,
+  { event, sequence, timeMs, size, etag, version }: StoredEvent,
+): WebhookMessage {
+  const { type, tenant, bucketName } = event;
+  const [group] = type.split(":", 1);
+  const isCreation = group === "ObjectCreated";
+  const isRemoval = group === "ObjectRemoved";
+  const isExpiration = group === "LifecycleExpiration";
+  const record = {
+    eventVersion: isCreation || isRemoval ? "2.1" : "2.3",
+    eventSource: "aws:s3",
+    awsRegion: region,
+    eventTime: new Date(timeMs).toISOString(),
+    eventName: type,
+    userIdentity: { principalId: isExpiration ? "s3.amazonaws.com" : event.principal },
+    requestParameters: { sourceIPAddress: event.sourceAddress },
+    responseElements: { "x-amz-request-id": event.requestId, "x-amz-id-2": "" },
+    s3: {
+      s3SchemaVersion: "1.0",
+      configurationId: event.rule,
+      bucket: {
+        name: bucketName,
+        ownerIdentity: { principalId: event.owner },
+        arn: `arn:aws:s3::${tenant}:${bucketName}`,
+      },
+      object: {
+        key: encodeUri(key).replaceAll("%20", "+"),
+        size: isCreation ? size : undefined,
+        eTag: isRemoval || isExpiration ? undefined : etag,
+        versionId: version && formatVersionId(version),
+        sequencer: sequence.toString(16).toUpperCase().padStart(16, "0"),
+      },
+    },
+  };
+  const id = createHash("sha256").update(`${bucketId} ${sequence} ${key}`).digest("hex");
+  return { id: id.slice(0, 32), body: JSON.stringify({ Records: [record] }) };
 }

@@ -15,7 +15,7 @@ import {
   stripeCount,
 } from "../../client/class/bucket-index/index-values.ts";
 import type { ByteRange } from "../../client/striping.ts";
-import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { concatBytes, sizeOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -178,10 +178,6 @@ async function writeStripes(
     write.catch(() => {});
     writes.push(write);
   }
-}
-
-function sizeOf(chunks: readonly Uint8Array[]): number {
-  return chunks.reduce((sum, { byteLength }) => sum + byteLength, 0);
 }
 
 export interface Hasher {

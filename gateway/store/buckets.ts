@@ -16,8 +16,8 @@ import {
 } from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
+import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import {
   MAX_OBJECT_NAME_SIZE,
   MAX_OMAP_VALUE_SIZE,

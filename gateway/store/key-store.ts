@@ -13,9 +13,9 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecret, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import {
   bool,

@@ -1,7 +1,7 @@
 /** Stores an account's metadata, as an attribute of the object that lists its owner's buckets. */
 
+import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { PromiseCache } from "../../cluster/base/promise-cache.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import { ownerObjectName } from "../store/bucket-record.ts";

@@ -9,7 +9,7 @@ import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
 import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import { closestName } from "../../cluster/config/config-reader.ts";
 import { type ConfigText, formatPosition, readEntries, type ZooCfgEntry } from "./properties.ts";
 import {
@@ -569,8 +569,4 @@ function splitServersByRole(
     );
   }
   return { servers, observers };
-}
-
-function configError(message: string): ClusterError {
-  return new ClusterError("CONFIG_INVALID", message);
 }

@@ -11,7 +11,7 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { ReloadingFile } from "../../cluster/auth/reloading-file.ts";
 import { ClusterTlsPolicy, describeVerifyError } from "../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Principal } from "../../cluster/base/principal.ts";
 import type { TlsIdentity, TlsPeer, TlsPolicy, TlsSession } from "../../cluster/net/tls.ts";
@@ -135,8 +135,4 @@ async function readTrustStore(path: string, previous?: string): Promise<string> 
     const problem = `cannot use the trust store ${path}: ${(cause as Error).message}`;
     throw configError(problem, cause);
   }
-}
-
-function configError(message: string, cause: unknown): ClusterError {
-  return new ClusterError("CONFIG_INVALID", message, { cause });
 }

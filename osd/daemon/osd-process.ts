@@ -35,8 +35,8 @@ import { OBJECT_CLASSES } from "./object-classes.ts";
 import { Osd, type OsdOptions } from "./osd.ts";
 import { addOsdMetrics } from "./osd-activity.ts";
 import { addReplacementHint, type OsdDisk } from "./osd-disk.ts";
-import { checkRecoveries } from "./recovery-fence.ts";
 import { RecoveryProbe } from "./recovery-probe.ts";
+import { checkRecoveries } from "./stored-state.ts";
 
 export const OSD_SESSION_TIMEOUT_MS = 10_000;
 const MAX_NONCE = 2 ** 48 - 1;

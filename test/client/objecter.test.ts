@@ -12,9 +12,8 @@ import {
 } from "../../client/pg-queue.ts";
 import { locate } from "../../client/routing.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { epoch, osdId, poolId } from "../../cluster/base/ids.ts";
-import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { updatePgTable } from "../../cluster/map/pg-table.ts";
 import type { ClientMessage, Operate } from "../../cluster/message/osd-op.ts";

@@ -8,7 +8,7 @@ import {
   GATEWAY_METRICS,
   NOTIFICATIONS,
 } from "../../gateway/daemon/gateway-metrics.ts";
-import { DROPPED_LINES } from "../../gateway/daemon/open-access-log.ts";
+import { DROPPED_LINES } from "../../gateway/daemon/gateway-process.ts";
 import { CLUSTER_GAUGES, IS_ACTIVE } from "../../monitor/controller/daemon/cluster-metrics.ts";
 import { SERVER_METRICS } from "../../monitor/daemon/server-metrics.ts";
 import { OSD_METRICS } from "../../osd/daemon/osd-activity.ts";

@@ -1,6 +1,6 @@
 import { onTestFinished } from "vitest";
 import type { ClusterClient } from "../../client/cluster-client.ts";
-import { PgUnavailableError } from "../../cluster/base/pg-unavailable.ts";
+import { PgUnavailableError } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 
 /** Makes a fake client treat the matching objects as if their PG were down, until `end` is called. */

@@ -8,7 +8,7 @@
 
 import { createHmac, hash } from "node:crypto";
 import { trimTrailing } from "../../../cluster/base/bytes.ts";
-import { memoize } from "../../../cluster/base/memoize.ts";
+import { memoize } from "../../../cluster/base/cache.ts";
 import { asHeaderValue } from "./object-headers.ts";
 import { formatBasic } from "./timestamp.ts";
 import { encodeUri } from "./uri.ts";

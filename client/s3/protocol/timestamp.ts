@@ -5,7 +5,7 @@
  * is too slow for that. Years are counted from 1 March, so that the leap day comes last, as in
  * Howard Hinnant's days_from_civil and civil_from_days.
  */
-import { memoize } from "../../../cluster/base/memoize.ts";
+import { memoize } from "../../../cluster/base/cache.ts";
 
 export const DAY_MS = 86_400_000;
 const DAYS_PER_ERA = 146_097; // 400 years

@@ -25,7 +25,7 @@ import {
   parseBasic,
   parseRequestTime,
 } from "../../../client/s3/protocol/timestamp.ts";
-import { memoize } from "../../../cluster/base/memoize.ts";
+import { memoize } from "../../../cluster/base/cache.ts";
 import type { PublicUrl } from "../protocol/request.ts";
 import { isSameSignature, type SigningKeys, signatureDoesNotMatch } from "./signing-keys.ts";
 

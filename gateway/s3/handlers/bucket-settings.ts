@@ -1,7 +1,11 @@
 /** Handlers for bucket configurations: ACL, policy, CORS, lifecycle and so on. */
 
 import { isUtf8 } from "node:buffer";
-import { S3Error, type S3ErrorCode } from "../../../client/s3/protocol/s3-error.ts";
+import {
+  invalidArgument,
+  S3Error,
+  type S3ErrorCode,
+} from "../../../client/s3/protocol/s3-error.ts";
 import type { XmlElement } from "../../../client/s3/protocol/xml-reader.ts";
 import type { XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
@@ -9,7 +13,9 @@ import { type Codec, encode } from "../../../cluster/wire/codec.ts";
 import { encryptionRule, toRequest } from "../../service/encryption.ts";
 import { lockConfiguration } from "../../service/object-lock.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
-import { type Bucket, readSetting } from "../../store/buckets.ts";
+import { type Bucket, getNotificationRules, readSetting } from "../../store/buckets.ts";
+import { type NotificationRule, storedNotification } from "../../store/notification-rules.ts";
+import { allowsOwner, type Webhook } from "../../webhooks/webhook.ts";
 import { aclXml } from "../access/acl.ts";
 import { effectiveAcl, isPublicBucket } from "../access/authorize.ts";
 import {
@@ -26,6 +32,11 @@ import { corsXml, MAX_CORS_BYTES, readCors } from "../protocol/cors.ts";
 import { encryptionRuleXml, readEncryptionRule } from "../protocol/encryption.ts";
 import { storedLifecycle } from "../protocol/lifecycle.ts";
 import { lifecycleXml, readLifecycle } from "../protocol/lifecycle-xml.ts";
+import {
+  MAX_NOTIFICATION_BYTES,
+  notificationXml,
+  readNotification,
+} from "../protocol/notification-xml.ts";
 import { lockConfigurationXml, readLockConfiguration } from "../protocol/object-lock.ts";
 import { MAX_BUCKET_TAGS, readTagging, storedTags, taggingXml } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
@@ -214,5 +225,31 @@ export async function putBucketAcl(call: ApiCall): Promise<S3Response> {
     const access = getAccessSettings(bucket);
     return encode(storedAcl, resolveAclUpdate({ bucket: access, current: access.acl, ...request }));
   });
+  return OK;
+}
+
+export async function getBucketNotification(call: ApiCall): Promise<S3Response> {
+  return xmlResponse(notificationXml(getNotificationRules(await call.authorizeBucket())));
+}
+
+/** An empty configuration removes all rules. */
+export async function putBucketNotification(call: ApiCall): Promise<S3Response> {
+  const { objects, buckets, webhooks, newId } = call.gateway;
+  const { owner } = await call.authorizeBucket();
+  const requested = readNotification(await call.readXml(MAX_NOTIFICATION_BYTES), newId);
+  const found = new Map<string, Webhook>();
+  const rules: NotificationRule[] = [];
+  for (const { webhookName: name, ...rule } of requested) {
+    const webhook = found.get(name) ?? (await webhooks.get(name))?.webhook;
+    // Both cases get the same error, which hides the names of other users' webhooks.
+    if (webhook === undefined || !allowsOwner(webhook, owner)) {
+      const message = `Webhook ${name} does not exist, or the bucket's owner may not use it.`;
+      throw invalidArgument("Destination", rule.arn, message);
+    }
+    found.set(name, webhook);
+    rules.push({ ...rule, webhook: { id: webhook.id, name } });
+  }
+  const value = rules.length === 0 ? undefined : encode(storedNotification, rules);
+  await objects.commit(call, (bucket) => buckets.set(bucket, "notification", value));
   return OK;
 }

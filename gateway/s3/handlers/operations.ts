@@ -20,9 +20,11 @@ import {
   bucketTagging,
   bucketWebsite,
   getBucketAcl,
+  getBucketNotification,
   getBucketPolicyStatus,
   publicAccessBlock,
   putBucketAcl,
+  putBucketNotification,
 } from "./bucket-settings.ts";
 import type { ApiCall, S3Response } from "./call.ts";
 import { copyObject } from "./copy-object.ts";
@@ -38,7 +40,6 @@ import {
   uploadPart,
   uploadPartCopy,
 } from "./multipart.ts";
-import { getBucketNotification, putBucketNotification } from "./notification.ts";
 import {
   getObjectLegalHold,
   getObjectRetention,

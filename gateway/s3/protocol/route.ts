@@ -2,7 +2,7 @@
 
 import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { decodeUri, invalidUri } from "../../../client/s3/protocol/uri.ts";
-import { memoize } from "../../../cluster/base/memoize.ts";
+import { memoize } from "../../../cluster/base/cache.ts";
 import { checkKey, readBucketAddress } from "./names.ts";
 import { type HttpRequest, type Query, readQuery } from "./request.ts";
 

@@ -24,6 +24,7 @@ import { DEFAULT_ROOT, withRoot } from "../edit/crush-location.ts";
 import { type Edit, edit } from "../edit/edit.ts";
 import { handleProbeResult, setRegistrations, updateSession } from "../membership/membership.ts";
 import { createMembership } from "../membership/membership-state.ts";
+import { RoutineBatch } from "../membership/osd-requests.ts";
 import { createOsdStats, syncOsdStats } from "../stats/osd-stats.ts";
 import { createPgStats, summarizePgs, syncPgStats } from "../stats/pg-stats.ts";
 import { createProgress, syncProgress } from "../stats/progress.ts";
@@ -41,16 +42,24 @@ import { handleOperatorRequest } from "./operator-messages.ts";
 import { handleOsdRequest, retryBoots } from "./osd-messages.ts";
 import {
   abandonUnpublished,
+  attachToLatestEpoch,
   BATCH_WINDOW_MS,
   baseMapOf,
   createPipeline,
   finishPublication,
+  hasCapacity,
+  propose,
   startPublication,
 } from "./pending-map.ts";
 import { advancePreview } from "./previews.ts";
-import { proposeEdit, sendResponse } from "./propose-edit.ts";
+import {
+  acknowledgment,
+  pendingViewOf,
+  proposeEdit,
+  sendRejection,
+  sendResponse,
+} from "./propose-edit.ts";
 import { RecentRequests } from "./recent-requests.ts";
-import { applyRoutineRequests } from "./routine-requests.ts";
 import { createUpgradeState, onBuildsSurveyed } from "./upgrades.ts";
 
 /** Requests whose responses depend on the state of the monitors. */
@@ -329,4 +338,43 @@ export function createInitialMap(pending: OsdMap): Edit {
     type: "replicated",
   });
   return edit({ ...pending, crush, features: ALL_FEATURES }, "created the initial OSD map");
+}
+
+// Paces the map changes that PGs request while they peer and recover (compare Ceph's
+// paxos_propose_interval).
+//
+// Every OSD reads and processes every epoch, and a recovery makes several requests per PG. The
+// requests are therefore queued and applied in batches, at an interval that grows with the number of
+// OSDs. To the sender, time in the queue is indistinguishable from network delay.
+
+/** Maximum routine epochs per second, multiplied by the number of OSDs that receive them. */
+const MAX_MAP_DELIVERIES_PER_SECOND = 20_000;
+
+/** The minimum time between two batches: 0 below 20 OSDs, and 500 ms with 10,000. */
+function routineIntervalMs({ osds }: OsdMap): number {
+  return Math.floor((1_000 * osds.size) / MAX_MAP_DELIVERIES_PER_SECOND);
+}
+
+/** Adds the queued requests to the pending epoch as one edit, if the interval has passed. */
+function applyRoutineRequests(state: ControllerState, leader: LeaderState, nowMs: number): void {
+  const { pipeline, routineRequests } = leader;
+  if (routineRequests.length === 0 || nowMs < leader.nextRoutineBatchAtMs) return;
+  if (!hasCapacity(pipeline)) return;
+  const view = pendingViewOf(leader);
+  const batch = new RoutineBatch(view);
+  const accepted = routineRequests.splice(0).filter(({ message, callId }) => {
+    const rejection = batch.add(message);
+    if (rejection !== undefined) sendRejection(state, callId, rejection);
+    return rejection === undefined;
+  });
+  const edit = batch.toEdit();
+  if (edit.map !== view.pending) leader.nextRoutineBatchAtMs = nowMs + routineIntervalMs(edit.map);
+  const [first] = accepted;
+  const author = first !== undefined && accepted.length === 1 ? first.from : state.name;
+  propose(pipeline, edit, { author }, nowMs);
+  for (const { callId } of accepted) {
+    const waiter = { callId, respond: acknowledgment };
+    for (const { response } of attachToLatestEpoch(pipeline, waiter))
+      sendResponse(state, callId, response);
+  }
 }

@@ -29,12 +29,10 @@ import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.t
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { listEnsembleServers } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { BalancerThread, buildBalanceTask } from "./balancer-worker.ts";
-import { BuildWatch } from "./build-watch.ts";
 import { ExpiryWatch, withRenewals } from "./certificates.ts";
 import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
-import { watchDamage } from "./damage-watch.ts";
-import { QuorumWatch } from "./quorum-watch.ts";
+import { BuildWatch, QuorumWatch, watchDamage } from "./watches.ts";
 
 export const CONTROLLER_SESSION_TIMEOUT_MS = 10_000;
 const ID_SIZE = 8;

@@ -1,7 +1,7 @@
 /**
  * Readmission: an OSD that was marked down as unreachable may not boot until it is reachable again.
  *
- * Every boot request carries the result of a connectivity check (osd/daemon/boot-check.ts), so the
+ * Every boot request carries the result of a connectivity check (osd/daemon/membership.ts), so the
  * rule survives restarts of the OSD and of the controller. An intermittent fault can pass the
  * check, so readmission also backs off exponentially.
  */

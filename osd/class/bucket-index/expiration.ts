@@ -14,10 +14,9 @@ import { type IndexedVersion, isExpired } from "../../../client/class/bucket-ind
 import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { checkGatewayClock } from "./clocks.ts";
 import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, expiryCodec, KeyVersions } from "./key-versions.ts";
-import { failWith, openForMutation, openShard, readPage } from "./shard.ts";
+import { checkGatewayClock, failWith, openForMutation, openShard, readPage } from "./shard.ts";
 import { uploadMethods } from "./uploads.ts";
 
 export const expirationMethods = {

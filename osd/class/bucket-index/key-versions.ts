@@ -31,9 +31,8 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { prefixEnd } from "../../../cluster/base/bytes.ts";
 import { decode, encode, record, u53 } from "../../../cluster/wire/codec.ts";
 import { extended, versioned } from "../../../cluster/wire/versioned.ts";
-import { checkGatewayClock } from "./clocks.ts";
 import { checkDeletable, type LockOverride } from "./object-lock.ts";
-import type { KeyOmap } from "./shard.ts";
+import { checkGatewayClock, type KeyOmap } from "./shard.ts";
 
 export const entryCodec = extended(versioned(1, keyEntryV1), keyEntry, ({ version }) =>
   hasExtras(version),

@@ -6,8 +6,7 @@ import type {
   Retention,
 } from "../../../client/class/bucket-index/index-values.ts";
 import type { MethodContext } from "../object-class.ts";
-import { confirmedTimeMs } from "./clocks.ts";
-import { failWith } from "./shard.ts";
+import { confirmedTimeMs, failWith } from "./shard.ts";
 
 export interface LockOverride {
   /** Set if the requester has asked to bypass governance retention and is allowed to. */

@@ -14,11 +14,18 @@ import {
 import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { checkGatewayClock, confirmedTimeMs } from "./clocks.ts";
 import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
 import { changeLock, checkDeletable } from "./object-lock.ts";
-import { failWith, type KeyOmap, openForKey, openForMutation, type Shard } from "./shard.ts";
+import {
+  checkGatewayClock,
+  confirmedTimeMs,
+  failWith,
+  type KeyOmap,
+  openForKey,
+  openForMutation,
+  type Shard,
+} from "./shard.ts";
 
 /**
  * Checks the preconditions of a write. Running in the write's transaction ensures that two writers

@@ -11,7 +11,7 @@ import { poolId } from "../../../cluster/base/ids.ts";
 import { MAX_DAMAGE_ENTRIES } from "../../../cluster/coordination/damage-list.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
-import { watchDamage } from "../../../monitor/controller/daemon/damage-watch.ts";
+import { watchDamage } from "../../../monitor/controller/daemon/watches.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 

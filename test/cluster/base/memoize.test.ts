@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { memoize } from "../../../cluster/base/memoize.ts";
+import { memoize } from "../../../cluster/base/cache.ts";
 
 function createCache() {
   const compute = vi.fn((key: string) => ({ key }));

@@ -1,6 +1,6 @@
 import type { LookupFunction } from "node:net";
 import { expect, test } from "vitest";
-import { shareLookups } from "../../../cluster/net/lookup.ts";
+import { shareLookups } from "../../../cluster/net/tcp.ts";
 
 test("concurrent lookups of a name share one query, and results are not cached", () => {
   const queries: { host: string; respond: Parameters<LookupFunction>[2] }[] = [];

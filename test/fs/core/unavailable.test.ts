@@ -1,8 +1,7 @@
 /** An unavailable PG delays only the calls that need it (invariant F6). */
 
 import { beforeEach, expect, test } from "vitest";
-import { ClusterError } from "../../../cluster/base/error.ts";
-import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
+import { ClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import { encodeKey, journalAddress, ROOT_INO, shardAddress } from "../../../fs/store/schema.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";

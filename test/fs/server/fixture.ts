@@ -2,9 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { ClusterError } from "../../../cluster/base/error.ts";
+import { ClusterError, type PgUnavailableError } from "../../../cluster/base/error.ts";
 import { epoch, type PeerName, type PoolId } from "../../../cluster/base/ids.ts";
-import type { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from "vitest";
+import { PgUnavailableError } from "../../../cluster/base/error.ts";
 import { epoch, type PoolId, peerName } from "../../../cluster/base/ids.ts";
-import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import { LEASE_MS } from "../../../fs/catalog/record.ts";
 import { journalAddress, ROOT_INO } from "../../../fs/store/schema.ts";
 import { FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";

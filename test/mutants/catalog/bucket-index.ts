@@ -110,7 +110,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
   {
     name: "bucket-index/oversized-shard-not-throttled",
     invariant: "Writes to a shard that needs a split are throttled, so that the split can finish.",
-    file: "gateway/store/shard-throttle.ts",
+    file: "gateway/store/bucket-index.ts",
     find: "this.#bytesInFlight += bytes;",
     replace: "",
     killedBy: { test: "test/gateway/store/splitter.long.test.ts", title: "are throttled" },

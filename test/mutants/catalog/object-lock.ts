@@ -34,7 +34,7 @@ export const OBJECT_LOCK_MUTANTS: readonly Mutant[] = [
   {
     name: "object-lock/unconfirmed-time",
     invariant: "G20: retention does not end before a second host has confirmed the time.",
-    file: "osd/class/bucket-index/clocks.ts",
+    file: "osd/class/bucket-index/shard.ts",
     find: "time.isConfirmed ? time.earliestMs : 0",
     replace: "time.earliestMs",
     killedBy: { test, title: "no second host has responded" },

@@ -24,7 +24,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
   {
     name: "disaster/old-monitors-accepted",
     invariant: "An OSD that has joined a recovery rejects the monitors that it replaced.",
-    file: "osd/daemon/recovery-fence.ts",
+    file: "osd/daemon/stored-state.ts",
     find: "latestZxid < joinedZxid",
     replace: "latestZxid < 0",
     killedBy: { test: FENCE_TEST, title: "rejects monitors" },

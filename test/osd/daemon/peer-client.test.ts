@@ -14,8 +14,8 @@ import type { ControllerClient } from "../../../cluster/coordination/controller-
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
 import { MAX_CHECKED_PEERS, MAX_PGS_PER_REPORT } from "../../../cluster/message/osd-report.ts";
-import { checkPeers, peersToCheck } from "../../../osd/daemon/boot-check.ts";
 import { ControllerRequests } from "../../../osd/daemon/controller-requests.ts";
+import { checkPeers, peersToCheck } from "../../../osd/daemon/membership.ts";
 import { MapTracker, PeerClient } from "../../../osd/daemon/peer-client.ts";
 import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
 import { MAP, withOsdUp } from "../../client/fake-osds.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
 import { MapStore } from "../../../osd/daemon/map-store.ts";
-import { checkRecoveries } from "../../../osd/daemon/recovery-fence.ts";
+import { checkRecoveries } from "../../../osd/daemon/stored-state.ts";
 import { startMap } from "../../cluster/map/random-edits.ts";
 import { createMemoryObjectStore } from "../store/memory-object-store.ts";
 

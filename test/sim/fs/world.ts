@@ -1,9 +1,8 @@
 /** The processes of one run: servers, and operators that create and check file systems. */
 
-import { isClusterError } from "../../../cluster/base/error.ts";
+import { isClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { PgUnavailableError } from "../../../cluster/base/pg-unavailable.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";

@@ -3,7 +3,7 @@ import type { Clock } from "../../../../cluster/base/clock.ts";
 import type { MonitorStatus } from "../../../../cluster/message/query.ts";
 import { tcpNetwork } from "../../../../cluster/net/tcp.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
-import { QuorumWatch } from "../../../../monitor/controller/daemon/quorum-watch.ts";
+import { QuorumWatch } from "../../../../monitor/controller/daemon/watches.ts";
 import { FakeFourLetterServer } from "../../../cli/commands/monitor/fake-four-letter-server.ts";
 
 const open: { stop(): unknown }[] = [];

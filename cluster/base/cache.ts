@@ -1,3 +1,4 @@
+/** Bounded caches, which are emptied when they are full. */
 import type { Clock } from "./clock.ts";
 
 /** A bounded cache of lookups that expire. Concurrent callers share a lookup; failures are dropped. */
@@ -28,4 +29,23 @@ export class PromiseCache<Value> {
   delete(key: string): void {
     this.#entries.delete(key);
   }
+}
+
+const MAX_MEMOIZED_KEYS = 256;
+const MAX_KEY_LENGTH = 1_024;
+
+/**
+ * Caches a pure function of a string, for inputs that repeat from one request to the next. The
+ * cache is bounded, so the input may be untrusted. Callers must not modify the result.
+ */
+export function memoize<T>(compute: (key: string) => T): (key: string) => T {
+  const cache = new Map<string, T>();
+  return (key) => {
+    const cached = cache.get(key);
+    if (cached !== undefined) return cached;
+    const value = compute(key);
+    if (cache.size >= MAX_MEMOIZED_KEYS) cache.clear();
+    if (key.length <= MAX_KEY_LENGTH) cache.set(key, value);
+    return value;
+  };
 }
