@@ -143,7 +143,7 @@ async function connectClients(guide: Guide, nbdHost: number, nfsHost: number) {
   );
   const nbd = await NbdClient.connect(`${guide.net.host(nbdHost).address}:10809`);
   await expect(nbd.open("disk")).rejects.toThrow();
-  await nbd.startTls({ ca, cert, key });
+  await nbd.startTls({ ca, cert, key, servername: "", host: guide.net.host(nbdHost).address });
   await nbd.open("disk");
   const nfs = await NfsClient.mount(`${guide.net.host(nfsHost).address}:2049`, "/shared", {
     reconnectMs: 200,
