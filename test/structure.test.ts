@@ -98,6 +98,27 @@ const FILE_WRITERS = [
   /^cli\/commands\/(?:bench\/|object\/object-io|s3\/copy-plan|volume\/files|znode\/migrate)/,
 ];
 
+/** The commands that may use a daemon's internals: `run` commands, setup and offline tools. */
+const DAEMON_COMMANDS = [
+  /-run\.ts$/,
+  /\/cluster\/(?:cluster|controller|recover)\.ts$/,
+  /\/host\/(?:agent|setup)\.ts$/,
+  /\/monitor\/(?:backup|quorum|restore-subtree)\.ts$/,
+  /\/osd\/osd-directory\.ts$/,
+];
+
+/** What other commands may import from the daemons: formats, constants and read-only code. */
+const DAEMON_DEFINITIONS = [
+  /[/-](?:config|zoo-cfg|record|protocol|port|format|health-codes|service-error|byte-source)\.ts$/,
+  /^gateway\/(?:s3\/(?:protocol|auth)\/|store\/notification-rules|webhooks\/webhook\.ts|service\/object-lock)/,
+  /^block\/(?:transfer\/(?:export|transfer)|volume\/usage|nbd\/negotiation)\.ts$/,
+  /^monitor\/controller\/edit\/crush-/,
+];
+
+/** Ways to change the coordinator or the cluster map without an operation. */
+const DIRECT_CHANGE =
+  /\b(?:CredentialStore|setCentralConfig|removeCentral|storeToken|revokeToken|(?:context|controller)\.(?:execute|audit))\b/;
+
 function writesFiles(source: string): boolean {
   const imports = source.match(/^import [^;]*"node:fs(?:\/promises)?";/gm)?.join() ?? "";
   const writers =
@@ -132,6 +153,20 @@ describe("the repository", () => {
     const writers = [...product.keys()].filter((path) => writesFiles(tree.get(path) ?? ""));
     expect(writers).toContain("cluster/kv/durable-file.ts");
     expect(writers.filter((path) => !FILE_WRITERS.some((each) => each.test(path)))).toEqual([]);
+  });
+
+  test("keeps the daemons' stores out of commands, which use admin/operations", () => {
+    const isInternal = (path: string) =>
+      DAEMONS.some((daemon) => path.startsWith(`${daemon}/`)) &&
+      !DAEMON_DEFINITIONS.some((each) => each.test(path));
+    const violations = [...select(/^cli\/commands\//)]
+      .filter(([path]) => !DAEMON_COMMANDS.some((each) => each.test(path)))
+      .flatMap(([path, imports]) =>
+        [...[...imports].filter(isInternal), ...(tree.get(path)?.match(DIRECT_CHANGE) ?? [])].map(
+          (used) => `${path} uses ${used}`,
+        ),
+      );
+    expect(violations).toEqual([]);
   });
 
   test("has no broken Markdown links", () => {

@@ -4,6 +4,7 @@
  */
 
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { describePrincipal } from "../../cluster/base/principal.ts";
 import {
   type Fields,
   findProblem,
@@ -73,12 +74,13 @@ export async function previewOperation<F extends Fields, Output, Preview>(
 }
 
 function admit(
-  { caller: { role, author } }: OperationContext,
+  { caller: { role, author }, session: { keyring } }: OperationContext,
   { name, allow, input: fields }: Pick<Operation<Fields, unknown>, "name" | "allow" | "input">,
   input: unknown,
 ): void {
   if (role !== "admin" && role !== "monitor" && !allow.includes(role)) {
-    const problem = `cannot run ${name}: ${author} does not have administrator access`;
+    const who = keyring.credential ? describePrincipal(keyring.credential.principal) : author;
+    const problem = `cannot run ${name}: ${who} does not have administrator access`;
     throw errorWithHint("DENIED", problem, "Use the cluster key or an admin credential.");
   }
   const problem = findProblem(json.object(fields, noExtraProperties), input, "input");

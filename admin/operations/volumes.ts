@@ -176,6 +176,7 @@ export const importVolume = defineOperation({
   input: { name, isRaw: optionalFlag, ...layout },
   async run(context, { name, pool, ...format }, image: Input, transfer: TransferOptions) {
     const options = { ...transfer, ...format, preparePool: () => preparePool(context, pool) };
+    await context.audit(`started importing volume ${name}`);
     return await importImage((await openVolumes(context)).volumes, name, image, options);
   },
   audit: ({ name }) => `imported volume ${name}`,
@@ -186,8 +187,10 @@ export const importVolumeDiff = defineOperation({
   summary: "Apply a diff to a volume",
   allow: DATA_ROLES,
   input: { name },
-  run: async (context, { name }, diff: Input, transfer: TransferOptions) =>
-    await importDiff((await openVolumes(context)).volumes, name, diff, transfer),
+  async run(context, { name }, diff: Input, transfer: TransferOptions) {
+    await context.audit(`started applying a diff to volume ${name}`);
+    return await importDiff((await openVolumes(context)).volumes, name, diff, transfer);
+  },
   audit: ({ name }) => `applied a diff to volume ${name}`,
 });
 

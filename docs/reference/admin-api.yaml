@@ -83,6 +83,10 @@ components:
           maximum: 9007199254740991
         quota:
           type: object
+          additionalProperties: false
+          description: Limits on the total of all the user's buckets. In a request, 0
+            removes a limit and an omitted limit is unchanged. A response has
+            only the limits that apply.
           properties:
             bytesMax:
               type: integer
@@ -92,9 +96,6 @@ components:
               type: integer
               minimum: 0
               maximum: 9007199254740991
-          additionalProperties: false
-          description: Limits on the total of all the user's buckets. An omitted limit
-            means unlimited.
         policy:
           type: string
           description: An identity policy, as JSON text. It can only restrict access.
@@ -136,22 +137,21 @@ components:
           required:
             - name
             - id
-            - displayName
             - tenant
+            - displayName
             - isAdmin
+          description: Omitted if the caller is not signed in.
           properties:
             name:
               type: string
             id:
               type: string
-              description: The owner ID shown in S3 responses.
-            displayName:
-              type: string
             tenant:
+              type: string
+            displayName:
               type: string
             isAdmin:
               type: boolean
-          description: Omitted if the caller is not signed in.
         csrfToken:
           type: string
           description: Send it as X-CSRF-Token.
@@ -365,6 +365,7 @@ components:
           required:
             - bytes
             - files
+          description: Before replication. Absent if it cannot be read.
           properties:
             bytes:
               type: integer
@@ -374,7 +375,6 @@ components:
               type: integer
               minimum: 0
               maximum: 9007199254740991
-          description: Before replication. Absent if it cannot be read.
         servers:
           type: array
           items:
@@ -515,6 +515,7 @@ paths:
           application/json:
             schema:
               type: object
+              additionalProperties: false
               properties:
                 token:
                   type: string
@@ -522,7 +523,6 @@ paths:
                   type: string
                 secretKey:
                   type: string
-              additionalProperties: false
       x-audience: signedOut
       responses:
         "200":
@@ -552,6 +552,7 @@ paths:
   /v1/users:
     get:
       summary: List users
+      x-operation: user.list
       x-audience: admin
       responses:
         "200":
@@ -578,6 +579,7 @@ paths:
               type: object
               required:
                 - name
+              additionalProperties: false
               properties:
                 name:
                   type: string
@@ -602,6 +604,10 @@ paths:
                   maximum: 9007199254740991
                 quota:
                   type: object
+                  additionalProperties: false
+                  description: Limits on the total of all the user's buckets. In a request, 0
+                    removes a limit and an omitted limit is unchanged. A
+                    response has only the limits that apply.
                   properties:
                     bytesMax:
                       type: integer
@@ -611,9 +617,6 @@ paths:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
-                  additionalProperties: false
-                  description: Limits on the total of all the user's buckets. An omitted limit
-                    means unlimited.
                 accessKey:
                   type: string
                   description: Generated if omitted.
@@ -623,7 +626,7 @@ paths:
                 policy:
                   type: string
                   description: An identity policy, as JSON text. It can only restrict access.
-              additionalProperties: false
+      x-operation: user.create
       x-audience: admin
       responses:
         "201":
@@ -684,6 +687,10 @@ paths:
                     maximum: 9007199254740991
                   quota:
                     type: object
+                    additionalProperties: false
+                    description: Limits on the total of all the user's buckets. In a request, 0
+                      removes a limit and an omitted limit is unchanged. A
+                      response has only the limits that apply.
                     properties:
                       bytesMax:
                         type: integer
@@ -693,9 +700,6 @@ paths:
                         type: integer
                         minimum: 0
                         maximum: 9007199254740991
-                    additionalProperties: false
-                    description: Limits on the total of all the user's buckets. An omitted limit
-                      means unlimited.
                   policy:
                     type: string
                     description: An identity policy, as JSON text. It can only restrict access.
@@ -722,6 +726,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-operation: user.get
       x-audience: admin
       responses:
         "200":
@@ -744,6 +749,7 @@ paths:
           application/json:
             schema:
               type: object
+              additionalProperties: false
               properties:
                 displayName:
                   type: string
@@ -759,6 +765,10 @@ paths:
                   maximum: 9007199254740991
                 quota:
                   type: object
+                  additionalProperties: false
+                  description: Limits on the total of all the user's buckets. In a request, 0
+                    removes a limit and an omitted limit is unchanged. A
+                    response has only the limits that apply.
                   properties:
                     bytesMax:
                       type: integer
@@ -768,10 +778,6 @@ paths:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
-                  additionalProperties: false
-                  description: Limits on the total of all the user's buckets. An omitted limit
-                    means unlimited.
-              additionalProperties: false
       parameters:
         - schema:
             type: string
@@ -779,6 +785,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-operation: user.update
       x-audience: admin
       responses:
         "200":
@@ -802,46 +809,11 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-operation: user.remove
       x-audience: admin
       responses:
         "204":
           description: Done.
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/users/{user}/usage:
-    get:
-      summary: Get the total usage of a user's buckets
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: user
-          required: true
-          description: User name or ID.
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                type: object
-                required:
-                  - objects
-                  - bytes
-                properties:
-                  objects:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
-                  bytes:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
         default:
           description: Default Response
           content:
@@ -857,6 +829,7 @@ paths:
           application/json:
             schema:
               type: object
+              additionalProperties: false
               properties:
                 accessKey:
                   type: string
@@ -867,7 +840,6 @@ paths:
                 policy:
                   type: string
                   description: An identity policy, as JSON text. It can only restrict access.
-              additionalProperties: false
       parameters:
         - schema:
             type: string
@@ -875,6 +847,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-operation: user.key.create
       x-audience: admin
       responses:
         "201":
@@ -912,6 +885,7 @@ paths:
           in: path
           name: accessKey
           required: true
+      x-operation: user.key.remove
       x-audience: admin
       responses:
         "204":
@@ -924,7 +898,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/users/{user}/policy:
     put:
-      summary: Set the policy of a user
+      summary: Set the policy of a user or an access key
       requestBody:
         required: true
         content:
@@ -933,11 +907,13 @@ paths:
               type: object
               required:
                 - policy
+              additionalProperties: false
               properties:
+                accessKey:
+                  type: string
                 policy:
                   type: string
                   description: An identity policy, as JSON text. It can only restrict access.
-              additionalProperties: false
       parameters:
         - schema:
             type: string
@@ -945,6 +921,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-operation: user.policy.set
       x-audience: admin
       responses:
         "200":
@@ -960,7 +937,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     delete:
-      summary: Remove the policy of a user
+      summary: Remove the policy of a user or an access key
       parameters:
         - schema:
             type: string
@@ -968,6 +945,7 @@ paths:
           name: user
           required: true
           description: User name or ID.
+      x-operation: user.policy.remove
       x-audience: admin
       responses:
         "200":
@@ -984,7 +962,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/users/{user}/keys/{accessKey}/policy:
     put:
-      summary: Set the policy of an access key
+      summary: Set the policy of a user or an access key
       requestBody:
         required: true
         content:
@@ -993,11 +971,11 @@ paths:
               type: object
               required:
                 - policy
+              additionalProperties: false
               properties:
                 policy:
                   type: string
                   description: An identity policy, as JSON text. It can only restrict access.
-              additionalProperties: false
       parameters:
         - schema:
             type: string
@@ -1010,6 +988,7 @@ paths:
           in: path
           name: accessKey
           required: true
+      x-operation: user.policy.set
       x-audience: admin
       responses:
         "200":
@@ -1025,7 +1004,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     delete:
-      summary: Remove the policy of an access key
+      summary: Remove the policy of a user or an access key
       parameters:
         - schema:
             type: string
@@ -1038,6 +1017,7 @@ paths:
           in: path
           name: accessKey
           required: true
+      x-operation: user.policy.remove
       x-audience: admin
       responses:
         "200":
@@ -1046,6 +1026,1284 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/User"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/kms/keys:
+    get:
+      summary: List master keys
+      x-operation: kms.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  $ref: "#/components/schemas/MasterKey"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Create a master key
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              additionalProperties: false
+              properties:
+                name:
+                  type: string
+                  description: NAME, or TENANT:NAME for the buckets of a tenant.
+      x-operation: kms.create
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/MasterKey"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/kms/keys/{name}:
+    patch:
+      summary: Enable or disable a master key
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - isEnabled
+              additionalProperties: false
+              properties:
+                isEnabled:
+                  type: boolean
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+          description: NAME, or TENANT:NAME for the buckets of a tenant.
+      x-operation: kms.update
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/MasterKey"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/kms/keys/{name}/versions:
+    post:
+      summary: Rotate a master key
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+          description: NAME, or TENANT:NAME for the buckets of a tenant.
+      x-operation: kms.rotate
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/MasterKey"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/webhooks:
+    get:
+      summary: List webhooks
+      x-operation: webhook.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - arn
+                    - origin
+                    - owners
+                    - hasToken
+                    - isSigned
+                    - hasCa
+                    - pendingEvents
+                    - isFull
+                  properties:
+                    name:
+                      type: string
+                    arn:
+                      type: string
+                    origin:
+                      type: string
+                      description: The URL without its path and query, which may be secret.
+                    owners:
+                      type: array
+                      items:
+                        type: string
+                      description: "Bucket owners that may use it: ID, TENANT$* or *."
+                    hasToken:
+                      type: boolean
+                    isSigned:
+                      type: boolean
+                    hasCa:
+                      type: boolean
+                    pendingEvents:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    oldestEventMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    lastError:
+                      type: string
+                    isFull:
+                      type: boolean
+                      description: Whether writes that would add an event are refused.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/webhooks/{name}:
+    delete:
+      summary: Remove a webhook and discard its undelivered events
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-operation: webhook.remove
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/config/{who}/{name}:
+    put:
+      summary: Set a setting
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - text
+              additionalProperties: false
+              properties:
+                text:
+                  type: string
+                  maxLength: 1024
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: who
+          required: true
+          description: global, a daemon type (controller, osd, gateway) or a daemon (osd.3).
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-operation: config.set
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Remove a setting
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: who
+          required: true
+          description: global, a daemon type (controller, osd, gateway) or a daemon (osd.3).
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-operation: config.remove
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/health/mutes/{code}:
+    put:
+      summary: Mute a health check
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                durationMs:
+                  type: integer
+                  minimum: 1
+                  maximum: 1099511627776
+                isSticky:
+                  type: boolean
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[A-Z_]{1,64}$
+          in: path
+          name: code
+          required: true
+      x-operation: health.mute
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Health"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Unmute a health check
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[A-Z_]{1,64}$
+          in: path
+          name: code
+          required: true
+      x-operation: health.unmute
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Health"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/hosts:
+    get:
+      summary: List the hosts, their daemons and usage
+      x-operation: host.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - state
+                    - addresses
+                    - osds
+                  description: A host, with all the fields of kelp host ls --json.
+                  properties:
+                    name:
+                      type: string
+                    state:
+                      type: string
+                    addresses:
+                      type: array
+                      items:
+                        type: string
+                    osds:
+                      type: array
+                      items:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/hosts/{host}/drain:
+    put:
+      summary: Start moving all data off a host
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: host
+          required: true
+      x-operation: host.drain
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - host
+                  - osds
+                properties:
+                  host:
+                    type: string
+                  osds:
+                    type: array
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Mark a host's OSDs in again
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: host
+          required: true
+      x-operation: host.drain.cancel
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - epoch
+                  - text
+                properties:
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/hosts/{host}/maintenance:
+    put:
+      summary: Keep a host's OSDs in while they are down
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                force:
+                  type: boolean
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: host
+          required: true
+      x-operation: host.maintenance.enter
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - epoch
+                  - text
+                properties:
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: End the maintenance of a host
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: host
+          required: true
+      x-operation: host.maintenance.exit
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - epoch
+                  - text
+                properties:
+                  epoch:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes:
+    get:
+      summary: List volumes
+      parameters:
+        - schema:
+            type: string
+            maxLength: 128
+          in: query
+          name: prefix
+          required: false
+        - schema:
+            type: string
+            maxLength: 128
+          in: query
+          name: after
+          required: false
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - volumes
+                properties:
+                  volumes:
+                    type: array
+                    items:
+                      $ref: "#/components/schemas/Volume"
+                  next:
+                    type: string
+                    description: Pass as `after` to get the next page.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Create a volume
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+                - size
+              additionalProperties: false
+              properties:
+                name:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                size:
+                  type: integer
+                  minimum: 0
+                  description: In bytes, a multiple of 512.
+                pool:
+                  type: string
+                  description: An existing pool for the data.
+                objectSize:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+      x-operation: volume.create
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}:
+    get:
+      summary: Get a volume
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - size
+                  - pool
+                  - createdMs
+                  - snapshotCount
+                  - state
+                  - attachedBy
+                  - isPaused
+                  - id
+                  - objectSize
+                  - snapshots
+                  - attachments
+                  - grants
+                  - urls
+                properties:
+                  name:
+                    type: string
+                  size:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  pool:
+                    type: string
+                  createdMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  parent:
+                    type: string
+                    description: For a clone, NAME@SNAPSHOT.
+                  snapshotCount:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  state:
+                    enum:
+                      - available
+                      - attached
+                      - importing
+                      - removing
+                  attachedBy:
+                    type: array
+                    items:
+                      type: string
+                    description: The processes that use it or its snapshots.
+                  pendingWork:
+                    type: object
+                    required:
+                      - task
+                      - fraction
+                    properties:
+                      task:
+                        enum:
+                          - flatten
+                          - collect
+                      fraction:
+                        type: number
+                  isPaused:
+                    type: boolean
+                    description: Whether it has pending work, but no lock holder and no job in this
+                      API process.
+                  workError:
+                    type: string
+                    description: Why this API process paused the work.
+                  id:
+                    type: string
+                  objectSize:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  snapshots:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                        - size
+                        - createdMs
+                        - clones
+                      properties:
+                        name:
+                          type: string
+                        size:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        createdMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                        clones:
+                          type: array
+                          items:
+                            type: string
+                  attachments:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - label
+                      properties:
+                        label:
+                          type: string
+                        snapshot:
+                          type: string
+                  lockHolder:
+                    type: object
+                    required:
+                      - label
+                      - client
+                    properties:
+                      label:
+                        type: string
+                      client:
+                        type: string
+                  grants:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - client
+                        - access
+                      properties:
+                        client:
+                          type: string
+                        access:
+                          enum:
+                            - read
+                            - write
+                  urls:
+                    type: array
+                    items:
+                      type: string
+                    description: The volume's URL at each running NBD server.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    patch:
+      summary: Resize a volume
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - size
+              additionalProperties: false
+              properties:
+                size:
+                  type: integer
+                  minimum: 0
+                  description: In bytes, a multiple of 512.
+                allowShrink:
+                  type: boolean
+                  description: Allow a smaller size, which discards the data beyond it.
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-operation: volume.resize
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Start removing a volume with its snapshots
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-operation: volume.remove
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/usage:
+    get:
+      summary: Measure the space that a volume and its snapshots use
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: In whole objects, before replication, and without the data of the
+            parent.
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - totalBytes
+                  - views
+                description: In whole objects, before replication, and without the data of the
+                  parent.
+                properties:
+                  totalBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  views:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - referencedBytes
+                        - exclusiveBytes
+                      properties:
+                        snapshot:
+                          type: string
+                        referencedBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        exclusiveBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                    description: One entry per snapshot, followed by one for the volume itself.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/flatten:
+    post:
+      summary: Start copying the data that a clone shares with its parent
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-operation: volume.flatten
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/snapshots:
+    post:
+      summary: Take a snapshot
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              additionalProperties: false
+              properties:
+                name:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-operation: volume.snapshot.create
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/snapshots/{snapshot}:
+    delete:
+      summary: Remove a snapshot
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-operation: volume.snapshot.remove
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/snapshots/{snapshot}/rollback:
+    post:
+      summary: Return a volume to a snapshot's data and size
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-operation: volume.rollback
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/snapshots/{snapshot}/clones:
+    post:
+      summary: Clone a snapshot
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              additionalProperties: false
+              properties:
+                name:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                pool:
+                  type: string
+                  description: An existing pool for the data.
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-operation: volume.clone
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/resume:
+    post:
+      summary: Continue a volume's pending work
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems:
+    get:
+      summary: List file systems
+      x-operation: fs.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - fileSystems
+                properties:
+                  fileSystems:
+                    type: array
+                    items:
+                      $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Create a file system
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              additionalProperties: false
+              properties:
+                name:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                group:
+                  type: string
+                  description: The group of NFS servers that exports the file system.
+                clients:
+                  type: array
+                  items:
+                    type: string
+                  description: The IP addresses and CIDR ranges that have access.
+                isReadOnly:
+                  type: boolean
+                squashesRoot:
+                  type: boolean
+                  description: Whether user and group 0 are treated as 65534.
+                maxBytes:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+                maxFiles:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+                pool:
+                  type: string
+                root:
+                  type: object
+                  additionalProperties: false
+                  description: The owner and mode of the root directory.
+                  properties:
+                    uid:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    gid:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    mode:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+      x-operation: fs.create
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}:
+    get:
+      summary: Get a file system
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+      x-operation: fs.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    patch:
+      summary: Change a file system
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                group:
+                  type: string
+                  description: The group of NFS servers that exports the file system.
+                clients:
+                  type: array
+                  items:
+                    type: string
+                  description: The IP addresses and CIDR ranges that have access.
+                isReadOnly:
+                  type: boolean
+                squashesRoot:
+                  type: boolean
+                  description: Whether user and group 0 are treated as 65534.
+                maxBytes:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+                maxFiles:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+      x-operation: fs.update
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Start removing a file system with all its files
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+      x-operation: fs.remove
+      x-audience: admin
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
         default:
           description: Default Response
           content:
@@ -1307,6 +2565,42 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/usage:
+    get:
+      summary: Get the total usage of a user's buckets
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - objects
+                  - bytes
+                properties:
+                  objects:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  bytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/s3/presigned-urls:
     post:
       summary: Presign an S3 request
@@ -1318,6 +2612,7 @@ paths:
               type: object
               required:
                 - method
+              additionalProperties: false
               properties:
                 user:
                   type: string
@@ -1345,7 +2640,6 @@ paths:
                   minimum: 1
                   maximum: 604800
                   description: Makes a share link.
-              additionalProperties: false
       x-audience: user
       responses:
         "200":
@@ -1377,6 +2671,7 @@ paths:
               required:
                 - method
                 - bucket
+              additionalProperties: false
               properties:
                 user:
                   type: string
@@ -1404,7 +2699,7 @@ paths:
                 hasObjectLock:
                   type: boolean
                   description: Whether a new bucket gets object lock.
-              additionalProperties: false
+      x-operation: bucket.change
       x-audience: user
       responses:
         "200":
@@ -1416,6 +2711,8 @@ paths:
                 required:
                   - status
                   - document
+                  - bucket
+                description: The gateway's response, which may be an S3 error.
                 properties:
                   status:
                     type: integer
@@ -1423,915 +2720,8 @@ paths:
                     maximum: 9007199254740991
                   document:
                     type: string
-                description: The gateway's response, which may be an S3 error.
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/kms/keys:
-    get:
-      summary: List master keys
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                type: array
-                items:
-                  $ref: "#/components/schemas/MasterKey"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    post:
-      summary: Create a master key
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required:
-                - name
-              properties:
-                name:
-                  type: string
-                  description: NAME, or TENANT:NAME for the buckets of a tenant.
-              additionalProperties: false
-      x-audience: admin
-      responses:
-        "201":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/MasterKey"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/kms/keys/{key}:
-    patch:
-      summary: Enable or disable a master key
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required:
-                - isEnabled
-              properties:
-                isEnabled:
-                  type: boolean
-              additionalProperties: false
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: key
-          required: true
-          description: NAME, or TENANT:NAME for the buckets of a tenant.
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/MasterKey"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/kms/keys/{key}/versions:
-    post:
-      summary: Rotate a master key
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: key
-          required: true
-          description: NAME, or TENANT:NAME for the buckets of a tenant.
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/MasterKey"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/webhooks:
-    get:
-      summary: List webhooks
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                type: array
-                items:
-                  type: object
-                  required:
-                    - name
-                    - arn
-                    - origin
-                    - owners
-                    - hasToken
-                    - isSigned
-                    - hasCa
-                    - pendingEvents
-                    - isFull
-                  properties:
-                    name:
-                      type: string
-                    arn:
-                      type: string
-                    origin:
-                      type: string
-                      description: The URL without its path and query, which may be secret.
-                    owners:
-                      type: array
-                      items:
-                        type: string
-                      description: "Bucket owners that may use it: ID, TENANT$* or *."
-                    hasToken:
-                      type: boolean
-                    isSigned:
-                      type: boolean
-                    hasCa:
-                      type: boolean
-                    pendingEvents:
-                      type: integer
-                      minimum: 0
-                      maximum: 9007199254740991
-                    oldestEventMs:
-                      type: integer
-                      description: Milliseconds since 1970-01-01 UTC.
-                    lastError:
-                      type: string
-                    isFull:
-                      type: boolean
-                      description: Whether writes that would add an event are refused.
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/webhooks/{name}:
-    delete:
-      summary: Remove a webhook and discard its undelivered events
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: name
-          required: true
-      x-audience: admin
-      responses:
-        "204":
-          description: Done.
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes:
-    get:
-      summary: List volumes
-      parameters:
-        - schema:
-            type: string
-            maxLength: 128
-          in: query
-          name: prefix
-          required: false
-        - schema:
-            type: string
-            maxLength: 128
-          in: query
-          name: after
-          required: false
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                type: object
-                required:
-                  - volumes
-                properties:
-                  volumes:
-                    type: array
-                    items:
-                      $ref: "#/components/schemas/Volume"
-                  next:
+                  bucket:
                     type: string
-                    description: Pass as `after` to get the next page.
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    post:
-      summary: Create a volume
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required:
-                - name
-                - size
-              properties:
-                name:
-                  type: string
-                size:
-                  type: integer
-                  minimum: 0
-                  description: In bytes, a multiple of 512.
-              additionalProperties: false
-      x-audience: admin
-      responses:
-        "201":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes/{volume}:
-    get:
-      summary: Get a volume
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                type: object
-                required:
-                  - name
-                  - size
-                  - pool
-                  - createdMs
-                  - snapshotCount
-                  - state
-                  - attachedBy
-                  - isPaused
-                  - id
-                  - objectSize
-                  - snapshots
-                  - attachments
-                  - grants
-                  - urls
-                properties:
-                  name:
-                    type: string
-                  size:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
-                  pool:
-                    type: string
-                  createdMs:
-                    type: integer
-                    description: Milliseconds since 1970-01-01 UTC.
-                  parent:
-                    type: string
-                    description: For a clone, NAME@SNAPSHOT.
-                  snapshotCount:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
-                  state:
-                    enum:
-                      - available
-                      - attached
-                      - importing
-                      - removing
-                  attachedBy:
-                    type: array
-                    items:
-                      type: string
-                    description: The processes that use it or its snapshots.
-                  pendingWork:
-                    type: object
-                    required:
-                      - task
-                      - fraction
-                    properties:
-                      task:
-                        enum:
-                          - flatten
-                          - collect
-                      fraction:
-                        type: number
-                  isPaused:
-                    type: boolean
-                    description: Whether it has pending work, but no lock holder and no job in this
-                      API process.
-                  workError:
-                    type: string
-                    description: Why this API process paused the work.
-                  id:
-                    type: string
-                  objectSize:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
-                  snapshots:
-                    type: array
-                    items:
-                      type: object
-                      required:
-                        - name
-                        - size
-                        - createdMs
-                        - clones
-                      properties:
-                        name:
-                          type: string
-                        size:
-                          type: integer
-                          minimum: 0
-                          maximum: 9007199254740991
-                        createdMs:
-                          type: integer
-                          description: Milliseconds since 1970-01-01 UTC.
-                        clones:
-                          type: array
-                          items:
-                            type: string
-                  attachments:
-                    type: array
-                    items:
-                      type: object
-                      required:
-                        - label
-                      properties:
-                        label:
-                          type: string
-                        snapshot:
-                          type: string
-                  lockHolder:
-                    type: object
-                    required:
-                      - label
-                      - client
-                    properties:
-                      label:
-                        type: string
-                      client:
-                        type: string
-                  grants:
-                    type: array
-                    items:
-                      type: object
-                      required:
-                        - client
-                        - access
-                      properties:
-                        client:
-                          type: string
-                        access:
-                          enum:
-                            - read
-                            - write
-                  urls:
-                    type: array
-                    items:
-                      type: string
-                    description: The volume's URL at each running NBD server.
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    patch:
-      summary: Resize a volume
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required:
-                - size
-              properties:
-                size:
-                  type: integer
-                  minimum: 0
-                  description: In bytes, a multiple of 512.
-                allowShrink:
-                  type: boolean
-                  description: Allow a smaller size, which discards the data beyond it.
-              additionalProperties: false
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    delete:
-      summary: Start removing a volume with its snapshots
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-      x-audience: admin
-      responses:
-        "202":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes/{volume}/usage:
-    get:
-      summary: Measure the space that a volume and its snapshots use
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: In whole objects, before replication, and without the data of the
-            parent.
-          content:
-            application/json:
-              schema:
-                type: object
-                required:
-                  - totalBytes
-                  - views
-                properties:
-                  totalBytes:
-                    type: integer
-                    minimum: 0
-                    maximum: 9007199254740991
-                  views:
-                    type: array
-                    items:
-                      type: object
-                      required:
-                        - referencedBytes
-                        - exclusiveBytes
-                      properties:
-                        snapshot:
-                          type: string
-                        referencedBytes:
-                          type: integer
-                          minimum: 0
-                          maximum: 9007199254740991
-                        exclusiveBytes:
-                          type: integer
-                          minimum: 0
-                          maximum: 9007199254740991
-                    description: One entry per snapshot, followed by one for the volume itself.
-                description: In whole objects, before replication, and without the data of the
-                  parent.
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes/{volume}/snapshots:
-    post:
-      summary: Take a snapshot
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required:
-                - name
-              properties:
-                name:
-                  type: string
-              additionalProperties: false
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-      x-audience: admin
-      responses:
-        "201":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes/{volume}/snapshots/{snapshot}:
-    delete:
-      summary: Remove a snapshot
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: snapshot
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes/{volume}/snapshots/{snapshot}/rollback:
-    post:
-      summary: Return a volume to a snapshot's data and size
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: snapshot
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes/{volume}/snapshots/{snapshot}/clones:
-    post:
-      summary: Clone a snapshot
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required:
-                - name
-              properties:
-                name:
-                  type: string
-              additionalProperties: false
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: snapshot
-          required: true
-      x-audience: admin
-      responses:
-        "201":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes/{volume}/flatten:
-    post:
-      summary: Start copying the data that a clone shares with its parent
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-      x-audience: admin
-      responses:
-        "202":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/volumes/{volume}/resume:
-    post:
-      summary: Continue a volume's pending work
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: volume
-          required: true
-      x-audience: admin
-      responses:
-        "202":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Volume"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/file-systems:
-    get:
-      summary: List file systems
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                type: object
-                required:
-                  - fileSystems
-                properties:
-                  fileSystems:
-                    type: array
-                    items:
-                      $ref: "#/components/schemas/FileSystem"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    post:
-      summary: Create a file system
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required:
-                - name
-              properties:
-                name:
-                  type: string
-                group:
-                  type: string
-                  description: The group of NFS servers that exports the file system.
-                clients:
-                  type: array
-                  items:
-                    type: string
-                  description: The IP addresses and CIDR ranges that have access.
-                isReadOnly:
-                  type: boolean
-                squashesRoot:
-                  type: boolean
-                  description: Whether user and group 0 are treated as 65534.
-                maxBytes:
-                  type: integer
-                  minimum: 0
-                  description: 0 means no limit.
-                maxFiles:
-                  type: integer
-                  minimum: 0
-                  description: 0 means no limit.
-              additionalProperties: false
-      x-audience: admin
-      responses:
-        "201":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/FileSystem"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/file-systems/{name}:
-    get:
-      summary: Get a file system
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: name
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/FileSystem"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    patch:
-      summary: Change a file system
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              properties:
-                group:
-                  type: string
-                  description: The group of NFS servers that exports the file system.
-                clients:
-                  type: array
-                  items:
-                    type: string
-                  description: The IP addresses and CIDR ranges that have access.
-                isReadOnly:
-                  type: boolean
-                squashesRoot:
-                  type: boolean
-                  description: Whether user and group 0 are treated as 65534.
-                maxBytes:
-                  type: integer
-                  minimum: 0
-                  description: 0 means no limit.
-                maxFiles:
-                  type: integer
-                  minimum: 0
-                  description: 0 means no limit.
-              additionalProperties: false
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: name
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/FileSystem"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    delete:
-      summary: Start removing a file system with all its files
-      parameters:
-        - schema:
-            type: string
-            minLength: 1
-            maxLength: 128
-          in: path
-          name: name
-          required: true
-      x-audience: admin
-      responses:
-        "202":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/FileSystem"
         default:
           description: Default Response
           content:
@@ -2610,6 +3000,23 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/health:
+    get:
+      summary: Get cluster health
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Health"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/osds:
     get:
       summary: List OSDs with their usage
@@ -2747,6 +3154,7 @@ paths:
           application/json:
             schema:
               type: object
+              additionalProperties: false
               properties:
                 host:
                   type: string
@@ -2755,7 +3163,7 @@ paths:
                   type: string
                   maxLength: 1024
                   description: An empty directory on the host. Not for kelp up.
-              additionalProperties: false
+      x-operation: osd.add
       x-audience: admin
       responses:
         "200":
@@ -3137,82 +3545,6 @@ paths:
             application/json:
               schema:
                 type: string
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/health:
-    get:
-      summary: Get cluster health
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Health"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/health/mutes/{code}:
-    put:
-      summary: Mute a health check
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              properties:
-                durationMs:
-                  type: integer
-                  minimum: 1
-                  maximum: 1099511627776
-              additionalProperties: false
-      parameters:
-        - schema:
-            type: string
-            pattern: ^[A-Z_]{1,64}$
-          in: path
-          name: code
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Health"
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    delete:
-      summary: Unmute a health check
-      parameters:
-        - schema:
-            type: string
-            pattern: ^[A-Z_]{1,64}$
-          in: path
-          name: code
-          required: true
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Health"
         default:
           description: Default Response
           content:
@@ -4152,6 +4484,7 @@ paths:
           name: force
           required: false
           description: Proceed even if a pool could become unavailable.
+      x-operation: map.change
       x-audience: admin
       responses:
         "200":
@@ -5136,6 +5469,7 @@ paths:
           application/json:
             schema:
               type: object
+              additionalProperties: false
               properties:
                 host:
                   type: string
@@ -5144,7 +5478,6 @@ paths:
                   type: string
                   maxLength: 1024
                   description: An empty directory on the host. Not for kelp up.
-              additionalProperties: false
       x-audience: admin
       responses:
         "200":
@@ -5204,6 +5537,7 @@ paths:
           in: path
           name: action
           required: true
+      x-operation: osd.control
       x-audience: admin
       responses:
         "200":
@@ -5283,68 +5617,6 @@ paths:
                           type: string
                         text:
                           type: string
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-  /v1/config/{who}/{name}:
-    put:
-      summary: Set a setting
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required:
-                - text
-              properties:
-                text:
-                  type: string
-                  maxLength: 1024
-              additionalProperties: false
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: who
-          required: true
-          description: global, a daemon type (controller, osd, gateway) or a daemon (osd.3).
-        - schema:
-            type: string
-          in: path
-          name: name
-          required: true
-      x-audience: admin
-      responses:
-        "204":
-          description: Done.
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
-    delete:
-      summary: Remove a setting
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: who
-          required: true
-          description: global, a daemon type (controller, osd, gateway) or a daemon (osd.3).
-        - schema:
-            type: string
-          in: path
-          name: name
-          required: true
-      x-audience: admin
-      responses:
-        "204":
-          description: Done.
         default:
           description: Default Response
           content:
@@ -5496,15 +5768,13 @@ paths:
                           type: boolean
                           description: True for configuration, false for observed state.
                         before:
-                          anyOf:
-                            - type: object
-                              additionalProperties: {}
-                            - type: "null"
+                          type:
+                            - object
+                            - "null"
                         after:
-                          anyOf:
-                            - type: object
-                              additionalProperties: {}
-                            - type: "null"
+                          type:
+                            - object
+                            - "null"
                   isInverseKept:
                     type: boolean
                     description: Whether the undo record is still retained.
@@ -5579,6 +5849,8 @@ paths:
                   - numChildren
                   - createdMs
                   - modifiedMs
+                description: "`data` holds the first 16 KiB. Parts that the ACL hides are
+                  omitted, as are more than 10,000 children."
                 properties:
                   path:
                     type: string
@@ -5631,8 +5903,6 @@ paths:
                     type: array
                     items:
                       type: string
-                description: "`data` holds the first 16 KiB. Parts that the ACL hides are
-                  omitted, as are more than 10,000 children."
         default:
           description: Default Response
           content:

@@ -2,7 +2,7 @@
 
 import { openVolumes } from "../../../admin/operations/volumes.ts";
 import { summarizeVolume } from "../../../admin/view/volumes.ts";
-import { hasPendingWork, type VolumeRecord } from "../../../block/volume/record.ts";
+import type { VolumeRecord } from "../../../block/volume/record.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import {
   type CommandContext,
@@ -36,12 +36,12 @@ export function withVolumes<T>(
 export function changeVolume(
   flags: ControllerFlags,
   change: (context: CommandContext, signal: AbortSignal) => Promise<VolumeRecord>,
-  hint = "To continue, run the same command again.",
+  { hint = "To continue, run the same command again.", waitsForFlatten = false } = {},
 ) {
   return withInterrupt(flags, async (context, signal) => {
     let volume = await change(context, signal);
     const { volumes, progress, viewContext } = await openVolumeSession(context);
-    if (hasPendingWork(volume)) {
+    if (waitsForFlatten || volume.collectFrom !== undefined) {
       await volumes
         .finishPendingWork(volume, {
           signal,

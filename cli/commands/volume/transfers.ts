@@ -123,7 +123,7 @@ function importFrom(
     });
   };
   const hint = "The import is complete. Space is freed when the volume is next used.";
-  return changeVolume(flags, change, hint);
+  return changeVolume(flags, change, { hint });
 }
 
 function runExport(spec: VolumeSpec, path: string, flags: ExportFlags): Promise<void> {

@@ -73,7 +73,7 @@ function registerVolumes(volume: Command): void {
           ? runOperation(context, removeVolume, { volume })
           : runOperation(context, removeSnapshot, { volume, snapshot });
       const hint = "The snapshot is removed. Space is freed when the volume is next used.";
-      await changeVolume(flags, remove, snapshot && hint);
+      await changeVolume(flags, remove, snapshot === undefined ? {} : { hint });
       await print(flags, { ...spec, removed: true }, () => [
         `Removed ${snapshot === undefined ? "volume" : "snapshot"} ${formatSpec(spec)}.\n`,
       ]);
@@ -98,7 +98,7 @@ function registerSnapshots(volume: Command): void {
       const summary = await changeVolume(
         flags,
         (context) => runOperation(context, rollBackVolume, { volume: name, snapshot }),
-        "The rollback is complete. Space is freed when the volume is next used.",
+        { hint: "The rollback is complete. Space is freed when the volume is next used." },
       );
       await print(flags, summary, () => [`Rolled volume ${name} back to snapshot ${snapshot}.\n`]);
     });
@@ -115,8 +115,10 @@ function registerSnapshots(volume: Command): void {
   volumeCommand(volume, "flatten", "copy a clone's shared data, so that it needs no parent")
     .argument("<volume>", "name of a clone", parseVolumeName)
     .action(async (name, flags) => {
-      const summary = await changeVolume(flags, (context) =>
-        runOperation(context, flattenVolume, { volume: name }),
+      const summary = await changeVolume(
+        flags,
+        (context) => runOperation(context, flattenVolume, { volume: name }),
+        { waitsForFlatten: true },
       );
       await print(flags, summary, () => [`Flattened volume ${name}.\n`]);
     });

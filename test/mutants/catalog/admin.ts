@@ -28,6 +28,33 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/server.cluster.test.ts", title: "the Prometheus token" },
   },
   {
+    name: "admin/any-role",
+    invariant: "A2: an operation runs only for the roles that it lists.",
+    file: "admin/operations/operation.ts",
+    find: "!allow.includes(role)",
+    replace: "allow.length === 0",
+    killedBy: {
+      test: "test/admin/operations/operation.test.ts",
+      title: "authorizes and validates",
+    },
+  },
+  {
+    name: "admin/no-audit",
+    invariant: "A2: every change is recorded in the cluster log.",
+    file: "admin/operations/operation.ts",
+    find: "if (change !== undefined) await",
+    replace: 'if (change === "") await',
+    killedBy: { test: "test/admin/operations/operation.test.ts", title: "records a change" },
+  },
+  {
+    name: "admin/silent-audit-failure",
+    invariant: "A2: a change that cannot be recorded causes a warning.",
+    file: "admin/operations/context.ts",
+    find: "log.warn(",
+    replace: "log.debug(",
+    killedBy: { test: "test/admin/operations/operation.test.ts", title: "without a controller" },
+  },
+  {
     name: "admin/backup-forgets-keys",
     invariant: "C13: a key store that lacks a key does not replace its backup.",
     file: "gateway/store/key-store.ts",

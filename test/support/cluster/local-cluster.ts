@@ -13,6 +13,7 @@ import { spawnKelp } from "./daemon.ts";
 const START_TIMEOUT_MS = 120_000;
 
 export interface LocalCluster {
+  readonly directory: string;
   /** Available once the tests run. */
   readonly info: ConnectionInfo;
   /** Runs a command and returns its output. Rejects if it fails. */
@@ -35,6 +36,7 @@ export function useLocalCluster(...options: string[]): LocalCluster {
   }, START_TIMEOUT_MS);
   afterAll(() => stop(), START_TIMEOUT_MS);
   return {
+    directory,
     get info() {
       return assertDefined(info, "the connection details");
     },

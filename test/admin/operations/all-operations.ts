@@ -1,0 +1,13 @@
+/** Finds every operation, so that a new one cannot escape the tests. */
+import { readdirSync } from "node:fs";
+import type { Operation } from "../../../admin/operations/operation.ts";
+import type { Fields } from "../../../admin/view/json-schema.ts";
+
+const directory = new URL("../../../admin/operations/", import.meta.url);
+const modules: object[] = await Promise.all(
+  readdirSync(directory).map((file) => import(new URL(file, directory).pathname)),
+);
+
+export const ALL_OPERATIONS: readonly Operation<Fields, unknown>[] = modules
+  .flatMap(Object.values)
+  .filter((value) => typeof value.run === "function");

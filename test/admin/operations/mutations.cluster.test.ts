@@ -1,0 +1,208 @@
+/** Runs every mutation as a command, and then sends the same input to its route (invariant A2). */
+import { randomUUID } from "node:crypto";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { resolveCluster } from "../../../cli/connect/coordinator.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { runInProcess } from "../../cli/kelp-command.ts";
+import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { createUser, signingClient } from "../api-client.ts";
+import { ALL_OPERATIONS } from "./all-operations.ts";
+
+const cluster = useLocalCluster("--monitors", "1", "--osds", "1");
+const directory = useTemporaryDirectory(beforeAll);
+const SECRET = "do-not-log-this";
+
+interface Options {
+  /** Replaces the implementation in the CLI, where it needs more hosts or takes long. */
+  readonly stub?: object;
+  /** The API rejects the input only because of the cluster's state. */
+  readonly isRefused?: true;
+  /** Restores the state between the two runs. */
+  readonly undo?: string;
+  /** The input of an operation that has no command. */
+  readonly input?: object;
+}
+
+const MEMBERS = { stub: { config: Buffer.from("version=1"), isChanged: true } };
+const ENTER = "host maintenance enter HOST --force";
+
+/** In order. The API gets "two" wherever the command has "one". `~` is a temporary directory. */
+const CASES: Record<string, string | [command: string, options: Options]> = {
+  "user.create": `user create one --secret-key ${SECRET}`,
+  "user.update": "user quota one --bytes 0 --objects 5",
+  "user.key.create": `user key create one --access-key one --secret-key ${SECRET}`,
+  "user.sign-in-link": "dashboard --user one",
+  "user.policy.set": "user policy set one ~/policy",
+  "user.policy.remove": "user policy rm one",
+  "user.key.remove": "user key rm one one",
+  "user.remove": "user rm one --yes",
+  "bucket.change": ["", { input: { method: "PUT", bucket: "one" } }],
+  "kms.create": "kms create one",
+  "kms.rotate": "kms rotate one",
+  "kms.update": "kms disable one",
+  "webhook.put": `webhook create one http://127.0.0.1:1/${SECRET} --allow * --token-file ~/secret`,
+  "webhook.remove": [
+    "webhook rm one --yes",
+    { undo: "webhook create two http://127.0.0.1:1 --allow *" },
+  ],
+  "gateway.gc": "gateway gc",
+  "config.set": "config set controller.one down-out-interval 1h",
+  "config.remove": "config rm controller.one down-out-interval",
+  "map.change": "pool create one --size 1 --yes",
+  "storage-class.set": "gateway class set COLD one",
+  "storage-class.remove": "gateway class rm COLD",
+  "health.mute": "health mute OSD_DOWN --for 1h --sticky",
+  "health.unmute": "health unmute OSD_DOWN",
+  "pg.command": "pg repair 1.0",
+  "volume.create": "volume create one --size 1M --object-size 64K",
+  "volume.resize": "volume resize one --size 2M",
+  "volume.snapshot.create": "volume snapshot one@a",
+  "volume.clone": "volume clone one@a one-copy",
+  "volume.flatten": "volume flatten one-copy",
+  "volume.rollback": "volume rollback one@a --yes",
+  "volume.remove": "volume rm one-copy --yes",
+  "volume.grant": "volume grant one guest",
+  "volume.import": "volume import ~/secret imported",
+  "volume.import-diff": "volume import-diff ~/diff one",
+  "volume.snapshot.remove": "volume rm one@a --yes",
+  "fs.create": "fs create one --quota 0 --owner 1:2 --mode 755",
+  "fs.update": "fs set one --read-only",
+  "data.repair": "check --repair --yes",
+  "fs.remove": "fs rm one --yes",
+  "host.maintenance.enter": [ENTER, { undo: "host maintenance exit HOST" }],
+  "host.maintenance.exit": ["host maintenance exit HOST", { undo: ENTER }],
+  "osd.control": "osd start 0",
+  "osd.add": ["osd add --host default", { stub: { text: "added" }, isRefused: true }],
+  "osd.remove": ["osd rm 0", { stub: { text: "removed" } }],
+  "host.drain": ["host drain HOST", { stub: { osds: [9] }, isRefused: true }],
+  "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0" }],
+  "host.set": ["host set HOST --nbd", { stub: { changes: ["started nbd"] } }],
+  "host.remove": ["host rm HOST", { stub: { osds: [] } }],
+  "cluster.restart": ["restart --rolling", { stub: { daemons: [] } }],
+  "monitor.add": ["monitor add server.2=127.0.0.1:1:2;3", MEMBERS],
+  "monitor.remove": ["monitor rm 2", MEMBERS],
+  "token.create": ["token create", { stub: { id: "a", token: SECRET } }],
+  "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
+  "credential.create": "auth create one --role admin --out ~/key",
+  "credential.rotate": "auth rotate one --out ~/key",
+  "credential.revoke": "auth revoke one",
+  "credential.share": "auth get-or-create shared --role gateway --out ~/shared",
+  "credential.issue-nbd": "nbd credential guest --out ~/guest",
+};
+
+let host = "";
+let routes: { method: string; path: string; operation: string | undefined }[] = [];
+
+async function kelp(command: string): Promise<string> {
+  const { coordinator, keyFile } = resolveCluster({ dir: cluster.directory });
+  const args = command.split(" ").map((word) => word.replace("~", directory).replace("HOST", host));
+  const { out, ...rest } = await runInProcess([
+    ...args,
+    "--json",
+    "--coordinator",
+    coordinator,
+    "--key-file",
+    keyFile,
+  ]);
+  expect(rest.exitCode, rest.err).toBe(0);
+  return out;
+}
+
+async function readLog(): Promise<{ number: number; text: string }[]> {
+  return JSON.parse((await signingClient(cluster.info.dashboard, "root").get("/v1/log")).text);
+}
+
+/** Waits for a record after event `after` that contains `text` and names the author. */
+async function expectRecord(after: number, text: string, author: string): Promise<void> {
+  const find = async () =>
+    (await readLog()).filter(
+      (event) =>
+        event.number > after && event.text.includes(text) && event.text.includes(`, by ${author}`),
+    );
+  await expect.poll(find).not.toEqual([]);
+}
+
+beforeAll(async () => {
+  const policy = '{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}';
+  for (const [name, text] of Object.entries({ policy, secret: SECRET, diff: "rbd diff v1\ne" }))
+    writeFileSync(join(directory, name), text);
+  await createUser(cluster, "root", "--admin");
+  // An OSD without data, for which the stubbed drain need not wait.
+  await kelp(`osd new ${randomUUID()} --id 9`);
+  host = JSON.parse(await kelp("host ls")).find(({ osds }: { osds: [] }) => osds.length > 0).name;
+  const { text } = await signingClient(cluster.info.dashboard, "root").get("/v1/openapi.json");
+  routes = Object.entries<object>(JSON.parse(text).paths).flatMap(([path, methods]) =>
+    Object.entries(methods).map(([method, { "x-operation": operation }]) => ({
+      method: method.toUpperCase(),
+      path,
+      operation,
+    })),
+  );
+});
+
+test("covers every mutation, and every route that changes the cluster", () => {
+  const mutations = ALL_OPERATIONS.filter(({ audit }) => audit !== "read-only");
+  expect(Object.keys(CASES).toSorted()).toEqual(mutations.map(({ name }) => name).toSorted());
+  const others = routes.filter(({ method, operation }) => method !== "GET" && !operation);
+  const harmless = /^\/v1\/(?:session|previews\/|s3\/presigned-urls|volumes\/\{volume\}\/resume)/;
+  expect(others.filter(({ path }) => !harmless.test(path))).toEqual([]);
+});
+
+test.each(Object.entries(CASES))(
+  "%s is audited, and takes the same input from both callers",
+  async (name, entry) => {
+    const [command, options]: [string, Options] = typeof entry === "string" ? [entry, {}] : entry;
+    const operation = assertDefined(
+      ALL_OPERATIONS.find((each) => each.name === name),
+      name,
+    );
+    const { audit } = operation;
+    const run = vi.spyOn(operation, "run");
+    onTestFinished(() => run.mockRestore());
+    if (options.stub) run.mockResolvedValue(options.stub);
+    if (name === "host.drain.cancel") await kelp("osd out 0");
+    const after = (await readLog()).at(-1)?.number ?? 0;
+    let { input } = options;
+    let record = "";
+    if (command !== "") {
+      await kelp(command);
+      const [{ caller }, given] = assertDefined(run.mock.calls[0], `a call of ${name}`);
+      if (typeof audit !== "string") record = `${audit(given, await run.mock.results[0]?.value)}`;
+      await expectRecord(after, record, caller.author);
+      input = given;
+    }
+    const route = routes.find((each) => each.operation === name);
+    expect(route !== undefined).toBe(operation.allow.includes("apiAdmin"));
+    if (route === undefined) return;
+    if (options.undo) await kelp(options.undo);
+    const rename = (text: string) => text.replaceAll(/\bone\b/g, "two");
+    const fields = JSON.parse(rename(JSON.stringify(input)));
+    const path = route.path.replaceAll(/\{(\w{1,20})\}/g, (_, field) => {
+      const value = fields[field];
+      delete fields[field];
+      return value;
+    });
+    const client = signingClient(cluster.info.dashboard, "root");
+    const { status, text } = await client.send(
+      route.method,
+      path,
+      JSON.stringify(fields.command ?? fields),
+    );
+    expect(options.isRefused ? [409] : [200, 201, 202, 204], text).toContain(status);
+    if (!options.isRefused) await expectRecord(after, rename(record), "root@127.0.0.1");
+    if (name === "user.update") expect(JSON.parse(text).quota).toEqual({ objectsMax: 5 });
+    // The API flattens in the background, and the snapshot is in use until that is done.
+    if (name === "volume.flatten")
+      await expect.poll(() => kelp("volume info two-copy")).not.toContain("parent");
+  },
+);
+
+test("no record contains a secret", async () => {
+  const log = JSON.stringify(await readLog());
+  expect(log).not.toContain(SECRET);
+  // Generated secret keys, tokens and PEM lines are all longer than any name.
+  expect(log).not.toMatch(/[\w+/]{32}/);
+});
