@@ -20,7 +20,7 @@ const CONVENTIONS = `## Conventions
 
 - The usual verbs are \`ls\`, \`info\`, \`create\`, \`set\` and \`rm\`. Their aliases are \`list\`, \`show\` or
   \`stat\`, \`add\`, \`modify\`, and \`remove\` or \`delete\`.
-- A command that destroys more than one object, or is otherwise irreversible, says what would be lost and
+- A command that destroys data, other than a single named object, says what would be lost and
   asks. Without a terminal, it fails unless you pass \`--yes\` (or Ceph's \`--yes-i-really-mean-it\`).
 - \`--force\` overrides a safety check. It never implies \`--yes\`.
 - The sizes \`10G\` and \`10GiB\` are powers of 1,024, and \`10GB\` is a power of 1,000. A duration needs a

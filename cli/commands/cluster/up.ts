@@ -35,7 +35,7 @@ import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { describeFailure } from "../../args/errors.ts";
 import { parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
-import type { FlagsOf } from "../../args/subcommand.ts";
+import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
 import { sendToParent, startDetached } from "../../connect/detached.ts";
 import { onParentExit } from "../../connect/foreground.ts";
 import { formatBanner, shellQuote } from "../../output/banner.ts";
@@ -57,8 +57,7 @@ export function registerUp(program: Command): void {
 type Flags = FlagsOf<typeof declareUp>;
 
 function declareUp(program: Command) {
-  return program
-    .command("up")
+  return addConfirmOption(program.command("up"))
     .summary("start a complete cluster on this machine")
     .description(
       "Start a complete cluster on this machine: monitors, OSDs on simulated hosts, an S3 " +
@@ -91,7 +90,12 @@ function declareUp(program: Command) {
 async function up(flags: Flags): Promise<void> {
   const startMs = performance.now();
   const directory = resolveDirectory(flags.dir);
+  if (flags.fresh && readLayout(directory) !== undefined) {
+    requireConfirmation(flags, `--fresh deletes the cluster in ${directory} with all its data`);
+  }
   const args = process.argv.slice(2).filter((arg) => arg !== "--detach");
+  // The confirmation may have come from a prompt, which a detached process cannot repeat.
+  if (flags.yes) args.push("--yes");
   const log = join(directory, DETACHED_LOG);
   const connection =
     flags.detach === true

@@ -8,6 +8,7 @@ import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { findRunningAgent, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { runInProcess } from "../../cli/kelp-command.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { OLD_CLUSTER_JSON, OLD_HOST_JSON } from "../layout/format-1.ts";
 import { startStubAgent } from "./stub-agent.ts";
@@ -45,6 +46,12 @@ test("replaces a busy port and reports the change", async () => {
   } finally {
     server.close();
   }
+});
+
+test("kelp up --fresh deletes nothing without confirmation", async () => {
+  const layout = await prepareDirectory(directory, { port: 0 }, notify);
+  expect((await runInProcess(["up", "--fresh", "--dir", directory])).exitCode).toBe(3);
+  expect(readLayout(directory)).toEqual(layout);
 });
 
 test("--fresh creates a new ID and key", async () => {
