@@ -9,7 +9,6 @@ import {
   OperationError,
   toUsageError,
 } from "../../../cluster/base/operation-error.ts";
-import { requireBaseline } from "../../../osd/daemon/baseline.ts";
 import {
   claimDirectory,
   type DataIdentity,
@@ -156,6 +155,7 @@ async function createOsd(
 async function runFsck({ dir, json, repair, trustMetadata }: FsckFlags): Promise<void> {
   const { osd, blobStore } = (await readIdentity(dir)) ?? {};
   if (osd === undefined) throw new OperationError("FAILED", `${dir} is not an OSD data directory`);
+  const { requireBaseline } = await import("../../../osd/daemon/baseline.ts");
   await requireBaseline(dir);
   const store = { directory: storeDirectory(dir), blobStore, trustMetadata };
   const progress = new Progress(`osd.${osd}`, process.stderr);
