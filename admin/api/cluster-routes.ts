@@ -4,14 +4,17 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { AGENT_TIMEOUT_MS } from "../../cluster/coordination/agent-requests.ts";
 import { readHistory, readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementMapOf, poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { encodeBinary } from "../../crush/format/binary.ts";
 import { changeMap } from "../operations/cluster.ts";
 import { previewOperation, runOperation } from "../operations/operation.ts";
 import { addOsd, controlOsd, requireOsd } from "../operations/osds.ts";
 import { json, noExtraProperties, type View } from "../view/json-schema.ts";
-import { describePlacement } from "../view/placement.ts";
 import { listPools } from "../view/pools.ts";
+import type { PlacementView } from "../view/schemas.ts";
 import {
   commandBody,
   commandResultView,
@@ -181,4 +184,19 @@ async function isRecorded({ zookeeper }: AdminContext, epoch: Epoch, requestId: 
     return requests.includes(requestId);
   }
   return false;
+}
+
+function describePlacement(map: OsdMap): PlacementView {
+  return {
+    // The text format rounds weights, which would change the placement.
+    crush: Buffer.from(encodeBinary(map.crush)).toString("base64"),
+    reweights: placementMapOf(map).osds.map(({ weight }) => weight),
+    pools: listPools(map).map(({ pool, name, pgNum, size }) => ({
+      pool,
+      name,
+      pgNum,
+      size,
+      ruleId: poolRuleIdOf(map, pool),
+    })),
+  };
 }

@@ -4,7 +4,13 @@ import { epoch } from "../../cluster/base/ids.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { MAX_EVENTS, readClusterLog } from "../../cluster/coordination/cluster-log.ts";
-import { readEpochNode, readHistory, readUndo } from "../../cluster/coordination/map-reader.ts";
+import {
+  readEpochNode,
+  readHistory,
+  readLatestMap,
+  readUndo,
+} from "../../cluster/coordination/map-reader.ts";
+import { readMetricsTargets } from "../../cluster/coordination/metrics-targets.ts";
 import type { EpochRecord, UndoRecord } from "../../cluster/map/epoch-record.ts";
 import { sectionOf } from "../../cluster/map/incremental.ts";
 import { isReversible } from "../../cluster/map/undo.ts";
@@ -162,4 +168,31 @@ async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeVi
     acl: acl?.acl.map(({ id, perms }) => ({ ...id, permissions: formatPerms(perms) })),
     children: listing?.children.toSorted(),
   };
+}
+
+const targetGroups = json.array(
+  json.object({
+    targets: json.array(json.string({ description: "The host and port that serve /metrics." })),
+    // The label is not named "kind", because several metrics have a label of that name.
+    labels: json.object({ daemon: json.string(), daemon_kind: json.string(), host: json.string() }),
+  }),
+);
+
+export function addPrometheusRoutes({ app, context }: RouteContext): void {
+  const schema = {
+    summary: "List the metrics addresses of all daemons, for Prometheus service discovery",
+    security: [{ prometheusToken: [] }],
+    response: { 200: targetGroups },
+  };
+  app.get("/v1/prometheus/targets", { schema, config: { audience: "prometheus" } }, async () => {
+    // On an error, Prometheus keeps its previous targets.
+    context.requireQuorum();
+    const { zookeeper } = context;
+    const map = await readLatestMap(zookeeper);
+    const targets = await readMetricsTargets(zookeeper, { map, ensemble: zookeeper.ensemble });
+    return targets.map(({ address, name, kind, host }) => ({
+      targets: [address],
+      labels: { daemon: name, daemon_kind: kind, host },
+    }));
+  });
 }

@@ -1,5 +1,8 @@
 /** The HTTP server of the admin API, which also serves the dashboard's files. */
+
+import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import cookie from "@fastify/cookie";
@@ -11,7 +14,7 @@ import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
-import { requireHttps } from "../../gateway/http/https.ts";
+import { requireHttps, tcpSocketOf } from "../../gateway/http/https.ts";
 import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
 import { type CallerRole, OperationContext } from "../operations/context.ts";
 import { findProblem, json, type Schema } from "../view/json-schema.ts";
@@ -19,16 +22,17 @@ import { SHARED_SCHEMAS } from "../view/schemas.ts";
 import { Access, isRead } from "./access.ts";
 import { addBucketRoutes } from "./bucket-routes.ts";
 import { addClusterRoutes } from "./cluster-routes.ts";
-import { limitConnections, serializePipelinedRequests } from "./connections.ts";
 import type { AdminContext } from "./context.ts";
-import { addCoordinatorRoutes } from "./coordinator-routes.ts";
+import { addCoordinatorRoutes, addPrometheusRoutes } from "./coordinator-routes.ts";
 import { toErrorResponse } from "./errors.ts";
 import { addLiveFeed } from "./live-feed.ts";
 import { addOperationRoutes } from "./operation-routes.ts";
-import { addPrometheusRoutes } from "./prometheus-routes.ts";
 import type { AdminApp, RouteContext } from "./routing.ts";
 import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
 
+export const MAX_CONNECTIONS = 1_024;
+/** Maximum pipelined requests queued per connection. */
+const MAX_PIPELINED_REQUESTS = 8;
 const MAX_BODY_BYTES = 64 << 10;
 const REQUEST_TIMEOUT_MS = 20_000;
 /** How often Node checks for requests that have exceeded REQUEST_TIMEOUT_MS. */
@@ -233,3 +237,44 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
   },
   security: [{ signature: [] }],
 };
+
+/**
+ * At the limit, a new connection replaces the oldest one that no admin has used. Refusing the new
+ * one instead would let any client lock out the admins with idle connections.
+ */
+function limitConnections({ app, access }: RouteContext): void {
+  const all = new Set<Socket>();
+  const evictable = new Set<Socket>();
+  const forget = (socket: Socket): void => {
+    all.delete(socket);
+    evictable.delete(socket);
+  };
+  app.server.on("connection", (socket: Socket) => {
+    all.add(socket);
+    evictable.add(socket);
+    socket.once("close", () => forget(socket));
+    if (all.size <= MAX_CONNECTIONS) return;
+    const [oldest = socket] = evictable;
+    forget(oldest.destroy());
+  });
+  app.addHook("preParsing", async (request) => {
+    if (access.findCaller(request)?.user.isAdmin !== true) return;
+    evictable.delete(tcpSocketOf(request.socket));
+  });
+}
+
+/**
+ * Handles the requests of a connection one at a time. Node does not close a queued response when
+ * its connection closes, so a file that was opened for that response would stay open forever.
+ */
+function serializePipelinedRequests({ app }: RouteContext): void {
+  const queueLengths = new WeakMap<Socket, number>();
+  app.addHook("onRequest", async ({ socket }, reply) => {
+    if (reply.raw.socket !== null) return;
+    const length = (queueLengths.get(socket) ?? 0) + 1;
+    queueLengths.set(socket, length);
+    if (length > MAX_PIPELINED_REQUESTS) socket.destroy();
+    await once(reply.raw, "socket");
+    queueLengths.set(socket, (queueLengths.get(socket) ?? 1) - 1);
+  });
+}

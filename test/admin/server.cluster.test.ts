@@ -4,7 +4,7 @@ import { readdir, readlink } from "node:fs/promises";
 import { connect, type Socket } from "node:net";
 import { text as readText } from "node:stream/consumers";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
-import { MAX_CONNECTIONS } from "../../admin/api/connections.ts";
+import { MAX_CONNECTIONS } from "../../admin/api/server.ts";
 import type { ClientResponse } from "../gateway/s3/handlers/s3-caller.ts";
 import { startReceiver } from "../gateway/webhooks/receiver.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
