@@ -41,7 +41,7 @@ test("a rejected command creates no pool", async () => {
   expect((await kelp("pool create volumes 1 --application block")).exitCode).not.toBe(0);
   for (const [options, exitCode, message] of [
     ["--size 1000", 2, "multiple of 512"],
-    ["--size 1.1G", 2, "whole number"],
+    ["--size 1.1G", 2, "multiple of 512"],
     ["--size 1T --object-size 4K", 2, "a larger object size"],
     ["--size 17T", 2, "up to 16 TiB"],
     ["--size 1G --object-size 3K", 2, "power of two"],
