@@ -78,7 +78,7 @@ describe("resolveCluster", () => {
     ],
   ])("reports what is missing from %o", (flags, message) => {
     expect(() => resolveCluster(flags)).toThrow(message);
-    expect(() => resolveCluster(flags)).toThrow(expect.objectContaining({ exitCode: 2 }));
+    expect(() => resolveCluster(flags)).toThrow(expect.objectContaining({ code: "INVALID" }));
   });
 });
 
