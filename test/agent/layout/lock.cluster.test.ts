@@ -50,7 +50,7 @@ test("a locked directory with an unresponsive agent is reported as busy", async 
   expect(await findRunningAgent(directory)).toBeUndefined();
   await hold();
   await expect(findRunningAgent(directory)).rejects.toMatchObject({
-    exitCode: 75,
+    code: "TIMEOUT",
     message: expect.stringMatching(/is not responding\n.*try again/),
   });
 });
