@@ -8,11 +8,20 @@ import {
   controlOsd,
   locateOsd,
   removeOsd,
+  storeUsage,
   unknownOsdError,
 } from "../../../admin/operations/osds.ts";
 import type { OsdAction } from "../../../admin/view/schemas.ts";
+import { formatBytes, formatDecimalWeight, formatPercent } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
+import type { OsdDf, OsdDfRow } from "../../../cluster/message/query.ts";
+import { shadowIdsOf } from "../../../crush/map/classes.ts";
+import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
+import type { CrushMap } from "../../../crush/map/types.ts";
+import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { parseNumber, parseOsd, parseOsdList } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
@@ -29,11 +38,17 @@ import {
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
-import { formatFields } from "../../output/table.ts";
-import { formatOsdDf } from "./osd-df.ts";
+import {
+  type Cell,
+  type Column,
+  formatFields,
+  formatTable,
+  RIGHT,
+  type TableOptions,
+} from "../../output/table.ts";
+import { deviceClassOf } from "../crush/crush-items.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
-import { buildOsdReport, formatOsdReport } from "./osd-info.ts";
-import { matchesFilters, OSD_FILTERS, osdIds } from "./osd-state.ts";
+import { matchesFilters, OSD_FILTERS, osdIds, osdStatus, STATUS_STYLE } from "./osd-state.ts";
 import { buildOsdTree, formatOsdTree } from "./osd-tree.ts";
 
 const OSD = "OSD ID, e.g. 3 or osd.3";
@@ -256,4 +271,155 @@ function registerOsdRemove(osd: Command): void {
             ),
           ),
     );
+}
+
+const COLUMNS: readonly Column[] = [
+  { title: "ID", ...RIGHT },
+  { title: "CLASS" },
+  { title: "WEIGHT", ...RIGHT },
+  { title: "REWT", ...RIGHT },
+  { title: "SIZE", ...RIGHT },
+  { title: "USED", ...RIGHT },
+  { title: "DATA", ...RIGHT },
+  { title: "%USED", ...RIGHT },
+  { title: "VAR", ...RIGHT },
+  { title: "PGS", ...RIGHT },
+  { title: "STATUS" },
+];
+const UNKNOWN = "-";
+
+export function formatOsdDf(df: OsdDf, options: TableOptions = {}): string[] {
+  const { rows, totalBytes, usedBytes, utilization, minVariance, maxVariance, deviation } = df;
+  const sum: Cell[] = [
+    "",
+    "",
+    "",
+    "TOTAL",
+    formatBytes(totalBytes),
+    formatBytes(usedBytes),
+    formatBytes(rows.reduce((bytes, row) => bytes + storeUsage(row), 0)),
+    formatPercent(utilization),
+  ];
+  const spread = [
+    `MIN/MAX VAR: ${minVariance.toFixed(2)}/${maxVariance.toFixed(2)}`,
+    `STDDEV: ${(deviation * 100).toFixed(2)}`,
+  ];
+  return [
+    ...formatTable(COLUMNS, [...rows.map(formatRow), sum], options),
+    `${spread.join("  ")}\n`,
+  ];
+}
+
+function formatRow(row: OsdDfRow): Cell[] {
+  // `isHeard` is true once the OSD has reported its statistics to the controller.
+  const { totalBytes, usedBytes, isHeard, isUp } = row;
+  const ifReported = (text: string): string => (isHeard ? text : UNKNOWN);
+  return [
+    String(row.osd),
+    row.deviceClass,
+    row.crushWeight.toFixed(3),
+    row.reweight.toFixed(3),
+    ifReported(formatBytes(totalBytes)),
+    ifReported(formatBytes(usedBytes)),
+    ifReported(formatBytes(storeUsage(row))),
+    ifReported(formatPercent(row.utilization)),
+    ifReported(row.variance.toFixed(2)),
+    String(row.pgCount),
+    isUp ? { text: "up", style: "good" } : { text: "down", style: "bad" },
+  ];
+}
+
+interface OsdReport extends OsdInfo {
+  readonly osd: OsdId;
+  readonly status: string;
+  readonly in: boolean;
+  /** Decimal weight, not 16.16 fixed point. */
+  readonly reweight: number;
+  readonly primaryAffinity: number;
+  readonly crushWeight: number;
+  readonly deviceClass: string;
+  /** CRUSH location, from the root down. */
+  readonly location: readonly { readonly type: string; readonly name: string }[];
+}
+
+/** Returns undefined if the OSD does not exist. */
+export function buildOsdReport(map: OsdMap, osd: OsdId): OsdReport | undefined {
+  const info = map.osds.get(osd);
+  const weights = map.reweights.get(osd);
+  if (info === undefined || weights === undefined) return undefined;
+  const { crush } = map;
+  const { weight = 0, location } = findCrushLocation(crush, osd);
+  return {
+    osd,
+    ...info,
+    status: osdStatus(info),
+    in: weights.weight > 0,
+    reweight: weights.weight / WEIGHT_ONE,
+    primaryAffinity: weights.primaryAffinity / WEIGHT_ONE,
+    crushWeight: weight / WEIGHT_ONE,
+    deviceClass: deviceClassOf(crush, osd) ?? "",
+    location,
+  };
+}
+
+export function formatOsdReport(report: OsdReport, options: TableOptions = {}): string[] {
+  const { location, cleanFrom, cleanTo, lostAt, fullness } = report;
+  const style = STATUS_STYLE[osdStatus(report)];
+  const position = location.map(({ type, name }) => `${type}=${name}`).join(" ");
+  const fields: [string, Cell][] = [
+    ["osd", String(report.osd)],
+    ["status", { text: `${report.status}, ${report.in ? "in" : "out"}`, style }],
+    ["location", position === "" ? "none (set one with kelp crush add)" : position],
+    ["class", report.deviceClass],
+    ["crush weight", formatDecimalWeight(report.crushWeight)],
+    ["reweight", formatDecimalWeight(report.reweight)],
+    ["primary affinity", formatDecimalWeight(report.primaryAffinity)],
+    ["fullness", fullness],
+    ["host", report.host],
+    ["address", report.address],
+    ["heartbeats", report.heartbeatAddress],
+    ["version", report.version],
+    ["uuid", report.uuid],
+    ["created", formatEpoch(report.born)],
+    ["up from", formatEpoch(report.upFrom)],
+    ["up thru", formatEpoch(report.upThru)],
+    ["down at", formatEpoch(report.downAt)],
+    ...(cleanTo > 0
+      ? [["last clean run", `epochs ${cleanFrom} to ${cleanTo}`] satisfies [string, Cell]]
+      : []),
+    ...(lostAt > 0 ? [["lost at", formatEpoch(lostAt)] satisfies [string, Cell]] : []),
+  ];
+  return formatFields(
+    fields.map(([name, value]) => [name, value === "" ? "-" : value]),
+    options,
+  );
+}
+
+function formatEpoch(epoch: number): string {
+  return epoch === 0 ? "never" : `epoch ${epoch}`;
+}
+
+/**
+ * Finds the OSD's CRUSH location and weight, following the first parent and ignoring shadow trees.
+ */
+function findCrushLocation(
+  crush: CrushMap,
+  osd: OsdId,
+): { readonly weight: number | undefined; readonly location: OsdReport["location"] } {
+  const location: { type: string; name: string }[] = [];
+  let weight: number | undefined;
+  let item: number = osd;
+  const shadows = shadowIdsOf(crush);
+  const trees = crush.buckets.filter((bucket) => bucket !== undefined && !shadows.has(bucket.id));
+  for (;;) {
+    const parent = trees.find((bucket) => bucket?.items.includes(item) === true);
+    if (parent === undefined || location.length > crush.buckets.length) break;
+    weight ??= itemWeightsOf(parent)[parent.items.indexOf(item)];
+    location.unshift({
+      type: crush.typeNames.get(parent.type) ?? `type${parent.type}`,
+      name: crush.itemNames.get(parent.id) ?? String(parent.id),
+    });
+    item = parent.id;
+  }
+  return { weight, location };
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { buildLocationReport, formatLocation } from "../../../../cli/commands/object/locate.ts";
+import { buildLocationReport, formatLocation } from "../../../../cli/commands/object/object.ts";
 import { locate } from "../../../../client/routing.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatOsdDf } from "../../../../cli/commands/osd/osd-df.ts";
-import { buildOsdReport, formatOsdReport } from "../../../../cli/commands/osd/osd-info.ts";
+import { buildOsdReport, formatOsdDf, formatOsdReport } from "../../../../cli/commands/osd/osd.ts";
 import {
   matchesFilters,
   type OsdFilter,
