@@ -9,7 +9,7 @@ import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { errorWithHint, type OperationError } from "../../cluster/base/operation-error.ts";
 import { type AgentEndpoint, requestAgent } from "../../cluster/coordination/agent-requests.ts";
-import { requireBaseline } from "../../osd/daemon/baseline.ts";
+import { refuseOutdatedOsds } from "../../osd/daemon/baseline.ts";
 import { addressOf, minimumMemory, portOf } from "../layout/daemons.ts";
 import {
   createDataDirectory,
@@ -67,7 +67,7 @@ export async function prepareDirectory(
   requireMemory(layout);
   if (existing !== undefined) {
     requireMonitorStores(directory);
-    for (const { id } of osdsOf(existing)) await requireBaseline(osdDirectory(directory, id));
+    await refuseOutdatedOsds(osdsOf(existing).map(({ id }) => osdDirectory(directory, id)));
   }
   // Validation is complete; the steps below modify the directory.
   if (found === undefined) await createDataDirectory(directory);

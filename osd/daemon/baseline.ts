@@ -33,6 +33,18 @@ export async function requireBaseline(directory: string): Promise<void> {
   }
 }
 
+/**
+ * Checks the OSDs of a host before it starts. An unreadable disk must not keep the other daemons
+ * down, so its error is left to its OSD, which repeats the check.
+ */
+export async function refuseOutdatedOsds(directories: readonly string[]): Promise<void> {
+  for (const directory of directories) {
+    await requireBaseline(directory).catch((error: unknown) => {
+      if (isClusterError(error, "DATA_OUTDATED")) throw error;
+    });
+  }
+}
+
 async function isOutdated(database: KvStore): Promise<boolean> {
   const meta = await openChecksummedStore(database, { name: "the metadata", remedy: "" });
   const { map } = await loadMap({

@@ -42,8 +42,8 @@ async function run(flags: Flags, version: string): Promise<void> {
     throw errorWithHint("INVALID", `${directory} does not belong to a cluster`, hint);
   }
   if (flags.supervised) return await runAgent(directory, layout, version);
-  const { requireBaseline } = await import("../../../osd/daemon/baseline.ts");
-  for (const { disk } of layout.daemons) if (disk !== undefined) await requireBaseline(disk);
+  const { refuseOutdatedOsds } = await import("../../../osd/daemon/baseline.ts");
+  await refuseOutdatedOsds(layout.daemons.flatMap(({ disk }) => disk ?? []));
   if (flags.systemd) {
     requireSystemd();
     await installUnit(directory, layout);

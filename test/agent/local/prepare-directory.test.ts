@@ -24,6 +24,13 @@ test("creates a cluster and reuses it on the next start", async () => {
   expect((await stat(join(directory, "key"))).mode & 0o777).toBe(0o600);
 });
 
+test("an unreadable OSD store does not keep the other daemons down", async () => {
+  const layout = await prepareDirectory(directory, { port: 0 }, notify);
+  for (const path of ["mon.1/kelp", "osd.0/store/meta/CURRENT"])
+    await mkdir(join(directory, path), { recursive: true });
+  expect(await prepareDirectory(directory, {}, notify)).toEqual(layout);
+});
+
 test("regenerates an existing zoo.cfg, allowing ruok", async () => {
   await prepareDirectory(directory, { port: 0 }, notify);
   const path = join(directory, "mon.1", "zoo.cfg");
