@@ -117,7 +117,7 @@ const DAEMON_DEFINITIONS = [
 
 /** Ways to change the coordinator or the cluster map without an operation. */
 const DIRECT_CHANGE =
-  /\b(?:CredentialStore|setCentralConfig|removeCentral|storeToken|revokeToken|(?:context|controller)\.(?:execute|audit))\b/;
+  /\b(?:CredentialStore|setCentralConfig|removeCentral|createToken|storeToken|revokeToken|(?:context|controller)\.(?:execute|audit))\b/;
 
 function writesFiles(source: string): boolean {
   const imports = source.match(/^import [^;]*"node:fs(?:\/promises)?";/gm)?.join() ?? "";

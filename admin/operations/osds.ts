@@ -1,6 +1,7 @@
 /** Operations on OSD processes and their data, which the agent of each host carries out. */
 
 import { setTimeout as delay } from "node:timers/promises";
+import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import {
@@ -86,7 +87,13 @@ export const controlOsd = defineOperation({
   async run(context, input) {
     const { osd, agent } = await locateOsd(context, input.osd);
     const type = AGENT_MESSAGES[input.action];
-    const done = await runAgentCommand(agent, { type, osd }, AGENT_TIMEOUT_MS);
+    const done = await runAgentCommand(agent, { type, osd }, AGENT_TIMEOUT_MS).catch(
+      async (error: unknown) => {
+        // The agent may have acted before it failed, or may still act after a timeout.
+        await context.audit(`tried to ${input.action} osd.${osd}: ${messageOf(error)}`);
+        throw error;
+      },
+    );
     return { osd: done.osd, text: done.text };
   },
   audit: (_, { text }) => text,

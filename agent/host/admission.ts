@@ -6,7 +6,10 @@
 import { isExpected } from "../../admin/operations/context.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
-import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
+import {
+  type ControllerAccess,
+  withControllerClient,
+} from "../../cluster/coordination/client-messenger.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { enrollOsd, issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import {
@@ -19,7 +22,7 @@ import {
   readHostTotals,
   readJoinedHosts,
 } from "../../cluster/coordination/host-store.ts";
-import { findToken, hashSecret } from "../../cluster/coordination/join-tokens.ts";
+import { findToken, hashSecret, tokenIdOf } from "../../cluster/coordination/join-tokens.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
@@ -46,11 +49,23 @@ export async function handleJoin(
 ): Promise<JoinResult> {
   try {
     const message = await checkToken(context, request, source);
-    return message === undefined ? await admitHost(context, request) : { type: "refused", message };
+    if (message !== undefined) return { type: "refused", message };
+    const result = await admitHost(context, request);
+    if (result.type === "granted") await auditJoin(context, request);
+    return result;
   } catch (error) {
     if (!isExpected(error)) throw error;
     return { type: "failed", message: error.message };
   }
+}
+
+/** If this throws, the host gets no keys and must repeat its request (invariant A2). */
+async function auditJoin(access: ControllerAccess, { name, address, roles, token }: JoinRequest) {
+  const text = `admitted host ${name} at ${address} with the roles ${roles.join(", ")}`;
+  const author = `join token ${tokenIdOf(token)}`;
+  await withControllerClient(access, (controller) =>
+    controller.request({ type: "audit", author, text }),
+  );
 }
 
 /** Returns the reason that the token does not permit the request (invariant S5). */

@@ -2,7 +2,8 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
-import { createToken } from "../../../admin/operations/credentials.ts";
+import { createJoinToken } from "../../../admin/operations/credentials.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import { bootstrapHost, joinHost, waitForDaemons } from "../../../agent/host/setup.ts";
@@ -28,7 +29,8 @@ import {
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { integerParser } from "../../args/parsers.ts";
 import { type FlagsOf, optionGroup } from "../../args/subcommand.ts";
-import { withCluster, withSession } from "../../connect/coordinator.ts";
+import { withController } from "../../connect/controller.ts";
+import { withSession } from "../../connect/coordinator.ts";
 import { startService } from "../../connect/detached.ts";
 import { DelayedProgress } from "../../output/delayed-progress.ts";
 import { print, printJson, terminalOptions, writeOut } from "../../output/output.ts";
@@ -153,10 +155,14 @@ async function startHost(flags: SetupFlags, setUp: (directory: string) => Promis
 }
 
 async function printSummary(directory: string, layout: JoinedLayout, flags: SetupFlags) {
-  const summary = await withCluster({ dir: directory }, async (session) => {
+  const summary = await withController({ dir: directory }, async (context) => {
+    const { session } = context;
     const { client, keyring } = session;
     const key = await bootstrapCluster(client, { id: layout.cluster, keyring });
-    const { token } = await createToken(session, DEFAULT_TOKEN_ROLES, DEFAULT_TOKEN_LIFETIME_MS);
+    const { token } = await runOperation(context, createJoinToken, {
+      roles: DEFAULT_TOKEN_ROLES,
+      lifetimeMs: DEFAULT_TOKEN_LIFETIME_MS,
+    });
     return { ...(await createConnectionInfo(session, directory, layout, key)), token };
   });
   if (flags.json === true) return await printJson(summary);

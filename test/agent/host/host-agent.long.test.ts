@@ -10,6 +10,7 @@ import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { readClusterLog } from "../../../cluster/coordination/cluster-log.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
 import {
@@ -152,6 +153,14 @@ test("an added disk gets the host's kind of blob store", async () => {
   await mkdir(diskOf(4));
   await kelp.out("osd", "add", "--host", "h3", "--disk", diskOf(4));
   expect(await readIdentity(diskOf(4))).toMatchObject({ blobStore: "files" });
+});
+
+test("osd kill is recorded even if the agent does not confirm it", async () => {
+  await addHost("h3", ["osd"]);
+  expect(await kelp.run("osd", "kill", "3")).toMatchObject({ exitCode: 75 });
+  await expect
+    .poll(() => readClusterLog(kelp.client, 10))
+    .toContainEqual(expect.objectContaining({ text: expect.stringContaining("kill osd.3") }));
 });
 
 async function readServers() {

@@ -16,6 +16,7 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { mayUseName } from "../../../cluster/base/principal.ts";
+import { readClusterLog } from "../../../cluster/coordination/cluster-log.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import {
   HOST_ROLES,
@@ -27,6 +28,7 @@ import {
   type JoinToken,
   parseToken,
   storeToken,
+  tokenIdOf,
 } from "../../../cluster/coordination/join-tokens.ts";
 import { HOSTS_PATH, SERVICE_ROLES, TOKENS_PATH } from "../../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
@@ -268,6 +270,17 @@ test.each(SERVICE_ROLES)(
     expect([...credentials.keys()]).toEqual(["agent", role]);
   },
 );
+
+test("the cluster log names a joined host and its token", async () => {
+  const [token, applicant] = [await newToken(), newApplicant({ roles: ["monitor"], disks: 0 })];
+  await grantOf(token, applicant);
+  const text = expect.stringMatching(
+    `${applicant.address} .*monitor.* ${tokenIdOf(token.secret)}$`,
+  );
+  await expect
+    .poll(() => readClusterLog(cluster.owner.client, 10))
+    .toContainEqual(expect.objectContaining({ text }));
+});
 
 test("a repeated join needs a token for all of the host's roles", async () => {
   const applicant = newApplicant({ roles: ["nbd", "nfs"], disks: 0 });
