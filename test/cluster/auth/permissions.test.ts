@@ -51,7 +51,7 @@ const MONITOR: Table = {
 const AGENT: Table = {
   "monitor admin": `
     startOsd killOsd addOsd shutdown queryAgent removeOsd stopOsd corruptReplica
-    queryDaemons restartDaemon checkDisk addDisk leaveCluster
+    queryDaemons restartDaemon checkDisk addDisk leaveCluster checkServer addServer removeServer
     agentDone agentError agent daemons`,
 };
 const BACKUP: Table = { "monitor admin": "readBackup backupChunk" };
