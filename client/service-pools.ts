@@ -1,6 +1,6 @@
 /** Creates and tags the pools that volumes and file systems use. */
 import type { PoolId } from "../cluster/base/ids.ts";
-import { OperationError } from "../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../cluster/base/operation-error.ts";
 import type { ControllerClient } from "../cluster/coordination/controller-client.ts";
 import { nextEpoch } from "../cluster/map/incremental.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
@@ -70,7 +70,7 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
     else {
       const reason =
         response.type === "rejected" ? response.message : `unexpected ${response.type} response`;
-      throw new OperationError("INVALID", `cannot set up pool ${name}: ${reason}`);
+      throw usageError(`cannot set up pool ${name}: ${reason}`);
     }
   }
 }
@@ -85,8 +85,5 @@ function checkPool(service: Service, { poolSettings }: OsdMap, name: string): Po
   if (pool.application === "" || pool.application === service.application) return id;
   const advice =
     name === service.poolName ? `${service.noun}s need that name` : "choose another pool";
-  throw new OperationError(
-    "INVALID",
-    `pool ${name} is used by application ${pool.application}; ${advice}`,
-  );
+  throw usageError(`pool ${name} is used by application ${pool.application}; ${advice}`);
 }

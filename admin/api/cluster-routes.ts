@@ -2,7 +2,7 @@
 import type { Epoch } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { AGENT_TIMEOUT_MS } from "../../cluster/coordination/agent-requests.ts";
-import { readHistory, readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { readEpoch, readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementMapOf, poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
@@ -180,10 +180,7 @@ function addOsdRoutes({ app, contextOf }: RouteContext): void {
 /** Whether the request created `epoch`. A no-op command returns an existing epoch. */
 async function isRecorded({ zookeeper }: AdminContext, epoch: Epoch, requestId: string) {
   await withRetries(zookeeper, () => zookeeper.sync(PATHS.mapEpoch));
-  for await (const { requests } of readHistory(zookeeper, { from: epoch, to: epoch })) {
-    return requests.includes(requestId);
-  }
-  return false;
+  return (await readEpoch(zookeeper, epoch))?.requests.includes(requestId) ?? false;
 }
 
 function describePlacement(map: OsdMap): PlacementView {

@@ -5,6 +5,7 @@ import { OperationError, usageError } from "../../cluster/base/operation-error.t
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { MAX_EVENTS, readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import {
+  readEpoch,
   readEpochNode,
   readHistory,
   readLatestMap,
@@ -66,12 +67,6 @@ function addConfigRoutes({ app, context: { zookeeper } }: RouteContext): void {
 }
 
 function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
-  const readEpochs = async (from: number, to: number): Promise<EpochRecord[]> => {
-    const records: EpochRecord[] = [];
-    const range = { from: epoch(Math.max(0, from)), to: epoch(to) };
-    for await (const record of readHistory(zookeeper, range)) records.push(record);
-    return records;
-  };
   app.get(
     "/v1/epochs",
     {
@@ -84,7 +79,9 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
     async ({ query }) => {
       await zookeeper.sync();
       const to = Number(query.to ?? (await readEpochNode(zookeeper)).epoch);
-      const records = await readEpochs(to - EPOCHS_PER_PAGE + 1, to);
+      const range = { from: epoch(Math.max(0, to - EPOCHS_PER_PAGE + 1)), to: epoch(to) };
+      const records: EpochRecord[] = [];
+      for await (const record of readHistory(zookeeper, range)) records.push(record);
       const summaries = records.toReversed().map(async (record) => {
         const undo = isConfiguration(record) ? await readUndo(zookeeper, record.epoch) : undefined;
         return summarizeEpoch(record, undo);
@@ -102,7 +99,7 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
       },
     },
     async ({ params }) => {
-      const [record] = await readEpochs(Number(params.epoch), Number(params.epoch));
+      const record = await readEpoch(zookeeper, epoch(Number(params.epoch)));
       if (record === undefined) {
         throw new OperationError(
           "NOT_FOUND",

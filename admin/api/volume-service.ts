@@ -3,10 +3,11 @@ import { hasPendingWork, type VolumeRecord } from "../../block/volume/record.ts"
 import type { Volumes } from "../../block/volume/volumes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openVolumes } from "../operations/volumes.ts";
 import type { VolumeDetail, VolumeEntry, VolumePage, VolumeUsage } from "../view/volume-schemas.ts";
-import { describeVolume, summarizeVolume, type VolumeContext } from "../view/volumes.ts";
+import { describeVolume, summarizeVolume } from "../view/volumes.ts";
 import { MAX_JOBS, VolumeWorkQueue } from "./volume-work.ts";
 
 const PAGE_SIZE = 50;
@@ -32,15 +33,15 @@ export class VolumeService {
 
   async list({ prefix = "", after = "" }): Promise<VolumePage> {
     const { catalog } = await this.#open();
-    const context = await this.#readContext();
+    const map = await this.#readMap();
     const isFirstPage = after < prefix;
     // `list` starts after a name, so it would miss a volume whose name is the prefix itself.
     const exact = isFirstPage ? await catalog.read(prefix) : undefined;
-    const volumes = exact === undefined ? [] : [this.#toEntry(exact, context)];
+    const volumes = exact === undefined ? [] : [this.#toEntry(exact, map)];
     for await (const volume of catalog.list(isFirstPage ? prefix : after)) {
       if (!volume.name.startsWith(prefix)) break;
       if (volumes.length === PAGE_SIZE) return { volumes, next: volumes.at(-1)?.name };
-      volumes.push(this.#toEntry(volume, context));
+      volumes.push(this.#toEntry(volume, map));
     }
     return { volumes };
   }
@@ -48,10 +49,10 @@ export class VolumeService {
   async describe(name: string): Promise<Omit<VolumeDetail, "urls">> {
     const { catalog } = await this.#open();
     const volume = await catalog.require({ name });
-    const context = await this.#readContext();
+    const map = await this.#readMap();
     return {
-      ...this.#toEntry(volume, context),
-      ...(await describeVolume(catalog, volume, context)),
+      ...this.#toEntry(volume, map),
+      ...(await describeVolume(catalog, volume, map)),
     };
   }
 
@@ -82,13 +83,13 @@ export class VolumeService {
     this.#changes.add(running);
     const volume = await running.finally(() => this.#changes.delete(running));
     if (hasPendingWork(volume)) this.#work.add(volume);
-    return this.#toEntry(volume, await this.#readContext());
+    return this.#toEntry(volume, await this.#readMap());
   }
 
   async resume(name: string): Promise<VolumeEntry> {
     const volume = await (await this.#open()).catalog.require({ name });
     if (hasPendingWork(volume) && !this.#work.add(volume)) throw tooMany(MAX_JOBS, "jobs");
-    return this.#toEntry(volume, await this.#readContext());
+    return this.#toEntry(volume, await this.#readMap());
   }
 
   /** Refuses further changes, and resolves once this process holds no volume lock. */
@@ -101,15 +102,15 @@ export class VolumeService {
     return (await openVolumes(this.#context)).volumes;
   }
 
-  async #readContext(): Promise<VolumeContext> {
-    return { map: await (await openVolumes(this.#context)).client.ready() };
+  async #readMap(): Promise<OsdMap> {
+    return await (await openVolumes(this.#context)).client.ready();
   }
 
-  #toEntry(volume: VolumeRecord, context: VolumeContext): VolumeEntry {
+  #toEntry(volume: VolumeRecord, map: OsdMap): VolumeEntry {
     const labels = volume.attachments.map(({ label }) => label);
     const isPaused = hasPendingWork(volume) && volume.lock === undefined && !this.#work.has(volume);
     return {
-      ...summarizeVolume(volume, context),
+      ...summarizeVolume(volume, map),
       attachedBy: [...new Set(labels)],
       isPaused,
       workError: isPaused ? this.#work.findFailure(volume) : undefined,

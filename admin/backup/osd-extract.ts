@@ -8,7 +8,12 @@
  */
 import { type FileHandle, open, stat } from "node:fs/promises";
 import { concatBytes, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
-import { ClusterError, type ClusterErrorCode, isClusterError } from "../../cluster/base/error.ts";
+import {
+  ClusterError,
+  type ClusterErrorCode,
+  configError,
+  isClusterError,
+} from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
 import { osdIdCodec } from "../../cluster/map/osd-info.ts";
@@ -105,7 +110,7 @@ export async function openExtract(path: string): Promise<OsdExtract> {
 async function openDirectory(directory: string): Promise<OsdExtract> {
   const identity = await readIdentity(directory);
   if (identity?.osd === undefined) {
-    throw new ClusterError("CONFIG_INVALID", `${directory} is not an OSD data directory`);
+    throw configError(`${directory} is not an OSD data directory`);
   }
   const { cluster, osd, uuid, blobStore, recoveryZxid = 0 } = identity;
   await requireBaseline(directory);

@@ -7,7 +7,7 @@
  */
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
@@ -79,8 +79,7 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
   const { clock } = DEFAULT_MACHINE;
   const cluster = checkSameCluster(extracts);
   if (snapshot !== undefined && snapshot.tree.znodes.find(chroot + PATHS.cluster) === undefined) {
-    const message = `the snapshot has no cluster at ${chroot}${PATHS.root}; check --chroot`;
-    throw new ClusterError("CONFIG_INVALID", message);
+    throw configError(`the snapshot has no cluster at ${chroot}${PATHS.root}; check --chroot`);
   }
   const createdMs = Math.floor(clock.wallMs());
   const source = snapshot && { createdMs: snapshot.createdMs, zxid: lastZxid(snapshot.tree) };
@@ -94,7 +93,7 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
     const found = await initCluster(client, { id: cluster, wallMs: createdMs });
     if (found.cluster.id !== cluster) {
       const message = `the snapshot belongs to cluster ${found.cluster.id}, the OSDs to ${cluster}`;
-      throw new ClusterError("CONFIG_INVALID", message);
+      throw configError(message);
     }
     const { map, stranded } = await mergeOsdMaps(access, extracts);
     const epoch = await continueMap(access);
@@ -125,10 +124,9 @@ export function checkSameCluster(extracts: readonly OsdExtract[]): string {
   const uuids = new Set<string>();
   for (const { osd, uuid, cluster: other } of extracts) {
     if (other !== cluster) {
-      const message = `osd.${first} belongs to cluster ${cluster}, but osd.${osd} to ${other}`;
-      throw new ClusterError("CONFIG_INVALID", message);
+      throw configError(`osd.${first} belongs to cluster ${cluster}, but osd.${osd} to ${other}`);
     }
-    if (uuids.has(uuid)) throw new ClusterError("CONFIG_INVALID", `osd.${osd} was given twice`);
+    if (uuids.has(uuid)) throw configError(`osd.${osd} was given twice`);
     uuids.add(uuid);
   }
   return cluster;

@@ -2,7 +2,7 @@
 
 import {
   errorWithHint,
-  OperationError,
+  type OperationError,
   toUsageError,
   usageError,
 } from "../../cluster/base/operation-error.ts";
@@ -21,16 +21,11 @@ import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { formatUnknownName } from "../view/did-you-mean.ts";
 import { json, text } from "../view/json-schema.ts";
-import {
-  CONFIG_TABLES,
-  describeSettings,
-  resolveSettings,
-  type SettingHelp,
-} from "../view/settings.ts";
+import { CONFIG_TABLES, describeSettings, resolveSettings } from "../view/settings.ts";
 import { defineOperation } from "./operation.ts";
 
-const ENTRY = { who: "gateway", name: "storage-classes" } as const;
-const SETTING = gatewayConfig.storageClasses;
+const CLASSES_KEY = { who: "gateway", name: "storage-classes" } as const;
+const CLASSES = gatewayConfig.storageClasses;
 
 const who = json.string({
   description: "global, a daemon type (controller, osd, gateway) or a daemon (osd.3).",
@@ -86,9 +81,8 @@ export const setStorageClass = defineOperation({
       throw errorWithHint("REJECTED", problem, "Use another pool.");
     }
     const classes = (await readClasses(client)).set(name, pool);
-    if (SETTING.parse(SETTING.format(classes))?.get(name) !== pool) {
-      const message = `cannot define storage class "${name}": expected ${SETTING.expects}`;
-      throw new OperationError("INVALID", message);
+    if (CLASSES.parse(CLASSES.format(classes))?.get(name) !== pool) {
+      throw usageError(`cannot define storage class "${name}": expected ${CLASSES.expects}`);
     }
     // The application tag lets gateways use the pool. Renaming or deleting it then needs --force.
     await context.execute({
@@ -120,13 +114,19 @@ export const removeStorageClass = defineOperation({
 
 export async function readClasses(client: ZooKeeperClient): Promise<Map<string, string>> {
   const entries = await listCentralConfig(client);
-  const entry = entries.find(({ who, name }) => who === ENTRY.who && name === ENTRY.name);
-  return new Map(entry && SETTING.parse(entry.text));
+  const entry = entries.find(
+    ({ who, name }) => who === CLASSES_KEY.who && name === CLASSES_KEY.name,
+  );
+  return new Map(entry && CLASSES.parse(entry.text));
 }
 
 async function writeClasses(client: ZooKeeperClient, classes: ReadonlyMap<string, string>) {
-  if (classes.size === 0) await removeCentral(client, ENTRY);
-  else await setCentralConfig(client, CONFIG_TABLES, { ...ENTRY, text: SETTING.format(classes) });
+  if (classes.size === 0) await removeCentral(client, CLASSES_KEY);
+  else
+    await setCentralConfig(client, CONFIG_TABLES, {
+      ...CLASSES_KEY,
+      text: CLASSES.format(classes),
+    });
 }
 
 function findTable(who: string): ConfigTable | undefined {
@@ -141,13 +141,10 @@ export function requireTable(who: string): ConfigTable {
   const table = findTable(who);
   if (table !== undefined) return table;
   const known = [GLOBAL, ...Object.keys(CONFIG_TABLES)];
-  throw new OperationError(
-    "INVALID",
-    formatUnknownName({ kind: "daemon type", plural: "types" }, who, known),
-  );
+  throw usageError(formatUnknownName({ kind: "daemon type", plural: "types" }, who, known));
 }
 
 export function unknownSettingError(name: string): OperationError {
-  const known = describeSettings(CONFIG_TABLES).map((help: SettingHelp) => help.name);
-  return new OperationError("INVALID", formatUnknownName({ kind: "setting" }, name, known));
+  const known = describeSettings(CONFIG_TABLES).map((help) => help.name);
+  return usageError(formatUnknownName({ kind: "setting" }, name, known));
 }

@@ -5,7 +5,7 @@
 
 import { randomBytes } from "node:crypto";
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
-import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal, ROLES } from "../../cluster/base/principal.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import {
@@ -98,7 +98,10 @@ export const createCredential = defineOperation({
     const map = await context.map();
     const pools = [...new Set(input.pools)].map((pool) => findPool(map, pool));
     if ((await readCredential(context.session.client, name)) !== undefined)
-      throw rejection(`credential "${name}" already exists`, "Replace it with kelp auth rotate.");
+      throw refusalError(
+        `credential "${name}" already exists`,
+        "Replace it with kelp auth rotate.",
+      );
     if (role === "admin") await requireRoomForAdmin(store);
     const prepared = await store.prepare(name, { role, pools, hosts, lifetimeMs });
     return toEntry(name, await commit(store, prepared, save), map);
@@ -116,7 +119,7 @@ export const shareCredential = defineOperation({
     const shared = await new CredentialStore(context.session).getOrCreate(name, role, hosts);
     if (shared !== undefined) return { ...shared, entry: toEntry(name, shared.record, map) };
     const problem = `credential "${name}" exists and is not a shared ${role} credential`;
-    throw rejection(problem, "Choose another name, or revoke it.");
+    throw refusalError(problem, "Choose another name, or revoke it.");
   },
   audit: (input, { isNew }) => (isNew ? `created ${describePrincipal(input)}` : undefined),
 });
@@ -169,7 +172,7 @@ export const revokeCredential = defineOperation({
       throw notFound(name, "If disaster recovery lost its record, use --force.");
     if (session.keyring.credential?.principal.name === name) {
       const hint = "Use another admin credential or the cluster key.";
-      throw rejection(`credential "${name}" cannot revoke itself`, hint);
+      throw refusalError(`credential "${name}" cannot revoke itself`, hint);
     }
     await new CredentialStore(session).revoke(name);
     return { name };
@@ -242,17 +245,17 @@ async function commit(
   });
   await (isCommitted ? saved.commit?.() : saved.discard());
   if (isCommitted) return prepared.record;
-  throw rejection(`another command changed credential "${prepared.name}"`, "Try again.");
+  throw refusalError(`another command changed credential "${prepared.name}"`, "Try again.");
 }
 
 async function readNbdCredential({ client }: Session, name: string, rotate = false) {
   const previous = await readCredential(client, name);
   if (previous === undefined) {
-    if (rotate) throw rejection(`credential "${name}" does not exist`, "Omit --rotate.");
+    if (rotate) throw refusalError(`credential "${name}" does not exist`, "Omit --rotate.");
   } else if (previous.record.role !== "client" || previous.record.pools.length > 0) {
-    throw rejection(`credential "${name}" exists and is not for NBD`, "Choose another name.");
+    throw refusalError(`credential "${name}" exists and is not for NBD`, "Choose another name.");
   } else if (!rotate) {
-    throw rejection(`credential "${name}" already exists`, "Replace its key with --rotate.");
+    throw refusalError(`credential "${name}" already exists`, "Replace its key with --rotate.");
   }
   return previous;
 }
@@ -260,7 +263,10 @@ async function readNbdCredential({ client }: Session, name: string, rotate = fal
 async function requireRoomForAdmin(store: CredentialStore): Promise<void> {
   const admins = [...(await store.list()).values()].filter(({ role }) => role === "admin");
   if (admins.length < MAX_ADMINS) return;
-  throw rejection(`the limit of ${MAX_ADMINS} admin credentials is reached`, "Revoke one first.");
+  throw refusalError(
+    `the limit of ${MAX_ADMINS} admin credentials is reached`,
+    "Revoke one first.",
+  );
 }
 
 function toEntry(name: string, record: CredentialRecord, map: OsdMap) {
@@ -272,13 +278,9 @@ function toEntry(name: string, record: CredentialRecord, map: OsdMap) {
 
 function findPool(map: OsdMap, name: string): number {
   for (const [id, pool] of map.poolSettings) if (pool.name === name) return id;
-  throw rejection(`pool "${name}" does not exist`, "List pools with kelp pool ls.");
+  throw refusalError(`pool "${name}" does not exist`, "List pools with kelp pool ls.");
 }
 
 function notFound(name: string, hint: string): Error {
-  return rejection(`credential "${name}" does not exist`, hint);
-}
-
-function rejection(problem: string, hint: string): Error {
-  return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);
+  return refusalError(`credential "${name}" does not exist`, hint);
 }

@@ -3,9 +3,8 @@
  * OSDs are safe to destroy. The host record is deleted last, so an interrupted run can be repeated.
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
-import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, refusalError } from "../../cluster/base/operation-error.ts";
 import {
-  AGENT_TIMEOUT_MS,
   type AgentEndpoint,
   listAgentOsds,
   readAgents,
@@ -62,7 +61,7 @@ async function planRemoval(
   const osds = [...(await listOsds()).keys()];
   const hasBucket = async () => listEmptyHosts((await context.map()).crush).includes(name);
   if (host === undefined && osds.length === 0 && !(await hasBucket())) {
-    throw refusal(`host ${name} does not exist`, "List the hosts with kelp host ls.");
+    throw refusalError(`host ${name} does not exist`, "List the hosts with kelp host ls.");
   }
   requireAnotherKeyHolder(hosts, await readRegistrations(client, "agent"), name);
   const location = (await readAgents(client)).get(name);
@@ -131,7 +130,7 @@ function requireAnotherKeyHolder(
     ([other, host]) => other !== name && !host.isLeaving && running.has(other),
   );
   if (hasOther || !holders.some(([other]) => other === name)) return;
-  throw refusal("no other host with the monitor role is running", "Start or join one first.");
+  throw refusalError("no other host with the monitor role is running", "Start or join one first.");
 }
 
 /** Throws unless the other hosts have the data of a host whose agent does not respond. */
@@ -163,7 +162,7 @@ async function requireDrained(context: OperationContext, name: string, osds: rea
   const { reweights } = await context.map();
   if (osds.every((osd) => reweights.get(osd)?.weight === 0)) return;
   if ((await whyRejected(context, { type: "osdSafeToDestroy", osds })) === undefined) return;
-  throw refusal(`${name} still holds data`, `Run kelp host drain ${name} first.`);
+  throw refusalError(`${name} still holds data`, `Run kelp host drain ${name} first.`);
 }
 
 /** Marks the host as leaving, and waits until the agents have replaced its monitor. */
@@ -191,7 +190,7 @@ async function stopStrayOsds(context: OperationContext, agent: AgentEndpoint): P
   for (const osd of await listAgentOsds(agent)) {
     const info = (await context.map()).osds.get(osd);
     if (info?.host === agent.uuid) continue;
-    await runAgentCommand(agent, { type: "killOsd", osd }, AGENT_TIMEOUT_MS);
+    await runAgentCommand(agent, { type: "killOsd", osd });
     context.caller.progress?.printLine(
       `stopped osd.${osd}, which the map does not list here; its data is kept`,
     );
@@ -204,15 +203,11 @@ async function forgetHost(
   agent: AgentEndpoint | undefined,
 ): Promise<void> {
   const { session } = context;
-  if (agent !== undefined) await runAgentCommand(agent, { type: "leaveCluster" }, AGENT_TIMEOUT_MS);
+  if (agent !== undefined) await runAgentCommand(agent, { type: "leaveCluster" });
   const store = new CredentialStore(session);
   const issued = await store.list();
   for (const credential of hostCredentials(name)) {
     if (issued.has(credential)) await store.revoke(credential);
   }
   await deleteHost(session.client, name);
-}
-
-function refusal(problem: string, hint: string): Error {
-  return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);
 }

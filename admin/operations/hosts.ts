@@ -8,7 +8,6 @@ import { formatPercent, formatQuantity, sanitize } from "../../cluster/base/form
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import {
-  AGENT_TIMEOUT_MS,
   type AgentEndpoint,
   readAgents,
   requestAgent,
@@ -131,8 +130,8 @@ async function planServers(
     throw errorWithHint("NOT_FOUND", problem, "List the hosts with kelp host ls.");
   }
   const agent = { keyring, uuid: hostName, address: formatAddress(host.address, AGENT_PORT) };
-  const send = (message: AgentMessage) => runAgentCommand(agent, message, AGENT_TIMEOUT_MS);
-  const response = await requestAgent(agent, { type: "queryDaemons" }, AGENT_TIMEOUT_MS);
+  const send = (message: AgentMessage) => runAgentCommand(agent, message);
+  const response = await requestAgent(agent, { type: "queryDaemons" });
   if (response?.type !== "daemons")
     throw errorWithHint(
       "TIMEOUT",

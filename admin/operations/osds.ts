@@ -11,7 +11,6 @@ import {
   usageError,
 } from "../../cluster/base/operation-error.ts";
 import {
-  AGENT_TIMEOUT_MS,
   type AgentEndpoint,
   type AgentLocation,
   listAgentOsds,
@@ -67,7 +66,7 @@ export const addOsd = defineOperation({
     const agent = await findAgentForNewOsd(context, { host, disk });
     const { osd, text } =
       disk === undefined || host === undefined
-        ? await runAgentCommand(agent, { type: "addOsd", host }, AGENT_TIMEOUT_MS)
+        ? await runAgentCommand(agent, { type: "addOsd", host })
         : requireDone(await addDisk(context.session, agent, { host, disk }), agent);
     return { osd, text };
   },
@@ -87,13 +86,11 @@ export const controlOsd = defineOperation({
   async run(context, input) {
     const { osd, agent } = await locateOsd(context, input.osd);
     const type = AGENT_MESSAGES[input.action];
-    const done = await runAgentCommand(agent, { type, osd }, AGENT_TIMEOUT_MS).catch(
-      async (error: unknown) => {
-        // The agent may have acted before it failed, or may still act after a timeout.
-        await context.audit(`tried to ${input.action} osd.${osd}: ${messageOf(error)}`);
-        throw error;
-      },
-    );
+    const done = await runAgentCommand(agent, { type, osd }).catch(async (error: unknown) => {
+      // The agent may have acted before it failed, or may still act after a timeout.
+      await context.audit(`tried to ${input.action} osd.${osd}: ${messageOf(error)}`);
+      throw error;
+    });
     return { osd: done.osd, text: done.text };
   },
   audit: (_, { text }) => text,
@@ -181,7 +178,7 @@ async function remove(
   if (info === undefined) {
     // An earlier run may have purged the OSD, and left its data on a host that is now unknown.
     const responses = await Promise.all(
-      [...endpoints.values()].map((agent) => requestAgent(agent, removal, AGENT_TIMEOUT_MS)),
+      [...endpoints.values()].map((agent) => requestAgent(agent, removal)),
     );
     for (const response of responses) if (response?.type === "agentDone") return response.text;
     throw unknownOsdError(osd);
@@ -210,23 +207,10 @@ async function findAgentOf(osd: OsdId, agents: readonly AgentEndpoint[]) {
 export async function destroyOsd(
   context: OperationContext,
   osd: OsdId,
-  info: OsdInfo,
-  agent: AgentEndpoint | undefined,
-): Promise<string> {
-  await killAndPurge(context, osd, info, agent);
-  if (agent === undefined) {
-    return `purged osd.${osd}; delete its data directory on ${info.host || "its host"} manually`;
-  }
-  return (await runAgentCommand(agent, { type: "removeOsd", osd }, AGENT_TIMEOUT_MS)).text;
-}
-
-async function killAndPurge(
-  context: OperationContext,
-  osd: OsdId,
   { up, host }: OsdInfo,
   agent: AgentEndpoint | undefined,
-): Promise<void> {
-  if (agent !== undefined) await runAgentCommand(agent, { type: "killOsd", osd }, AGENT_TIMEOUT_MS);
+): Promise<string> {
+  if (agent !== undefined) await runAgentCommand(agent, { type: "killOsd", osd });
   else if (up) {
     const hint = "stop its process and run this command again";
     throw new OperationError(
@@ -242,6 +226,10 @@ async function killAndPurge(
     await new CredentialStore(session).revoke(`osd.${osd}`);
   }
   await context.execute({ type: "osdPurge", osd, confirm: true });
+  if (agent === undefined) {
+    return `purged osd.${osd}; delete its data directory on ${host || "its host"} manually`;
+  }
+  return (await runAgentCommand(agent, { type: "removeOsd", osd })).text;
 }
 
 /** Runs a safety check. Returns the reason that it failed, or undefined if it passed. */
@@ -288,8 +276,7 @@ export async function waitUntilDrained(
 }
 
 export function unknownOsdError(osd: number): OperationError {
-  const hint = `osd.${osd} does not exist; see kelp osd ls`;
-  return new OperationError("NOT_FOUND", hint);
+  return new OperationError("NOT_FOUND", `osd.${osd} does not exist; see kelp osd ls`);
 }
 
 /** Disk space used by the OSD's store, or the size of its objects for an in-memory OSD. */

@@ -135,21 +135,14 @@ class RollingRestart {
   async perform(step: Step): Promise<void> {
     const { name, agent } = step;
     const { timeoutMs = DEFAULT_TIMEOUT_MS } = this.#input;
-    const advice = "Check kelp status, then run this command again.";
-    const before = {
-      ...this.#context.caller,
-      timeoutMs,
-      hint: `${name} was not restarted. ${advice}`,
+    const wait = (whyNot: () => Promise<string | undefined>, outcome: string) => {
+      const hint = `${name} ${outcome}. Check kelp status, then run this command again.`;
+      return waitUntil(whyNot, { ...this.#context.caller, timeoutMs, hint });
     };
-    await waitUntil(() => this.#whyUnsafeToStop(step), before);
+    await wait(() => this.#whyUnsafeToStop(step), "was not restarted");
     const oldPid = kindOf(step) === "agent" ? await queryPid(agent) : undefined;
     await runAgentCommand(agent, { type: "restartDaemon", name }, timeoutMs);
-    const after = {
-      ...this.#context.caller,
-      timeoutMs,
-      hint: `${name} was restarted, but has not recovered. ${advice}`,
-    };
-    await waitUntil(() => this.#whyNotRecovered(step, oldPid), after);
+    await wait(() => this.#whyNotRecovered(step, oldPid), "was restarted, but has not recovered");
   }
 
   /** Returns the reason that the daemon is not safe to stop now. */

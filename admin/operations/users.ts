@@ -23,15 +23,15 @@ import { readUserNames } from "../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
-import { json, optionalText, text, type View } from "../view/json-schema.ts";
+import { json, optionalText, type Shape, text } from "../view/json-schema.ts";
 import {
   createdUserView,
+  editableUserFields,
   keyView,
-  newKey,
-  newUserBody,
+  newKeyFields,
+  newUserFields,
   policyText,
   type UserView,
-  userChange,
   userView,
 } from "../view/schemas.ts";
 import type { OperationContext } from "./context.ts";
@@ -81,7 +81,7 @@ export const createUser = defineOperation({
   name: "user.create",
   summary: "Create a user with one key pair",
   allow: ["apiAdmin"],
-  input: newUserBody.properties,
+  input: newUserFields,
   output: createdUserView,
   async run(context, input) {
     const key = createKey(input);
@@ -98,7 +98,7 @@ export const updateUser = defineOperation({
   name: "user.update",
   summary: "Update a user",
   allow: ["apiAdmin"],
-  input: { user, ...userChange.properties },
+  input: { user, ...editableUserFields },
   output: userView,
   run: (context, { user, quota, ...changes }) =>
     editUser(context, user, (current) => ({
@@ -131,7 +131,7 @@ export const createAccessKey = defineOperation({
   name: "user.key.create",
   summary: "Add a key pair to a user",
   allow: ["apiAdmin"],
-  input: { user, ...newKey.properties },
+  input: { user, ...newKeyFields },
   output: keyView,
   async run(context, input) {
     const key = { ...createKey(input), policy: checkPolicy(input.policy, MAX_KEY_POLICY_BYTES) };
@@ -227,7 +227,7 @@ function describeHolder(name: string, accessKey: string | undefined): string {
   return `${accessKey === undefined ? "" : `access key ${accessKey} of `}user ${name}`;
 }
 
-function createKey({ accessKey, secretKey }: View<typeof newKey>) {
+function createKey({ accessKey, secretKey }: Shape<typeof newKeyFields>) {
   return createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
 }
 

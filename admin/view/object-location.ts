@@ -15,29 +15,7 @@ import type { Bucket } from "../../gateway/store/buckets.ts";
 import { isIndexError, toServiceError } from "../../gateway/store/operation.ts";
 import type { GatewayPools } from "../../gateway/store/pools.ts";
 import { mapToStripes } from "../../gateway/store/stripes.ts";
-
-export interface ObjectPiece {
-  readonly role: "index" | "stripe";
-  /** The name of the index shard or stripe in its pool. */
-  readonly object: string;
-  readonly pool: string;
-  /** The byte range of the S3 object that this piece holds. */
-  readonly offset: number;
-  readonly length: number;
-  readonly pg: string;
-  readonly up: readonly number[];
-  readonly acting: readonly number[];
-}
-
-export interface ObjectLocation {
-  readonly size: number;
-  /** Undefined if versioning was never enabled on the bucket. */
-  readonly versionId?: string | undefined;
-  /** The total number of stripes, including those that `pieces` omits. */
-  readonly stripeCount: number;
-  /** The index shard, whose length is 0 unless the data is inline, followed by the stripes. */
-  readonly pieces: readonly ObjectPiece[];
-}
+import type { ObjectLocation, ObjectPiece } from "./schemas.ts";
 
 export interface LocationSource {
   readonly client: ClusterClient;

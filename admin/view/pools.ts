@@ -20,19 +20,13 @@ export interface PoolEntry
 
 /** Returns the pools sorted by ID. */
 export function listPools(map: OsdMap): PoolEntry[] {
-  const ids = [...map.pools.keys()].sort((left, right) => left - right);
-  return ids.flatMap((id) => {
-    const info = map.pools.get(id);
+  const pools = [...map.pools].sort(([left], [right]) => left - right);
+  return pools.flatMap(([id, { hashpspool: _, objectHash: __, ...info }]) => {
     const settings = map.poolSettings.get(id);
-    return info === undefined || settings === undefined
-      ? []
-      : [toPoolEntry(map, id, info, settings)];
+    if (settings === undefined) return [];
+    const ruleId = placementOf(map).ruleIdOf(id);
+    const rule =
+      ruleId === undefined ? undefined : (map.crush.ruleNames.get(ruleId) ?? `${ruleId}`);
+    return { pool: id, ...settings, ...info, ...scalingOf(map, id), rule };
   });
-}
-
-function toPoolEntry(map: OsdMap, id: PoolId, info: PoolInfo, settings: PoolSettings): PoolEntry {
-  const { hashpspool: _, objectHash: __, ...publicInfo } = info;
-  const ruleId = placementOf(map).ruleIdOf(id);
-  const rule = ruleId === undefined ? undefined : (map.crush.ruleNames.get(ruleId) ?? `${ruleId}`);
-  return { pool: id, ...settings, ...publicInfo, ...scalingOf(map, id), rule };
 }

@@ -19,8 +19,10 @@ import {
   count,
   json,
   noExtraProperties,
+  optionalFlag,
   optionalText,
   type Schema,
+  type Shape,
   text,
   timeMs,
   type View,
@@ -71,15 +73,15 @@ export const policyText = json.string({
 
 /** Omits secret keys, which are returned only when they are created. */
 const user = json.object({
-  name: json.string(),
+  name: text,
   id: json.string({ description: "The owner ID shown in S3 responses." }),
-  displayName: json.string(),
-  email: json.string(),
-  tenant: json.string(),
+  displayName: text,
+  email: text,
+  tenant: text,
   isAdmin: json.boolean(),
   isSuspended: json.boolean(),
   keys: json.array(
-    json.object({ accessKey: json.string(), createdMs: timeMs, policy: json.optional(policyText) }),
+    json.object({ accessKey: text, createdMs: timeMs, policy: json.optional(policyText) }),
   ),
   bucketsMax: count,
   quota,
@@ -90,42 +92,34 @@ const user = json.object({
 export const userView = share("User", user);
 export type UserView = View<typeof user>;
 
-const keyPairView = { accessKey: json.string(), secretKey: json.string() };
+const keyPairView = { accessKey: text, secretKey: text };
 export const keyView = json.object(keyPairView);
 export const createdUserView = json.object({ ...user.properties, ...keyPairView });
 
-const optionalKeyPair = {
+export const newKeyFields = {
   accessKey: json.optional(json.string({ description: "Generated if omitted." })),
   secretKey: json.optional(json.string({ description: "Generated if omitted." })),
+  policy: json.optional(policyText),
 };
-export const newKey = json.object(
-  { ...optionalKeyPair, policy: json.optional(policyText) },
-  noExtraProperties,
-);
 
-const editableFields = {
-  displayName: json.optional(json.string()),
-  email: json.optional(json.string()),
-  isAdmin: json.optional(json.boolean()),
-  isSuspended: json.optional(json.boolean()),
+export const editableUserFields = {
+  displayName: optionalText,
+  email: optionalText,
+  isAdmin: optionalFlag,
+  isSuspended: optionalFlag,
   bucketsMax: json.optional(count),
   quota: json.optional(quota),
 };
-export const newUserBody = json.object(
-  {
-    name: json.string(),
-    id: json.optional(json.string()),
-    reuseId: json.optional(
-      json.boolean({ description: "Allow the ID of a removed user, and inherit its buckets." }),
-    ),
-    tenant: json.optional(json.string()),
-    ...editableFields,
-    ...optionalKeyPair,
-    policy: json.optional(policyText),
-  },
-  noExtraProperties,
-);
-export const userChange = json.object(editableFields, noExtraProperties);
+export const newUserFields = {
+  name: text,
+  id: optionalText,
+  reuseId: json.optional(
+    json.boolean({ description: "Allow the ID of a removed user, and inherit its buckets." }),
+  ),
+  tenant: optionalText,
+  ...editableUserFields,
+  ...newKeyFields,
+};
 
 export const usageView = json.object({ objects: count, bytes: count });
 
@@ -144,16 +138,16 @@ export const masterKeyView = share(
 );
 export type MasterKeyView = View<typeof masterKeyView>;
 
-const bucketName = { tenant: json.string(), name: json.string() };
+const bucketName = { tenant: text, name: text };
 export const bucketPageView = json.object({
   buckets: json.array(json.object(bucketName)),
   next: json.optional(json.string({ description: "Pass as `after` to get the next page." })),
 });
 export const bucketView = json.object({
   ...bucketName,
-  owner: json.string(),
+  owner: text,
   createdMs: timeMs,
-  versioning: json.string(),
+  versioning: text,
   usage: usageView,
 });
 
@@ -169,13 +163,18 @@ export type BucketOptions = View<typeof bucketOptionsView>;
 
 export const objectLocationView = json.object({
   size: count,
+  /** Undefined if versioning was never enabled on the bucket. */
   versionId: optionalText,
+  /** The total number of stripes, including those that `pieces` omits. */
   stripeCount: count,
+  /** The index shard, whose length is 0 unless the data is inline, followed by the stripes. */
   pieces: json.array(
     json.object({
       role: json.enum(["index", "stripe"]),
+      /** The name of the index shard or stripe in its pool. */
       object: text,
       pool: text,
+      /** The byte range of the S3 object that this piece holds. */
       offset: count,
       length: count,
       pg: text,
@@ -184,6 +183,8 @@ export const objectLocationView = json.object({
     }),
   ),
 });
+export type ObjectLocation = View<typeof objectLocationView>;
+export type ObjectPiece = ObjectLocation["pieces"][number];
 
 const actingUser = json.optional(
   json.string({ description: "The ID of the user to act as. Only for admins." }),
@@ -390,7 +391,7 @@ export const znodeView = json.object(
 );
 export type ZnodeView = View<typeof znodeView>;
 
-export type NewUser = View<typeof newUserBody>;
-export type UserChange = View<typeof userChange>;
+export type NewUser = Shape<typeof newUserFields>;
+export type UserChange = Shape<typeof editableUserFields>;
 export type KeyView = View<typeof keyView>;
 export type UsageView = View<typeof usageView>;

@@ -11,16 +11,9 @@ import {
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
+import type { ConfigView } from "./schemas.ts";
 
-export interface SettingHelp {
-  readonly kind: string;
-  readonly name: string;
-  readonly default: string;
-  readonly expects: string;
-  readonly about: string;
-  /** True if a change takes effect without a restart. */
-  readonly isRuntime: boolean;
-}
+export type SettingHelp = ConfigView["settings"][number];
 
 /** Normalizes downOutInterval and down_out_interval to down-out-interval. */
 export function parseSettingName(text: string): string {

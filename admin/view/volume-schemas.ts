@@ -1,4 +1,4 @@
-/** The requests and responses of the admin API's volume routes. They extend those of volumes.ts. */
+/** The responses of the admin API's volume routes. `kelp volume` prints most of the same fields. */
 
 import { count, json, text, timeMs, type View } from "./json-schema.ts";
 import { share } from "./schemas.ts";
@@ -6,10 +6,12 @@ import { share } from "./schemas.ts";
 const entry = json.object({
   name: text,
   size: count,
+  /** The name of the data pool, or its ID if it was deleted. */
   pool: text,
   createdMs: timeMs,
   parent: json.optional(json.string({ description: "For a clone, NAME@SNAPSHOT." })),
   snapshotCount: count,
+  /** "importing" also covers an interrupted import. Attached snapshots do not count. */
   state: json.enum(["available", "attached", "importing", "removing"]),
   attachedBy: json.array(text, { description: "The processes that use it or its snapshots." }),
   pendingWork: json.optional(
@@ -33,10 +35,12 @@ export const volumeDetail = json.object({
   ...entry.properties,
   id: text,
   objectSize: count,
+  /** Oldest first. */
   snapshots: json.array(
     json.object({ name: text, size: count, createdMs: timeMs, clones: json.array(text) }),
   ),
   attachments: json.array(json.object({ label: text, snapshot: json.optional(text) })),
+  /** `client` is the name under which the holder would be blocklisted. */
   lockHolder: json.optional(json.object({ label: text, client: text })),
   grants: json.array(json.object({ client: text, access: json.enum(["read", "write"]) })),
   urls: json.array(text, { description: "The volume's URL at each running NBD server." }),

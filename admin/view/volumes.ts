@@ -1,55 +1,21 @@
 /** A volume as `kelp volume` and the admin API show it. */
 import type { Catalog } from "../../block/volume/catalog.ts";
-import { type Progress, progressOf } from "../../block/volume/maintenance.ts";
+import { progressOf } from "../../block/volume/maintenance.ts";
 import { formatSpec, type VolumeRecord } from "../../block/volume/record.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { VolumeDetail, VolumeEntry } from "./volume-schemas.ts";
 
-export interface VolumeSummary {
-  readonly name: string;
-  readonly size: number;
-  /** The name of the data pool, or its ID if it was deleted. */
-  readonly pool: string;
-  readonly createdMs: number;
-  /** For a clone, NAME@SNAPSHOT. */
-  readonly parent: string | undefined;
-  readonly snapshotCount: number;
-  /** "importing" also covers an interrupted import. Attached snapshots do not count. */
-  readonly state: "available" | "attached" | "importing" | "removing";
-  readonly pendingWork: Progress | undefined;
-}
+/** The fields that only the admin API returns. */
+type ApiField = "attachedBy" | "isPaused" | "workError" | "urls";
+export type VolumeSummary = Omit<VolumeEntry, ApiField>;
+export type VolumeDetails = Omit<VolumeDetail, ApiField>;
 
-export interface SnapshotEntry {
-  readonly name: string;
-  readonly size: number;
-  readonly createdMs: number;
-  readonly clones: readonly string[];
-}
-
-export interface VolumeDetails extends VolumeSummary {
-  /** Part of the names of the volume's objects. */
-  readonly id: string;
-  readonly objectSize: number;
-  /** Oldest first. */
-  readonly snapshots: readonly SnapshotEntry[];
-  readonly attachments: readonly {
-    readonly label: string;
-    readonly snapshot: string | undefined;
-  }[];
-  /** `client` is the name under which the holder would be blocklisted. */
-  readonly lockHolder: { readonly label: string; readonly client: string } | undefined;
-  readonly grants: readonly { readonly client: string; readonly access: "read" | "write" }[];
-}
-
-export interface VolumeContext {
-  readonly map: Pick<OsdMap, "poolSettings">;
-}
-
-export function summarizeVolume(volume: VolumeRecord, context: VolumeContext): VolumeSummary {
+export function summarizeVolume(volume: VolumeRecord, map: OsdMap): VolumeSummary {
   const { name, size, pool, createdMs, parent, snapshots } = volume;
   return {
     name,
     size,
-    pool: context.map.poolSettings.get(pool)?.name ?? `${pool}`,
+    pool: map.poolSettings.get(pool)?.name ?? `${pool}`,
     createdMs,
     parent: parent && formatSpec(parent),
     snapshotCount: snapshots.length,
@@ -62,7 +28,7 @@ export function summarizeVolume(volume: VolumeRecord, context: VolumeContext): V
 export async function describeVolume(
   catalog: Pick<Catalog, "list">,
   volume: VolumeRecord,
-  context: VolumeContext,
+  map: OsdMap,
 ): Promise<VolumeDetails> {
   const { id, objectSize, snapshots, lock, grants } = volume;
   const clones = new Map(snapshots.map(({ layer }) => [layer, [] as string[]]));
@@ -70,15 +36,13 @@ export async function describeVolume(
     for await (const { name, parent } of catalog.list())
       if (parent?.id === id) clones.get(parent.layer)?.push(name);
   return {
-    ...summarizeVolume(volume, context),
+    ...summarizeVolume(volume, map),
     id,
     objectSize,
     snapshots: snapshots.map(({ name, size, createdMs, layer }) => {
       return { name, size, createdMs, clones: clones.get(layer) ?? [] };
     }),
-    attachments: volume.attachments.map(({ label, snapshot }) => {
-      return { label, snapshot };
-    }),
+    attachments: volume.attachments.map(({ label, snapshot }) => ({ label, snapshot })),
     lockHolder: lock && { label: lock.holder.label, client: lock.holder.client },
     grants: Array.from(grants, ([client, access]) => ({ client, access })),
   };

@@ -1,5 +1,5 @@
 /**
- * Adds a host to the cluster, and issues the tokens that permit it. Every check precedes the first
+ * Adds a host to the cluster if its join token permits that. Every check precedes the first
  * write, and every later step is idempotent, so a join is refused cleanly or can be repeated.
  */
 

@@ -70,7 +70,7 @@ export interface HostAgentOptions extends DaemonAgentOptions<JoinedLayout> {
 export class HostAgent extends DaemonAgent<JoinedLayout> {
   readonly #options: HostAgentOptions;
   readonly #client: ZooKeeperClient;
-  readonly #upkeep: Shutdown;
+  readonly #renewal: Shutdown;
   readonly #alert: AlertReporter;
   #joinServer: JoinServer | undefined;
   /** Both are undefined until they are first read, and on a host without the cluster key. */
@@ -85,7 +85,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const { coordinator, name } = layout.member;
     this.#options = options;
     this.#client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
-    this.#upkeep = new Shutdown(log);
+    this.#renewal = new Shutdown(log);
     this.#alert = new AlertReporter({ client: this.#client, name: `agent.${name}`, log });
   }
 
@@ -100,7 +100,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     );
     for (const daemon of this.listDaemons()) supervisor.run(daemon);
     this.#client.followEnsemble();
-    startCredentialRenewal(this.#client, { keyring, log, fail, shutdown: this.#upkeep }).catch(
+    startCredentialRenewal(this.#client, { keyring, log, fail, shutdown: this.#renewal }).catch(
       fail,
     );
     if (keyring.hasClusterKey) await this.#startCoordinating(fail);
@@ -111,7 +111,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   override async close(): Promise<void> {
     this.#isClosing = true;
     this.#joinServer?.close();
-    await this.#upkeep.close();
+    await this.#renewal.close();
     await Promise.race([this.#client.close(), delay(SESSION_CLOSE_TIMEOUT_MS)]);
     await super.close();
   }

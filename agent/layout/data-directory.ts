@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import { isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably, writeDurableFile } from "../../cluster/kv/durable-file.ts";
@@ -49,7 +49,7 @@ const POLL_INTERVAL_MS = 1_000;
 /** Returns an absolute path, so that daemons do not depend on the working directory. */
 export function resolveDirectory(dir: string | undefined, fallback = DEFAULT_DIRECTORY): string {
   // Usually an unset shell variable; it would resolve to the working directory.
-  if (dir === "") throw new OperationError("INVALID", "--dir must not be empty");
+  if (dir === "") throw usageError("--dir must not be empty");
   return resolve(dir ?? (process.env[DIRECTORY_VARIABLE] || fallback));
 }
 
@@ -94,7 +94,7 @@ export function readLayout(directory: string): Layout | undefined {
     const message = isKelpDirectory(directory)
       ? `cannot use ${path}: ${layout}. ${RESTORE_ADVICE}`
       : `${path} was not created by Kelp; use another directory`;
-    throw new ClusterError("CONFIG_INVALID", message);
+    throw configError(message);
   }
   return undefined;
 }
@@ -218,7 +218,7 @@ export function requireStateFile(path: string): void {
   const [daemon] = [...listStores(dirname(path), "mon"), ...listStores(dirname(path), "osd")];
   if (daemon === undefined) return;
   const problem = `${path} is missing, but the directory holds the data of ${daemon}`;
-  throw new ClusterError("CONFIG_INVALID", `${problem}. ${RESTORE_ADVICE}`);
+  throw configError(`${problem}. ${RESTORE_ADVICE}`);
 }
 
 /** Throws CONFIG_INVALID if the directory contains unrelated files. */
@@ -229,8 +229,7 @@ export async function createDataDirectory(directory: string): Promise<void> {
   });
   const others = names.filter((name) => !DETACHED_LOGS.includes(name) && !isLeftover(name));
   if (others.length === 0) return;
-  throw new ClusterError(
-    "CONFIG_INVALID",
+  throw configError(
     `${directory} contains other files (${others[0]}) and no cluster; use an empty directory`,
   );
 }

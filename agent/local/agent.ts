@@ -43,7 +43,7 @@ const loadCorruption = () => import("./replica-corruption.ts");
 export class Agent extends DaemonAgent<Layout> {
   readonly #registrations = new Map<string, Registration>();
   readonly #closing = new AbortController();
-  readonly #upkeep = new Shutdown(SILENT_LOG);
+  readonly #renewal = new Shutdown(SILENT_LOG);
   #zookeeper: ZooKeeperClient | undefined;
 
   /** Registers the agent in ZooKeeper, where `kelp osd` commands look it up. */
@@ -51,15 +51,15 @@ export class Agent extends DaemonAgent<Layout> {
     const { keyring, fail } = this.options;
     this.#zookeeper = zookeeper;
     // Without the revocation list, the agent would refuse every admin credential.
-    const upkeep = { keyring, fail, log: SILENT_LOG, shutdown: this.#upkeep };
-    if (!this.#closing.signal.aborted) startCredentialRenewal(zookeeper, upkeep).catch(fail);
+    const renewal = { keyring, fail, log: SILENT_LOG, shutdown: this.#renewal };
+    if (!this.#closing.signal.aborted) startCredentialRenewal(zookeeper, renewal).catch(fail);
     for (const { host } of osdsOf(this.layout)) this.#registerHost(host);
     this.#startRepair(zookeeper);
   }
 
   override async close(): Promise<void> {
     this.#closing.abort();
-    await this.#upkeep.close();
+    await this.#renewal.close();
     await Promise.all([...this.#registrations.values()].map((each) => each.stop()));
     await super.close();
   }
@@ -102,13 +102,11 @@ export class Agent extends DaemonAgent<Layout> {
   async #addOsd(requestedHost?: string, crush?: CrushMap): Promise<AgentResponse | PendingStart> {
     const host = requestedHost ?? emptiestHost(osdsOf(this.layout), crush && listEmptyHosts(crush));
     if (!HOST_NAME.test(host)) {
-      const message = `invalid host name "${host}"; use letters, digits, ".", "_" and "-"`;
-      return { type: "agentError", message };
+      return refuse(`invalid host name "${host}"; use letters, digits, ".", "_" and "-"`);
     }
     // The controller would reject the OSD's boot, and the OSD would be restarted forever.
     if (crush !== undefined && !isUsableAsHost(crush, host)) {
-      const message = `CRUSH item "${host}" is not a host; choose another host name`;
-      return { type: "agentError", message };
+      return refuse(`CRUSH item "${host}" is not a host; choose another host name`);
     }
     const layout = withOsd(this.layout, host);
     const osd = osdId(osdsOf(layout).at(-1)?.id ?? 0);

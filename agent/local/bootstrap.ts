@@ -5,7 +5,7 @@ import { readdir, rm } from "node:fs/promises";
 import { renewalTimeOf } from "../../cluster/auth/certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig, setCentralConfig } from "../../cluster/coordination/central-config.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
@@ -93,7 +93,7 @@ export async function findDefaultUser(users: UserStore): Promise<User | undefine
   try {
     return await users.get(USER);
   } catch (error) {
-    if (error instanceof OperationError && error.code === "NOT_FOUND") return undefined;
+    if (isOperationError(error, "NOT_FOUND")) return undefined;
     throw error;
   }
 }

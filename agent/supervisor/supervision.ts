@@ -1,5 +1,5 @@
 /**
- * Restart and shutdown policy for the daemons of `kelp up`, as a pure state machine. supervisor.ts
+ * Restart and shutdown policy for the daemons of an agent, as a pure state machine. supervisor.ts
  * feeds it events and performs the effects.
  *
  * - A daemon that exits unexpectedly is restarted, with exponential backoff if it keeps crashing.

@@ -2,7 +2,8 @@
  * `kelp/testing`: runs a complete cluster inside the calling process. The cluster logs nothing,
  * listens only on loopback, and leaves no open handles after `stop()`.
  */
-import { ClusterError } from "../../cluster/base/error.ts";
+
+import { configError } from "../../cluster/base/error.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
 import { LocalDaemons } from "./local-daemons.ts";
 import { createMemoryStorage, openDirectoryStorage } from "./storage.ts";
@@ -79,7 +80,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
 /** Validates options at run time, for callers without type checking. */
 function validateOptions({ osds = 1, monitors = 1, directory }: ClusterOptions): void {
   const reject = (problem: string): never => {
-    throw new ClusterError("CONFIG_INVALID", problem);
+    throw configError(problem);
   };
   if (!Number.isSafeInteger(osds) || osds < 1) {
     reject(`osds is ${osds}, expected a positive integer`);

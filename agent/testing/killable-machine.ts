@@ -24,7 +24,7 @@ export class KillableMachine implements Machine {
     this.clock = {
       nowMs: () => clock.nowMs(),
       wallMs: () => clock.wallMs(),
-      after: (delayMs, callback, slackMs) => this.#after(clock, { delayMs, slackMs }, callback),
+      after: (delayMs, callback, slackMs) => this.#after(clock, delayMs, callback, slackMs),
       soon: (callback) => {
         clock.soon(() => {
           if (!this.#killed.signal.aborted) callback();
@@ -62,11 +62,7 @@ export class KillableMachine implements Machine {
     await Promise.all(Array.from(this.#listeners, (listener) => listener.close()));
   }
 
-  #after(
-    clock: Clock,
-    { delayMs, slackMs }: { readonly delayMs: number; readonly slackMs: number | undefined },
-    callback: () => void,
-  ): Timer {
+  #after(clock: Clock, delayMs: number, callback: () => void, slackMs?: number): Timer {
     if (this.#killed.signal.aborted) return { cancel: () => {} };
     const fire = (): void => {
       this.#timers.delete(timer);

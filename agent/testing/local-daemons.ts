@@ -1,7 +1,7 @@
 /** Runs the monitors, controller, OSDs and gateway of one cluster inside this process. */
 import { setTimeout as delay } from "node:timers/promises";
 import { assert } from "../../cluster/base/assert.ts";
-import { ClusterError, combineErrors } from "../../cluster/base/error.ts";
+import { ClusterError, combineErrors, configError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
@@ -21,6 +21,7 @@ import type { Osd } from "../../osd/daemon/osd.ts";
 import type { OsdDisk } from "../../osd/daemon/osd-disk.ts";
 import { runOsd } from "../../osd/daemon/osd-process.ts";
 import type { ObjectStore } from "../../osd/store/object-store.ts";
+import { SESSION_MS } from "../layout/daemons.ts";
 import { LOOPBACK, osdsOf } from "../layout/layout.ts";
 import { bootstrapCluster } from "../local/bootstrap.ts";
 import { hostCount } from "../local/local-layout.ts";
@@ -57,7 +58,6 @@ export function whyNotClean({ running, killed }: OsdStates): string | undefined 
   return `${pgCount - cleanCount} of ${pgCount} PGs are not clean${killedNote}`;
 }
 
-const SESSION_MS = 4_000;
 const POLL_INTERVAL_MS = 5;
 const DAY_MS = 86_400_000;
 const ANY_PORT = `${LOOPBACK}:0`;
@@ -107,9 +107,7 @@ export class LocalDaemons {
   async start(region: string): Promise<Endpoints> {
     const { layout, keyring, monitors, listen } = this.#storage;
     const running = await Promise.all(
-      monitors.map((monitor) =>
-        runMonitor({ ...monitor, ...this.#daemonOptions(), keyring: this.#storage.keyring }),
-      ),
+      monitors.map((monitor) => runMonitor({ ...monitor, ...this.#daemonOptions(), keyring })),
     );
     this.#coordinator = running.map(({ clientAddress }) => clientAddress).join(",");
     await this.#waitFor(() => running.every(({ monitor }) => monitor.whyNotServing === undefined));
@@ -135,7 +133,7 @@ export class LocalDaemons {
     });
     await this.#waitFor(() => controller.isLeading);
     await Promise.all(osdsOf(layout).map((osd) => this.#startOsd(osd)));
-    await this.#createPools();
+    await this.#createPools(this.#zookeeper);
     const { address } = await runGateway({
       ...this.#daemonOptions(),
       ...clientOptions,
@@ -250,10 +248,8 @@ export class LocalDaemons {
     return whyNotClean({ running, killed });
   }
 
-  async #createPools(): Promise<void> {
+  async #createPools(client: ZooKeeperClient): Promise<void> {
     const { keyring } = this.#storage;
-    const client = this.#zookeeper;
-    assert(client !== undefined, "the ZooKeeper client must be connected");
     if ((await readRecordedPools(client)) !== undefined) return;
     await withControllerClient({ client, keyring }, async (controller) => {
       const creating = Object.values(GATEWAY_POOL_NAMES).map((name) =>
@@ -307,7 +303,7 @@ export class LocalDaemons {
     const entry = osds.find((osd) => osd.id === id);
     if (entry !== undefined) return entry;
     const known = osds.map((osd) => osd.id).join(", ");
-    throw new ClusterError("CONFIG_INVALID", `osd.${id} does not exist; OSDs: ${known}`);
+    throw configError(`osd.${id} does not exist; OSDs: ${known}`);
   }
 }
 

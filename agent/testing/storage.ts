@@ -2,7 +2,7 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { join, resolve } from "node:path";
 import { Keyring } from "../../cluster/auth/keyring.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
@@ -96,8 +96,7 @@ async function lockAndOpen(
 ): Promise<ClusterStorage> {
   const existing = readLocalLayout(directory);
   if (existing?.tls) {
-    const problem = `the cluster in ${directory} uses TLS; run kelp up --no-tls on it first`;
-    throw new ClusterError("CONFIG_INVALID", problem);
+    throw configError(`the cluster in ${directory} uses TLS; run kelp up --no-tls on it first`);
   }
   const defaults = existing ? {} : { osds: OSDS, monitors: 1 };
   const { osds = defaults.osds, monitors = defaults.monitors } = counts;

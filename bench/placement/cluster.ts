@@ -6,7 +6,7 @@
 import { assert } from "../../cluster/base/assert.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
-import { bucketOf, type CrushMap, OPCODE, type RuleStep } from "../../crush/map/types.ts";
+import { bucketOf, type CrushMap, isChooseStep, OPCODE } from "../../crush/map/types.ts";
 
 /** The reweight of a device that is fully in: 1.0 in 16.16 fixed point. */
 export const FULL_WEIGHT = 0x10000;
@@ -65,7 +65,7 @@ export function analyzeRule(map: CrushMap, ruleId: number): RuleShape {
   const rule = map.rules[ruleId];
   if (rule === undefined) throw new CrushError("UNKNOWN", `the map has no rule ${ruleId}`);
   const taken = rule.steps.filter(({ op }) => op === OPCODE.take);
-  const choices = rule.steps.filter(isChooseStep);
+  const choices = rule.steps.filter(({ op }) => isChooseStep(op));
   const [root] = taken;
   const last = choices.findLast(({ arg2 }) => arg2 > 0) ?? choices.at(-1);
   if (root === undefined || root.arg1 >= 0 || last === undefined || taken.length > 1) {
@@ -87,18 +87,9 @@ export function analyzeRule(map: CrushMap, ruleId: number): RuleShape {
  * non-CRUSH schemes cannot model other rules, such as "two racks, and two hosts in each".
  */
 export function hasSimpleRule({ map, ruleId, replicas }: Cluster): boolean {
-  const [first, ...rest] = map.rules[ruleId]?.steps.filter(isChooseStep) ?? [];
+  const [first, ...rest] = map.rules[ruleId]?.steps.filter(({ op }) => isChooseStep(op)) ?? [];
   const choosesAll = first !== undefined && (first.arg1 === 0 || first.arg1 >= replicas);
   return choosesAll && rest.every(({ arg1, arg2 }) => arg1 === 1 && arg2 === 0);
-}
-
-function isChooseStep({ op }: RuleStep): boolean {
-  return (
-    op === OPCODE.chooseFirstn ||
-    op === OPCODE.chooseIndep ||
-    op === OPCODE.chooseleafFirstn ||
-    op === OPCODE.chooseleafIndep
-  );
 }
 
 function listDevices(

@@ -1,7 +1,7 @@
 /** The NBD server: accepts connections, and takes each through negotiation to transmission. */
 import { createServer, type Server, type Socket } from "node:net";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { configError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { MemoryBudget } from "../../cluster/net/budget.ts";
@@ -31,8 +31,7 @@ export interface NbdServerOptions {
 /** Throws CONFIG_INVALID if other hosts could use the address without TLS (invariant B6). */
 export function checkListenAddress(address: string, hasTls: boolean): void {
   if (isLoopbackHost(parseAddress(address).host) || hasTls) return;
-  throw new ClusterError(
-    "CONFIG_INVALID",
+  throw configError(
     `cannot serve NBD on ${address} without TLS; add --tls, or listen on a loopback address`,
   );
 }

@@ -12,7 +12,7 @@
 
 import type { ByteRange } from "../../client/striping.ts";
 import { decodeUtf8Lossy, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { type OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { checkName, MAX_VOLUME_SIZE } from "../volume/record.ts";
 import type { Extent, Input } from "./transfer.ts";
 
@@ -71,7 +71,7 @@ export class DiffReader {
 
   async readHeader(): Promise<DiffHeader> {
     if (!equalBytes(await this.#input.read(0, BANNER.byteLength), BANNER))
-      throw new OperationError("INVALID", 'the input is not a diff in the format "rbd diff v1"');
+      throw usageError('the input is not a diff in the format "rbd diff v1"');
     this.#position = BANNER.byteLength;
     const header: { from?: string; to?: string; size?: number } = {};
     for (;;) {
@@ -108,7 +108,7 @@ export class DiffReader {
   async readData(position: number, length: number): Promise<Uint8Array> {
     const data = await this.#input.read(position, length);
     if (data.byteLength === length) return data;
-    throw new OperationError("INVALID", "the diff is truncated: it has no end record");
+    throw usageError("the diff is truncated: it has no end record");
   }
 
   async #readTag(): Promise<string> {
@@ -128,9 +128,6 @@ export class DiffReader {
   }
 
   #malformed(problem: string): OperationError {
-    return new OperationError(
-      "INVALID",
-      `the diff is corrupt near byte ${this.#position}: ${problem}`,
-    );
+    return usageError(`the diff is corrupt near byte ${this.#position}: ${problem}`);
   }
 }

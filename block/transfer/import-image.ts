@@ -1,6 +1,6 @@
 /** Creates a volume from a raw disk image. Runs of zeros are not stored. */
 
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
 import { SECTOR_SIZE, type VolumeRecord } from "../volume/record.ts";
 import type { CreateOptions, Volumes } from "../volume/volumes.ts";
 import { findNonZero } from "../volume/writer.ts";
@@ -40,7 +40,7 @@ export async function importImage(
   const context: ImportContext = { ...options, volumes, input, format: "raw" };
   const source = await identifySource(context);
   const head = await input.read(0, SECTOR_SIZE);
-  if (head.byteLength === 0) throw new OperationError("INVALID", "the input is empty");
+  if (head.byteLength === 0) throw usageError("the input is empty");
   if (options.isRaw !== true) checkRaw(head);
   const create = async () =>
     volumes.create(name, {
@@ -79,11 +79,10 @@ async function* readSteps(
 function checkRaw(head: Uint8Array): void {
   const text = Buffer.from(head).toString("latin1");
   if (text.startsWith("rbd diff v"))
-    throw new OperationError("INVALID", "the input is a diff; use kelp volume import-diff");
+    throw usageError("the input is a diff; use kelp volume import-diff");
   for (const { magic, offset, format, advice } of SIGNATURES)
     if (text.startsWith(magic, offset))
-      throw new OperationError(
-        "INVALID",
+      throw usageError(
         `the input is ${format}; ${advice}, or pass --raw to import its bytes as they are`,
       );
 }

@@ -10,7 +10,11 @@ import { withFailFast } from "../../client/fencing.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
-import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
+import {
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
 import { type BlockEnvironment, reportIfMissing } from "./environment.ts";
@@ -241,7 +245,7 @@ export class Attachment {
   #checkRange({ offset, length }: ByteRange): void {
     if (offset >= 0 && length >= 0 && offset + length <= this.size) return;
     const problem = `${length} bytes at offset ${offset} are beyond the end of ${formatSpec(this.spec)}`;
-    throw new OperationError("INVALID", problem);
+    throw usageError(problem);
   }
 
   async #runLocked<T>(body: (tenure: Tenure) => Promise<T>, options?: RequestOptions): Promise<T> {

@@ -4,7 +4,7 @@ import { createChecks } from "../../client/service.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import { epoch, parsePeerName } from "../../cluster/base/ids.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import {
@@ -151,16 +151,13 @@ export function checkSize(size: number, objectSize: number): void {
   const isPowerOfTwo = Number.isInteger(Math.log2(objectSize));
   if (!isPowerOfTwo || objectSize < MIN_OBJECT_SIZE || objectSize > MAX_OBJECT_SIZE) {
     const range = `${formatBytes(MIN_OBJECT_SIZE)} to ${formatBytes(MAX_OBJECT_SIZE)}`;
-    throw new OperationError(
-      "INVALID",
-      `invalid object size ${objectSize}: use a power of two from ${range}`,
-    );
+    throw usageError(`invalid object size ${objectSize}: use a power of two from ${range}`);
   }
   const maxSize = maxSizeFor(objectSize);
   if (size > 0 && size <= maxSize && size % SECTOR_SIZE === 0) return;
   const rule = `use a positive multiple of ${SECTOR_SIZE} bytes, up to ${formatBytes(maxSize)}`;
   const other = size > maxSize && size <= MAX_VOLUME_SIZE ? ", or a larger object size" : "";
-  throw new OperationError("INVALID", `invalid volume size ${size}: ${rule}${other}`);
+  throw usageError(`invalid volume size ${size}: ${rule}${other}`);
 }
 
 export function requireSnapshot(volume: VolumeRecord, name: string): Snapshot {

@@ -13,7 +13,11 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
+import {
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type VolumeTransaction } from "./catalog.ts";
@@ -116,8 +120,7 @@ export class Volumes {
     let ancestor = await this.catalog.read(source);
     for (let length = 1; ancestor !== undefined; length++) {
       if (length === MAX_LINEAGE)
-        throw new OperationError(
-          "INVALID",
+        throw usageError(
           `a chain of clones is limited to ${MAX_LINEAGE} volumes; flatten ${source} first`,
         );
       ancestor = ancestor.parent && (await this.catalog.read(ancestor.parent.name));
@@ -174,8 +177,7 @@ export class Volumes {
       const { layer: base, size } = requireSnapshot(volume, snapshot);
       checkDetached(volume);
       if (volume.branches.length >= MAX_BRANCHES)
-        throw new OperationError(
-          "INVALID",
+        throw usageError(
           `volume ${name} depends on ${MAX_BRANCHES} rollbacks; remove some of its snapshots`,
         );
       confirm?.(volume);
@@ -216,8 +218,7 @@ export class Volumes {
   flatten(name: string, signal?: AbortSignal): Promise<VolumeRecord> {
     return this.changeLocked({ name, signal }, (volume) => {
       checkComplete(volume);
-      if (volume.parent === undefined)
-        throw new OperationError("INVALID", `volume ${name} is not a clone`);
+      if (volume.parent === undefined) throw usageError(`volume ${name} is not a clone`);
       return { ...volume, flattenFrom: volume.flattenFrom ?? 0 };
     });
   }
@@ -264,10 +265,7 @@ export class Volumes {
       if (access === undefined) grants.delete(client);
       else grants.set(client, access);
       if (grants.size <= MAX_GRANTS) return { ...volume, grants };
-      throw new OperationError(
-        "INVALID",
-        `volume ${name} already has ${MAX_GRANTS} grants; revoke one first`,
-      );
+      throw usageError(`volume ${name} already has ${MAX_GRANTS} grants; revoke one first`);
     });
     this.#environment.wakeups.send(name);
     return changed;
@@ -439,8 +437,7 @@ export function addSnapshot(volume: VolumeRecord, name: string, wallMs: number):
   if (snapshots.some((each) => each.name === name))
     throw new OperationError("EXISTS", `snapshot ${volume.name}@${name} already exists`);
   if (snapshots.length >= MAX_SNAPSHOTS)
-    throw new OperationError(
-      "INVALID",
+    throw usageError(
       `volume ${volume.name} already has ${MAX_SNAPSHOTS} snapshots; remove one first`,
     );
   const snapshot = { name, layer, size, createdMs: Math.floor(wallMs), cloneCount: 0 };

@@ -1,3 +1,4 @@
+/** Writes the output file of a command durably, and removes a partial file on Ctrl-C. */
 import { rmSync } from "node:fs";
 import { stat, writeFile } from "node:fs/promises";
 import { isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";

@@ -2,7 +2,7 @@
 import { InvalidArgumentError } from "@commander-js/extra-typings";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
 import * as units from "../../cluster/base/units.ts";
 import { MAX_OSD_COUNT } from "../../cluster/map/osd-info.ts";
 import { type PgId, parsePgId } from "../../cluster/map/pg-id.ts";
@@ -70,14 +70,11 @@ export function parseBoolean(text: string): boolean {
 export function parseDuration(text: string): number {
   const durationMs = units.parseDuration(text);
   if (durationMs !== undefined) return durationMs;
-  throw new OperationError("INVALID", `"${text}" is not a duration such as "250ms" or "10m"`);
+  throw usageError(`"${text}" is not a duration such as "250ms" or "10m"`);
 }
 
 export function parseLogLevel(text: string): LogLevel {
   const level = LOG_LEVELS.find((known) => known === text);
   if (level !== undefined) return level;
-  throw new OperationError(
-    "INVALID",
-    `invalid log level "${text}"; expected one of ${LOG_LEVELS.join(", ")}`,
-  );
+  throw usageError(`invalid log level "${text}"; expected one of ${LOG_LEVELS.join(", ")}`);
 }

@@ -37,9 +37,8 @@ import {
 } from "../args/subcommand.ts";
 import { DelayedProgress } from "../output/delayed-progress.ts";
 import { type DryRunReport, printDryRun } from "../output/impact.ts";
-import { print } from "../output/output.ts";
-import { type ClusterSession, withCluster } from "./coordinator.ts";
-import { addQueryOptions, type MapFlags } from "./latest-map.ts";
+import { printLine } from "../output/output.ts";
+import { addQueryOptions, type ClusterSession, type MapFlags, withCluster } from "./coordinator.ts";
 
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
@@ -148,12 +147,13 @@ export async function withInterrupt<T>(
 }
 
 /** Connects to the cluster and runs one operation. */
-export function perform<F extends Fields, Output>(
+export function perform<F extends Fields, Output, Io extends unknown[]>(
   flags: ControllerFlags,
-  operation: Operation<F, Output>,
+  operation: Operation<F, Output, unknown, Io>,
   input: NoInfer<Shape<F>>,
+  ...io: NoInfer<Io>
 ): Promise<Output> {
-  return withController(flags, (context) => runOperation(context, operation, input));
+  return withController(flags, (context) => runOperation(context, operation, input, ...io));
 }
 
 export function performDryRun<F extends Fields, Output, Preview>(
@@ -182,10 +182,8 @@ export async function executeOrPreview(
     await printDryRun(flags, await previewCommand(controller, command, flags));
     return;
   }
-  await printMapChange(
-    flags,
-    await runOperation(controller, changeMap, { command, force: flags.force }),
-  );
+  const result = await runOperation(controller, changeMap, { command, force: flags.force });
+  await printMapChange(flags, result);
 }
 
 /** If the command needs confirmation, the warning is reported instead of thrown. */
@@ -211,7 +209,7 @@ export async function printMapChange(
   { epoch, text, json }: { epoch: number; text: string; json?: string | undefined },
 ): Promise<void> {
   const found: unknown = json === undefined ? undefined : JSON.parse(json);
-  await print(flags, { epoch, text, found }, () => [`epoch ${epoch}: ${sanitize(text)}\n`]);
+  await printLine(flags, { epoch, text, found }, `epoch ${epoch}: ${sanitize(text)}`);
 }
 
 function userName(): string {

@@ -8,7 +8,7 @@ import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-direct
 import { openKeyring } from "../../agent/layout/keyring.ts";
 import type { HostMembership } from "../../agent/layout/layout.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { type ClusterIdentity, readCluster } from "../../cluster/coordination/cluster-node.ts";
 import {
   loadRevocations,
@@ -16,11 +16,13 @@ import {
   unlockKeyring,
 } from "../../cluster/coordination/credential-renewal.ts";
 import { coordinatorNetwork, openCoordinator } from "../../cluster/coordination/identity.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
+import type { OutputFlags } from "../output/output.ts";
 import { waitForSession } from "./zookeeper.ts";
 
 export const COORDINATOR_VARIABLE = "KELP_COORDINATOR";
@@ -81,7 +83,7 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
     !keyFile && `no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`,
   ].filter(Boolean);
   const hint = coordinator ? "" : `\n  ${LOCAL_HINT}`;
-  throw new OperationError("INVALID", `${missing.join("\n  ")}${hint}`);
+  throw usageError(`${missing.join("\n  ")}${hint}`);
 }
 
 /** Resolves the key file for a command that needs no coordinator. */
@@ -100,11 +102,10 @@ export interface ClusterSession extends ClusterLocation {
 export async function withCluster<T>(
   flags: CoordinatorFlags,
   body: (session: ClusterSession) => Promise<T>,
-  onStatus?: StatusListener,
 ): Promise<T> {
   const location = resolveCluster(flags);
   const keyring = await openKeyring(location.keyFile);
-  return await withSession({ ...location, keyring, onStatus }, async (client) => {
+  return await withSession({ ...location, keyring }, async (client) => {
     const cluster = await readCluster(client);
     if (cluster !== undefined) return await body({ ...location, client, keyring, cluster });
     const hint =
@@ -117,23 +118,16 @@ export async function withCluster<T>(
 
 interface SessionOptions extends Omit<ClusterLocation, "keyFile"> {
   readonly keyring: Keyring;
-  readonly onStatus?: StatusListener | undefined;
   /** How long to wait for the coordinator. */
   readonly waitMs?: number | undefined;
 }
 
 /** Runs `body` with a session authenticated by the key, without checking that a cluster exists. */
 export async function withSession<T>(
-  { coordinator, keyring, remedy, onStatus, waitMs }: SessionOptions,
+  { coordinator, keyring, remedy, waitMs }: SessionOptions,
   body: (client: ZooKeeperClient) => Promise<T>,
 ): Promise<T> {
-  const client = openCoordinator({
-    coordinator,
-    keyring,
-    ...DEFAULT_MACHINE,
-    renews: false,
-    ...(onStatus === undefined ? {} : { onStatus }),
-  });
+  const client = openCoordinator({ coordinator, keyring, ...DEFAULT_MACHINE, renews: false });
   try {
     const network = coordinatorNetwork(DEFAULT_MACHINE.network, keyring);
     await waitForSession(client, {
@@ -157,4 +151,21 @@ async function prepareKeyring(session: Pick<ClusterSession, "client" | "keyring"
   await renewIfDue(session).catch((error: Error) => {
     process.stderr.write(`kelp: cannot renew the certificate: ${error.message}\n`);
   });
+}
+
+export interface MapFlags extends CoordinatorFlags, OutputFlags {}
+
+export const addQueryOptions = optionGroup((command) =>
+  addClusterOptions(command).option("--json", "print the result as JSON"),
+);
+
+/** Reads the cluster map from the coordinator, so it works without a controller. */
+export async function withMap<T>(
+  flags: MapFlags,
+  body: (map: OsdMap, session: ClusterSession) => Promise<T>,
+): Promise<T> {
+  return await withCluster(
+    flags,
+    async (session) => await body(await readLatestMap(session.client), session),
+  );
 }

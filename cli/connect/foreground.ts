@@ -4,7 +4,7 @@ import { lookup } from "node:dns/promises";
 import { Option } from "@commander-js/extra-typings";
 import type { Log } from "../../cluster/base/log.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
 import { isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -87,8 +87,7 @@ export async function rejectLoopback({ coordinator, flag, address }: ListenOptio
   if (!(await isLoopback(address))) return;
   for (const server of parseConnectString(coordinator).servers) {
     if (await isLoopback(server)) continue;
-    throw new OperationError(
-      "INVALID",
+    throw usageError(
       `${flag} ${address} is a loopback address, but the coordinator is at ${server}; ` +
         `set ${flag} to an address that other hosts can reach. ` +
         "If all daemons and commands run on this host, pass the loopback address to --advertise",

@@ -9,7 +9,7 @@ import { caPath } from "../../agent/layout/layout.ts";
 import { findDefaultUser } from "../../agent/local/bootstrap.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
-import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
@@ -60,7 +60,7 @@ export async function resolveEndpoint(flags: EndpointFlags): Promise<[URL, Requi
   const credentials = isLocalUser ? await readDefaultKey(flags.dir) : readCredentials(flags, env);
   const { AWS_REGION, AWS_DEFAULT_REGION, AWS_CA_BUNDLE } = env;
   const region = flags.region || AWS_REGION || AWS_DEFAULT_REGION || DEFAULT_REGION;
-  if (!/^[\w-]+$/.test(region)) throw new OperationError("INVALID", `invalid region "${region}"`);
+  if (!/^[\w-]+$/.test(region)) throw usageError(`invalid region "${region}"`);
   const isTls = url.protocol === "https:";
   const host = url.hostname.replace(/^\[|\]$/g, "");
   const port = Number(url.port || (isTls ? 443 : 80));

@@ -3,7 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
-import { OperationError, toUsageError } from "../../cluster/base/operation-error.ts";
+import { OperationError, toUsageError, usageError } from "../../cluster/base/operation-error.ts";
 import {
   describeQuorumLoss,
   describeTlsFailure,
@@ -180,10 +180,7 @@ async function diagnose(
 async function authenticate(client: ZooKeeperClient, auth: string): Promise<void> {
   const colon = auth.indexOf(":");
   if (colon < 1) {
-    throw new OperationError(
-      "INVALID",
-      "--auth expects scheme:credentials, e.g. digest:user:password",
-    );
+    throw usageError("--auth expects scheme:credentials, e.g. digest:user:password");
   }
   await client.addAuth(auth.slice(0, colon), auth.slice(colon + 1));
 }

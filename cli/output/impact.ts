@@ -2,9 +2,7 @@
 import { describeImpact } from "../../admin/view/impact.ts";
 import type { Impact } from "../../cluster/message/command.ts";
 import { type OutputFlags, print } from "./output.ts";
-import { type Cell, formatTable, type TableOptions } from "./table.ts";
-
-const MAX_WIDTH = 80;
+import { type Cell, formatTable, type TableOptions, withStandardWidth } from "./table.ts";
 
 export interface DryRunReport extends Impact {
   /** The warning of a command that needs --yes. */
@@ -28,8 +26,7 @@ function formatDryRun(report: DryRunReport, options: TableOptions): string[] {
     label,
     isWarning ? { text, style: "warning" } : text,
   ]);
-  const maxWidth = Math.min(options.maxWidth || MAX_WIDTH, MAX_WIDTH);
   const columns = [{ title: "" }, { title: "" }];
-  const table = formatTable(columns, rows, { ...options, maxWidth, omitHeader: true });
+  const table = formatTable(columns, rows, { ...withStandardWidth(options), omitHeader: true });
   return [...table, "Dry run: nothing was changed.\n"];
 }

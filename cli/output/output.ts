@@ -164,3 +164,13 @@ async function* inChunks(lines: Iterable<string>): AsyncGenerator<string> {
   }
   if (chunk.length > 0) yield chunk.join("");
 }
+
+/** Like `print`, for a text of one line. */
+export function printLine(flags: OutputFlags, value: unknown, line: string): Promise<void> {
+  return print(flags, value, () => [`${line}\n`]);
+}
+
+/** Prints one item per line, or a JSON array. */
+export function printList(flags: OutputFlags, items: readonly (string | number)[]): Promise<void> {
+  return print(flags, items, () => items.map((item) => `${item}\n`));
+}

@@ -7,6 +7,7 @@ import { sanitize } from "../../cluster/base/format.ts";
 import { type Paint, plain, type Style, wrapText } from "./text.ts";
 
 const GAP = "  ";
+const STANDARD_WIDTH = 80;
 /** The last cell is never wrapped to fewer columns than this. */
 const MIN_WRAP_WIDTH = 16;
 
@@ -46,6 +47,38 @@ export function formatTable(
   );
   const shown = options.omitHeader === true ? rows : all;
   return shown.flatMap((row) => formatRow(row, columns, { widths, ...options }));
+}
+
+export interface ItemColumn<T> extends Column {
+  readonly cell: (item: T) => Cell | number;
+}
+
+export function textColumn<T>(title: string, cell: (item: T) => Cell, minWidth = 0): ItemColumn<T> {
+  return { title, cell, minWidth };
+}
+
+export function numberColumn<T>(
+  title: string,
+  cell: ItemColumn<T>["cell"],
+  minWidth = 0,
+): ItemColumn<T> {
+  return { title, cell, minWidth, ...RIGHT };
+}
+
+/** Formats a table with one row per item. */
+export function tabulate<T>(
+  items: readonly T[],
+  options: TableOptions,
+  columns: readonly ItemColumn<T>[],
+): string[] {
+  const toCell = (value: Cell | number) => (typeof value === "number" ? `${value}` : value);
+  const rows = items.map((item) => columns.map(({ cell }) => toCell(cell(item))));
+  return formatTable(columns, rows, options);
+}
+
+/** Returns the options for a table that wraps at 80 columns, even in a pipe or a wider terminal. */
+export function withStandardWidth(options: TableOptions): TableOptions {
+  return { ...options, maxWidth: Math.min(options.maxWidth || STANDARD_WIDTH, STANDARD_WIDTH) };
 }
 
 /** Formats aligned "name  value" lines. */

@@ -20,7 +20,6 @@ const withColor: Paint = (style, text) => styleText(STYLES[style], text, { valid
 
 export interface Screen {
   readonly isTTY?: boolean;
-  readonly columns?: number;
 }
 
 /** Disables color if NO_COLOR is set and not empty (https://no-color.org). */

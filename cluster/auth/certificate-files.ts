@@ -2,7 +2,7 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
-import { ClusterError } from "../base/error.ts";
+import { configError } from "../base/error.ts";
 import { formatTime } from "../base/format.ts";
 import { type Log, SILENT_LOG } from "../base/log.ts";
 import { expiryOf } from "./certificate.ts";
@@ -48,10 +48,12 @@ async function load(
     `${keyFile} is not an unencrypted PEM private key`,
   );
   if (!leaf.checkPrivateKey(privateKey)) {
-    throw invalid(`${keyFile} is not the key of the first certificate in ${certFile}`);
+    throw configError(`${keyFile} is not the key of the first certificate in ${certFile}`);
   }
   if (expiryOf(leaf) < Date.now()) {
-    throw invalid(`the certificate in ${certFile} expired at ${formatTime(expiryOf(leaf))} UTC`);
+    throw configError(
+      `the certificate in ${certFile} expired at ${formatTime(expiryOf(leaf))} UTC`,
+    );
   }
   check(() => createSecureContext({ cert, key }), `cannot use the certificates in ${certFile}`);
   return { cert, key };
@@ -62,9 +64,9 @@ async function readPem(path: string): Promise<string> {
     const stats = await stat(path);
     if (stats.isFile() && stats.size <= MAX_FILE_SIZE) return await readFile(path, "utf8");
   } catch (cause) {
-    throw invalid(`cannot read ${path}: ${(cause as NodeJS.ErrnoException).code}`, cause);
+    throw configError(`cannot read ${path}: ${(cause as NodeJS.ErrnoException).code}`, cause);
   }
-  throw invalid(`${path} is not a regular file of at most 1 MiB`);
+  throw configError(`${path} is not a regular file of at most 1 MiB`);
 }
 
 function check<T>(parse: () => T, problem: string): T {
@@ -72,10 +74,6 @@ function check<T>(parse: () => T, problem: string): T {
     return parse();
   } catch (cause) {
     const { reason, message } = cause as Error & { readonly reason?: string };
-    throw invalid(`${problem} (${reason ?? message})`, cause);
+    throw configError(`${problem} (${reason ?? message})`, cause);
   }
-}
-
-function invalid(message: string, cause?: unknown): ClusterError {
-  return new ClusterError("CONFIG_INVALID", message, { cause });
 }

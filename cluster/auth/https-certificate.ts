@@ -1,5 +1,6 @@
 /** The certificate of an HTTPS port: the operator's files, or the keyring's own. */
-import { ClusterError } from "../base/error.ts";
+
+import { configError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { describePrincipal } from "../base/principal.ts";
 import {
@@ -44,8 +45,7 @@ export async function openCertificate(
 export function requireHostNames({ credential }: Keyring, service: string, alternative = ""): void {
   if (!credential || /\b(?:DNS|IP Address):/.test(credential.certificate.subjectAltName ?? ""))
     return;
-  throw new ClusterError(
-    "CONFIG_INVALID",
+  throw configError(
     `${describePrincipal(credential.principal)} has no host names, so it cannot serve ${service}; ` +
       `issue one with kelp auth create --host NAME${alternative}`,
   );

@@ -64,6 +64,11 @@ export function errorWithHint(
   return new OperationError(code, `${problem}\n  ${hint}`, cause && { cause });
 }
 
+/** Creates a REJECTED error that also tells the user that nothing was changed. */
+export function refusalError(problem: string, hint: string): OperationError {
+  return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);
+}
+
 export function usageError(message: string, cause?: unknown): OperationError {
   return new OperationError("INVALID", message, { cause });
 }

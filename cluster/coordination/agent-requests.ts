@@ -30,7 +30,7 @@ export const agentName = (uuid: string) => peerName(`agent.${uuid}`);
 export async function requestAgent(
   { keyring, uuid, address }: AgentEndpoint,
   message: AgentMessage,
-  timeoutMs: number,
+  timeoutMs = AGENT_TIMEOUT_MS,
 ): Promise<AgentMessage | undefined> {
   const messenger = createClientMessenger<AgentMessage>(keyring, {
     registry: agentRegistry,
@@ -86,7 +86,7 @@ export function selectAgent(
 export async function runAgentCommand(
   endpoint: AgentEndpoint,
   message: AgentMessage,
-  timeoutMs: number,
+  timeoutMs = AGENT_TIMEOUT_MS,
 ): Promise<AgentDone> {
   return requireDone(await requestAgent(endpoint, message, timeoutMs), endpoint);
 }

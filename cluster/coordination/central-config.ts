@@ -9,7 +9,7 @@
 
 import { assert } from "../base/assert.ts";
 import { decodeUtf8Lossy, utf8 } from "../base/bytes.ts";
-import { ClusterError, isClusterError } from "../base/error.ts";
+import { configError, isClusterError } from "../base/error.ts";
 import { type PeerName, parsePeerName } from "../base/ids.ts";
 import type { Log } from "../base/log.ts";
 import { type CentralUpdate, type Config, loadConfig } from "../config/config.ts";
@@ -57,7 +57,7 @@ export function checkEntry(tables: ConfigTables, entry: CentralEntry): void {
   // If no table has the setting, any of them produces the "unknown setting" error.
   for (const table of withSetting.length > 0 ? withSetting : candidates.slice(0, 1)) {
     const problem = validateEntry(table, entry);
-    if (problem !== undefined) throw new ClusterError("CONFIG_INVALID", `${who}: ${problem}`);
+    if (problem !== undefined) throw configError(`${who}: ${problem}`);
   }
 }
 
@@ -69,8 +69,7 @@ function checkTarget(tables: ConfigTables, who: string): void {
   if (who === GLOBAL || Object.hasOwn(tables, who)) return;
   if (parsePeerName(who) !== undefined && Object.hasOwn(tables, daemonTypeOf(who))) return;
   const daemonTypes = Object.keys(tables);
-  throw new ClusterError(
-    "CONFIG_INVALID",
+  throw configError(
     `invalid target "${who}"; use ${[GLOBAL, ...daemonTypes].join(", ")} or a daemon name such as ${daemonTypes[0]}.0`,
   );
 }

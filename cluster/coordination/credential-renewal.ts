@@ -8,7 +8,7 @@ import type { Keyring } from "../auth/keyring.ts";
 import { decodeRevocations } from "../auth/revocations.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Timer } from "../base/clock.ts";
-import { ClusterError, isClusterError } from "../base/error.ts";
+import { ClusterError, configError, isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { describePrincipal } from "../base/principal.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
@@ -72,7 +72,7 @@ export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
     throw new ClusterError("REMOTE_FAILED", "the controller did not return a certificate");
   }
   await session.keyring.install(new X509Certificate(response.der), { save: willSave });
-  if (!willSave) throw new ClusterError("CONFIG_INVALID", writeProblem);
+  if (!willSave) throw configError(writeProblem);
   return true;
 }
 

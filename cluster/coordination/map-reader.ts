@@ -4,7 +4,7 @@
  * trimmed starts again from the epoch znode (invariant C1).
  */
 
-import { ClusterError } from "../base/error.ts";
+import { ClusterError, configError } from "../base/error.ts";
 import { type Epoch, epoch } from "../base/ids.ts";
 import {
   applyRecord,
@@ -54,10 +54,7 @@ export async function readEpochNode(
 ): Promise<VersionedEpochNode> {
   const read = await ignoreError("NONODE", client.getData(PATHS.mapEpoch, { watch }));
   if (read === undefined) {
-    throw new ClusterError(
-      "CONFIG_INVALID",
-      "no cluster found at the coordinator; run kelp cluster init",
-    );
+    throw configError("no cluster found at the coordinator; run kelp cluster init");
   }
   const node = await reportCorruption(PATHS.mapEpoch, async () => decode(epochNode, read.data));
   return { ...node, version: read.stat.version };
@@ -216,4 +213,13 @@ async function reportCorruption<T>(where: string, read: () => Promise<T>): Promi
     if (!isCorruption(error)) throw error;
     throw mapCorruptError(`${where}: ${error.message}`, error);
   }
+}
+
+/** Returns undefined if the epoch does not exist or was trimmed. */
+export async function readEpoch(
+  client: ZooKeeperClient,
+  target: Epoch,
+): Promise<EpochRecord | undefined> {
+  for await (const record of readHistory(client, { from: target, to: target })) return record;
+  return undefined;
 }

@@ -5,7 +5,6 @@ import type { Keyring } from "../auth/keyring.ts";
 import type { Log } from "../base/log.ts";
 import type { StreamNetwork } from "../net/stream.ts";
 import { formatAddress, parseAddress } from "../net/tcp.ts";
-import { HttpPort, type HttpPortOptions } from "../runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../runtime/machine.ts";
 import { realClock } from "../runtime/real-clock.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
@@ -64,18 +63,6 @@ export async function joinCluster(
   await waitForCluster(zookeeper, { log, shutdown, clock: realClock });
   await startCredentialRenewal(zookeeper, options);
   return zookeeper;
-}
-
-/** Resolves with the bound address, or undefined if the daemon has no HTTP port. */
-export async function serveMetrics(
-  { http, shutdown }: ServiceOptions,
-  options: HttpPortOptions,
-): Promise<string | undefined> {
-  if (http === undefined) return undefined;
-  const port = new HttpPort(options);
-  const address = await port.listen(http);
-  shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
-  return address;
 }
 
 /** The URL names `publicHost`, or else the bound host unless it is a wildcard, or else `host`. */

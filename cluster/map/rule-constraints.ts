@@ -7,7 +7,15 @@
  * may substitute any OSD that keeps these constraints (compare CrushWrapper::verify_upmap).
  */
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
-import { bucketOf, type CrushBucket, type CrushMap, NONE, OPCODE } from "../../crush/map/types.ts";
+import {
+  bucketOf,
+  type CrushBucket,
+  type CrushMap,
+  isChooseleafStep,
+  isChooseStep,
+  NONE,
+  OPCODE,
+} from "../../crush/map/types.ts";
 
 export interface RuleConstraints {
   /** In the order of the result positions that they fill. */
@@ -65,10 +73,10 @@ export function analyzeRule(
       blocks.push(block);
       start = block.end;
       takenItem = undefined;
-    } else if (isChoice(op)) {
+    } else if (isChooseStep(op)) {
       const count = arg1 > 0 ? arg1 : Math.max(arg1 + size, 0);
       choices.push({ type: arg2, count });
-      if (isLeafChoice(op) && arg2 !== 0) choices.push({ type: 0, count: 1 });
+      if (isChooseleafStep(op) && arg2 !== 0) choices.push({ type: 0, count: 1 });
     }
   }
   const blockAt = blocks.flatMap((block) =>
@@ -80,14 +88,6 @@ export function analyzeRule(
 interface Choice {
   readonly type: number;
   readonly count: number;
-}
-
-function isLeafChoice(op: number): boolean {
-  return op === OPCODE.chooseleafFirstn || op === OPCODE.chooseleafIndep;
-}
-
-function isChoice(op: number): boolean {
-  return isLeafChoice(op) || op === OPCODE.chooseFirstn || op === OPCODE.chooseIndep;
 }
 
 function buildBlock(

@@ -16,7 +16,7 @@ import {
   Socket,
 } from "node:net";
 import type { TLSSocket } from "node:tls";
-import { ClusterError, isClusterError } from "../base/error.ts";
+import { ClusterError, configError, isClusterError } from "../base/error.ts";
 import { uninitializedBytes } from "../wire/writer.ts";
 import type { ByteStream, Listener, StreamHandler, StreamNetwork } from "./stream.ts";
 import {
@@ -148,7 +148,7 @@ export function parseAddress(address: string): { host: string; port: number } {
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
   if (host === undefined || port > 65_535) {
-    throw new ClusterError("CONFIG_INVALID", `invalid address "${address}": expected host:port`);
+    throw configError(`invalid address "${address}": expected host:port`);
   }
   return { host, port };
 }

@@ -8,6 +8,7 @@ import { assert } from "../base/assert.ts";
 import { ClusterError } from "../base/error.ts";
 import { formatAddress, parseAddress } from "../net/tcp.ts";
 import type { Metrics } from "./metrics.ts";
+import type { Shutdown } from "./shutdown.ts";
 
 const REQUEST_TIMEOUT_MS = 5_000;
 const MAX_CONNECTIONS = 64;
@@ -144,4 +145,16 @@ function send({ method }: IncomingMessage, response: ServerResponse, result: Pag
     "cache-control": "no-store",
   });
   response.end(method === "HEAD" ? undefined : text);
+}
+
+/** Resolves with the bound address, or undefined if the daemon has no HTTP port. */
+export async function serveMetrics(
+  { http, shutdown }: { readonly http?: string | undefined; readonly shutdown: Shutdown },
+  options: HttpPortOptions,
+): Promise<string | undefined> {
+  if (http === undefined) return undefined;
+  const port = new HttpPort(options);
+  const address = await port.listen(http);
+  shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
+  return address;
 }

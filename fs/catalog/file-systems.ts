@@ -5,7 +5,7 @@ import { type ListCursor, listedFraction } from "../../client/list-page.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import { readUsage } from "../store/journal.ts";
@@ -195,8 +195,5 @@ function checkVacancy(existing: FileSystemRecord | undefined, count: number): vo
     throw new OperationError("EXISTS", `file system ${existing.name} already exists`);
   }
   if (count >= MAX_FILE_SYSTEMS)
-    throw new OperationError(
-      "INVALID",
-      `the cluster already has ${MAX_FILE_SYSTEMS} file systems; remove one first`,
-    );
+    throw usageError(`the cluster already has ${MAX_FILE_SYSTEMS} file systems; remove one first`);
 }

@@ -2,7 +2,7 @@
 
 import { type CatalogAccess, RecordCatalog } from "../../client/record-catalog.ts";
 import { type Epoch, parsePeerName } from "../../cluster/base/ids.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { poolIdCodec } from "../../cluster/map/pool-info.ts";
 import { parseIpRange } from "../../cluster/net/ip-range.ts";
@@ -132,16 +132,14 @@ export function checkSettings(value: Settings): Settings {
   checkInteger("size quota", maxBytes, Number.MAX_SAFE_INTEGER);
   checkInteger("file quota", maxFiles, Number.MAX_SAFE_INTEGER);
   if (clients.length > MAX_CLIENT_RANGES)
-    throw new OperationError(
-      "INVALID",
+    throw usageError(
       `too many client addresses (${clients.length}): use up to ${MAX_CLIENT_RANGES} CIDR ranges`,
     );
   const invalid = clients.find(
     (each) => each.length > MAX_RANGE_LENGTH || each.includes("%") || !parseIpRange(each),
   );
   if (invalid === undefined) return value;
-  throw new OperationError(
-    "INVALID",
+  throw usageError(
     `invalid client address ${JSON.stringify(invalid.slice(0, 60))}: use an IP address or a CIDR range, such as 10.0.0.0/24`,
   );
 }
@@ -163,8 +161,7 @@ export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
 
 function checkInteger(what: string, value: number, max: number, radix = 10): void {
   if (Number.isInteger(value) && value >= 0 && value <= max) return;
-  throw new OperationError(
-    "INVALID",
+  throw usageError(
     `invalid ${what} ${value.toString(radix)}: use an integer from 0 to ${max.toString(radix)}`,
   );
 }

@@ -9,10 +9,10 @@ import {
   formatServiceUrl,
   joinCluster,
   type ServiceOptions,
-  serveMetrics,
 } from "../../cluster/coordination/service-daemon.ts";
 import { limitConnections } from "../../cluster/net/limited-network.ts";
 import { listenOn, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
+import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
 import { checkName } from "../catalog/environment.ts";

@@ -9,7 +9,7 @@ import { createDamageReporter } from "../../client/damage-reports.ts";
 import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
@@ -19,12 +19,12 @@ import {
   announceService,
   joinCluster,
   type ServiceOptions,
-  serveMetrics,
 } from "../../cluster/coordination/service-daemon.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
+import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { counter, Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -259,7 +259,7 @@ async function openAccessLog(
   if (isForced && path !== undefined) {
     await destination(new Uint8Array()).catch((cause: Error) => {
       const message = `cannot write the access log: ${cause.message}; check --access-log-file`;
-      throw new ClusterError("CONFIG_INVALID", message, { cause });
+      throw configError(message, cause);
     });
   }
   const { dropped } = metrics.add({ dropped: DROPPED_LINES });

@@ -15,7 +15,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import {
   bool,
@@ -173,8 +173,7 @@ export class KeyStore {
   rotate(name: string): Promise<KeySummary> {
     return this.#change(name, (key) => {
       if (key.versions.length >= MAX_KEY_VERSIONS) {
-        const message = `key ${name} has reached the limit of ${MAX_KEY_VERSIONS} versions`;
-        throw new OperationError("INVALID", message);
+        throw usageError(`key ${name} has reached the limit of ${MAX_KEY_VERSIONS} versions`);
       }
       return { ...key, versions: [...key.versions, this.#newVersion(name)] };
     });
@@ -183,8 +182,7 @@ export class KeyStore {
   /** A disabled key can neither encrypt nor decrypt. */
   async setEnabled(name: string, isEnabled: boolean): Promise<KeySummary> {
     if (name === DEFAULT_KEY && !isEnabled) {
-      const message = `cannot disable key ${name}: SSE-S3 uses it for all tenants`;
-      throw new OperationError("INVALID", message);
+      throw usageError(`cannot disable key ${name}: SSE-S3 uses it for all tenants`);
     }
     return await this.#change(name, (key) => ({ ...key, isEnabled }));
   }
@@ -201,7 +199,7 @@ export class KeyStore {
   async #update(name: string, edit: (old: KeyRecord | undefined) => KeyRecord): Promise<KeyRecord> {
     if (!KEY_NAME.test(name)) {
       const rule = "use up to 64 letters, digits and _.-, optionally after TENANT:";
-      throw new OperationError("INVALID", `invalid key name ${JSON.stringify(name)}; ${rule}`);
+      throw usageError(`invalid key name ${JSON.stringify(name)}; ${rule}`);
     }
     const key = utf8(name);
     for (;;) {

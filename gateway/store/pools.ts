@@ -7,7 +7,7 @@
  */
 
 import type { ClusterClient } from "../../client/cluster-client.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, configError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { GATEWAY_POOLS_PATH } from "../../cluster/coordination/paths.ts";
@@ -154,8 +154,5 @@ async function sendCommand(
   const request = { type: "command", requestId: newId(), author: "gateway", command } as const;
   const response = await controller.request(request);
   if (response.type !== "rejected" || response.code === "EXISTS") return;
-  throw new ClusterError(
-    "CONFIG_INVALID",
-    `cannot set up pool ${command.name}: ${response.message}`,
-  );
+  throw configError(`cannot set up pool ${command.name}: ${response.message}`);
 }

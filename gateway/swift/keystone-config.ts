@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 
 export interface KeystoneConfig {
@@ -40,10 +40,10 @@ export async function readKeystoneConfig(path: string): Promise<KeystoneConfig> 
     const { passwordFile, ...config } = parseKeystoneConfig(await readFile(path, "utf8"));
     const text = await readFile(resolve(dirname(path), passwordFile), "utf8");
     const password = trimTrailing(text, "\r\n");
-    if (password === "") throw invalid(`password file ${passwordFile} is empty`);
+    if (password === "") throw configError(`password file ${passwordFile} is empty`);
     return { ...config, password: new Secret(password) };
   } catch (cause) {
-    throw invalid(`cannot use Keystone configuration ${path}: ${(cause as Error).message}`);
+    throw configError(`cannot use Keystone configuration ${path}: ${(cause as Error).message}`);
   }
 }
 
@@ -52,18 +52,19 @@ export function parseKeystoneConfig(text: string): typeof DEFAULTS {
   const { operatorRoles, cacheSeconds, ...names } = config;
   const isName = (value: unknown) => typeof value === "string" && value !== "";
   for (const [field, value] of Object.entries(names)) {
-    if (!Object.hasOwn(DEFAULTS, field)) throw invalid(`unknown field ${JSON.stringify(field)}`);
-    if (!isName(value)) throw invalid(`"${field}" must be a non-empty string`);
+    if (!Object.hasOwn(DEFAULTS, field))
+      throw configError(`unknown field ${JSON.stringify(field)}`);
+    if (!isName(value)) throw configError(`"${field}" must be a non-empty string`);
   }
   if (!Array.isArray(operatorRoles) || !operatorRoles.every(isName)) {
-    throw invalid('"operatorRoles" must be a list of role names');
+    throw configError('"operatorRoles" must be a list of role names');
   }
   if (!Number.isInteger(cacheSeconds) || cacheSeconds < 0 || cacheSeconds > MAX_CACHE_SECONDS) {
-    throw invalid(`"cacheSeconds" must be an integer from 0 to ${MAX_CACHE_SECONDS}`);
+    throw configError(`"cacheSeconds" must be an integer from 0 to ${MAX_CACHE_SECONDS}`);
   }
   const url = trimTrailing(config.url, "/");
   if (!/^https?:\/\/[^?#@]+$/.test(url) || !URL.canParse(url)) {
-    throw invalid('"url" must be a URL such as https://keystone.example.com:5000/v3');
+    throw configError('"url" must be a URL such as https://keystone.example.com:5000/v3');
   }
   return {
     ...config,
@@ -82,9 +83,5 @@ function parseObject(text: string): object {
     value = undefined;
   }
   if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
-  throw invalid("the file must contain a valid JSON object");
-}
-
-function invalid(message: string): ClusterError {
-  return new ClusterError("CONFIG_INVALID", message);
+  throw configError("the file must contain a valid JSON object");
 }

@@ -11,7 +11,7 @@ import { NONCE_SIZE } from "../../cluster/auth/gcm.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { MultiTransaction } from "../../cluster/zookeeper/client/transaction.ts";
@@ -148,7 +148,7 @@ export class UserStore {
       const journal = await withRetries(client, () => this.#readJournal());
       const change = await withRetries(client, plan);
       const problem = change.after === undefined ? undefined : validateUser(change.after);
-      if (problem !== undefined) throw new OperationError("INVALID", problem);
+      if (problem !== undefined) throw usageError(problem);
       try {
         if (await this.#attempt(journal, change, token)) return change;
       } catch (error) {

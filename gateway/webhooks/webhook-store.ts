@@ -11,7 +11,7 @@ import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { call } from "../../client/class/class-method.ts";
 import { NONCE_SIZE, openGcm, sealGcm } from "../../cluster/auth/gcm.ts";
 import { concatBytes, decodeUtf8, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode, map, str } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -69,8 +69,7 @@ export class WebhookStore {
   async add(settings: WebhookSettings): Promise<Webhook | undefined> {
     checkWebhook(settings);
     if (((await this.list())?.length ?? 0) >= MAX_WEBHOOKS) {
-      const message = `a cluster can have at most ${MAX_WEBHOOKS} webhooks; remove one first`;
-      throw new ClusterError("CONFIG_INVALID", message);
+      throw configError(`a cluster can have at most ${MAX_WEBHOOKS} webhooks; remove one first`);
     }
     const webhook = { ...settings, id: toHex(this.#randomBytes(8)) };
     return (await this.#swap(webhook.name, undefined, webhook)) ? webhook : undefined;
@@ -143,13 +142,13 @@ export class WebhookStore {
     const plaintext = openGcm(parameters, value.subarray(NONCE_SIZE));
     if (plaintext !== undefined) return decode(webhookRecord, plaintext);
     const message = `cannot decrypt webhook ${decodeUtf8(key).slice(1)}; remove it and add it again`;
-    throw new ClusterError("CONFIG_INVALID", message);
+    throw configError(message);
   }
 }
 
 function checkWebhook(settings: WebhookSettings): void {
   const problem = validateWebhook(settings);
-  if (problem !== undefined) throw new ClusterError("CONFIG_INVALID", problem);
+  if (problem !== undefined) throw configError(problem);
 }
 
 function webhookKey(name: string): Uint8Array {

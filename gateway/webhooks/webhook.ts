@@ -70,7 +70,6 @@ export function summarizeWebhook(webhook: Webhook, backlog: Backlog | undefined)
     isFull: isBacklogFull(backlog),
   };
 }
-export type WebhookSummary = ReturnType<typeof summarizeWebhook>;
 
 /** Describes the first invalid setting without revealing a secret, or returns undefined. */
 export function validateWebhook(settings: WebhookSettings): string | undefined {

@@ -9,7 +9,7 @@
  * Other sections and options are ignored. Errors give a position but never quote a value, since it
  * may be a password.
  */
-import { ClusterError } from "../../cluster/base/error.ts";
+import { type ClusterError, configError } from "../../cluster/base/error.ts";
 import { type ConfigText, formatPosition } from "./properties.ts";
 
 const SECTION = "Server";
@@ -45,8 +45,7 @@ export function parseJaasUsers(file: ConfigText): ReadonlyMap<string, string> {
     }
   }
   if (users.size > 0) return users;
-  throw new ClusterError(
-    "CONFIG_INVALID",
+  throw configError(
     `${file.path}: no SASL users; add user_NAME="password" to a section named ${SECTION}`,
   );
 }
@@ -99,7 +98,7 @@ class JaasParser {
     const lines = this.#file.text.slice(0, offset).split("\n");
     const column = (lines.at(-1)?.length ?? 0) + 1;
     const position = formatPosition({ path: this.#file.path, line: lines.length, column });
-    return new ClusterError("CONFIG_INVALID", `${position}: ${problem}`);
+    return configError(`${position}: ${problem}`);
   }
 
   #readModule(): LoginModule {

@@ -10,7 +10,7 @@ import { getHeapStatistics } from "node:v8";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
+import { ClusterError, configError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ROLES, type Role } from "../../cluster/base/principal.ts";
 import { createPrng } from "../../cluster/base/prng.ts";
@@ -24,7 +24,7 @@ import { Messenger } from "../../cluster/net/messenger.ts";
 import { type ByteStream, type StreamNetwork, withTls } from "../../cluster/net/stream.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
-import { HttpPort } from "../../cluster/runtime/http-port.ts";
+import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -102,13 +102,11 @@ export async function readMonitorConfig(path: string, id?: number): Promise<Moni
   if (id === undefined) return { cfg, member };
   if (member.id !== id) {
     const problem = `${cfg.dataDir} belongs to server ${member.id}, not ${id}`;
-    throw new ClusterError("CONFIG_INVALID", `${problem}; correct --id or dataDir`);
+    throw configError(`${problem}; correct --id or dataDir`);
   }
   if (text === undefined) {
     await writeMyId(idPath, id).catch((cause: Error) => {
-      throw new ClusterError("CONFIG_INVALID", `cannot create ${idPath}: ${cause.message}`, {
-        cause,
-      });
+      throw configError(`cannot create ${idPath}: ${cause.message}`, cause);
     });
   }
   return { cfg, member };
@@ -414,8 +412,7 @@ async function loadKeyring(cfg: ZooCfg, log: Log): Promise<Keyring | undefined> 
   if (cfg.clusterKeyFile !== undefined) return await openMonitorKeyring(cfg, cfg.clusterKeyFile);
   if (listServers(cfg).length <= 1) return undefined;
   if (!cfg.allowUnauthenticatedPeers) {
-    throw new ClusterError(
-      "CONFIG_INVALID",
+    throw configError(
       "kelp.clusterKeyFile is not set, so any process on a member's host could act as a monitor. " +
         'Create a key with "openssl rand -hex 32 > cluster.key && chmod 600 cluster.key" and set ' +
         "it in every member's zoo.cfg, or accept the risk with kelp.allowUnauthenticatedPeers=true",
@@ -437,7 +434,7 @@ export async function openMonitorKeyring(cfg: ZooCfg, path: string): Promise<Key
   const keyring = await Keyring.open(path, { mode: cfg.tls, hosts, coordinator });
   if (keyring.hasClusterKey) return keyring;
   const problem = `${path} holds a credential, but kelp.clusterKeyFile must name the cluster key`;
-  throw new ClusterError("CONFIG_INVALID", problem);
+  throw configError(problem);
 }
 
 function createPeers(
@@ -513,10 +510,9 @@ async function openHttp(
   metrics.beforeScrape(
     addServerMetrics(metrics, monitor.state.server, () => clients.rejectedCount),
   );
-  const http = new HttpPort({ metrics, whyNotReady: () => monitor.whyNotServing });
-  const address = await http.listen(formatAddress(cfg.http.host, cfg.http.port));
-  shutdown.register({ name: "http port", phase: "stop accepting", close: () => http.close() });
-  return { httpAddress: address, metrics };
+  const http = formatAddress(cfg.http.host, cfg.http.port);
+  const whyNotReady = () => monitor.whyNotServing;
+  return { httpAddress: await serveMetrics({ http, shutdown }, { metrics, whyNotReady }), metrics };
 }
 
 async function openAdminServer(
@@ -557,7 +553,7 @@ export function buildTreeSettings(cfg: ZooCfg, keyring?: Keyring): TreeSettings 
 async function readText(path: string, description = "the configuration"): Promise<ConfigText> {
   const text = await readFile(path, "utf8").catch((cause: unknown) => {
     const reason = messageOf(cause);
-    throw new ClusterError("CONFIG_INVALID", `cannot read ${description}: ${reason}`, { cause });
+    throw configError(`cannot read ${description}: ${reason}`, cause);
   });
   return { path, text };
 }

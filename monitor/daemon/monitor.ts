@@ -4,7 +4,7 @@
  */
 import { assertDefined, unreachable } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, configError } from "../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Write } from "../../cluster/kv/store.ts";
@@ -363,8 +363,7 @@ const FATAL_REMEDIES = {
 function verifyStoreOwner(identity: Identity | undefined, self: NodeId): void {
   if (identity === undefined || identity.node === self) return;
   const owner = monitorName(identity.node);
-  throw new ClusterError(
-    "CONFIG_INVALID",
+  throw configError(
     `the store was written by ${owner}, but this is ${monitorName(self)}; correct dataDir or myid, or, ` +
       `if the directory was copied from ${owner}, ${REJOIN_HINT}`,
   );

@@ -2,7 +2,7 @@
 
 import { stat } from "node:fs/promises";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { configError } from "../../cluster/base/error.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { requireUnlocked } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
@@ -38,8 +38,7 @@ export async function verifyMembers(
   const members = options.members.toSorted((left, right) => left - right);
   const storedMembers = membership?.voters ?? identity.members ?? members;
   if (storedMembers.join() !== members.join()) {
-    throw new ClusterError(
-      "CONFIG_INVALID",
+    throw configError(
       `the store belongs to an ensemble with members ${storedMembers.join(", ")}, but zoo.cfg lists ` +
         `${members.join(", ")}; correct the server lines or dataDir. To change the members, use ` +
         '"kelp monitor add" or "kelp monitor rm". If they were changed while this monitor was ' +
@@ -59,8 +58,7 @@ async function makeStandalone(
 ): Promise<RecoveredConsensus> {
   const { identity: old, entries, applied } = recovered;
   if (old?.memberState !== "acceptor" || members.join() !== `${old.node}`) {
-    throw new ClusterError(
-      "CONFIG_INVALID",
+    throw configError(
       "--force-standalone needs the store of a voting member and a zoo.cfg without other servers",
     );
   }

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { trimTrailing } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, configError } from "../../cluster/base/error.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { type RestoredTree, writeRestoredTree } from "../backup/restore.ts";
 import type { ZooCfg } from "../config/zoo-cfg.ts";
@@ -20,7 +20,7 @@ import { setStoreAside } from "./store-admin.ts";
  */
 export async function readStoppedTree(cfg: ZooCfg): Promise<Tree> {
   if (!existsSync(cfg.storeDir)) {
-    throw new ClusterError("CONFIG_INVALID", `${cfg.storeDir} does not exist; check dataDir`);
+    throw configError(`${cfg.storeDir} does not exist; check dataDir`);
   }
   const store = await openStore(cfg, { create: false });
   try {

@@ -11,7 +11,7 @@
 import { randomUUID } from "node:crypto";
 import { readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { ClusterError, configError, messageOf } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
@@ -55,7 +55,7 @@ export async function readIdentity(directory: string): Promise<DataIdentity | un
   const message = others.includes(STORE_DIRECTORY)
     ? `${directory} has a store but no ${IDENTITY_FILE}; restore that file`
     : `${directory} is not an OSD directory and is not empty; specify an empty directory`;
-  throw new ClusterError("CONFIG_INVALID", message);
+  throw configError(message);
 }
 
 /**
@@ -72,15 +72,13 @@ export async function claimDirectory(
   const identity = found ?? (await createIdentity(directory, { cluster, uuid }, blobStore));
   if (identity.cluster === cluster) {
     if (blobStore === undefined || blobStore === identity.blobStore) return identity;
-    throw new ClusterError(
-      "CONFIG_INVALID",
+    throw configError(
       `cannot use --blob-store ${blobStore}: ${directory} was created with --blob-store ${identity.blobStore}; ` +
         "omit the option, or replace the OSD using an empty directory",
     );
   }
   const owner = identity.osd === undefined ? "an OSD" : `osd.${identity.osd}`;
-  throw new ClusterError(
-    "CONFIG_INVALID",
+  throw configError(
     `${directory} holds ${owner} of cluster ${identity.cluster}, but the coordinator serves cluster ${cluster}; ` +
       "specify the matching coordinator or another directory",
   );

@@ -8,7 +8,7 @@
 
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, configError, isClusterError } from "../../cluster/base/error.ts";
 import { findKeys } from "../../cluster/base/find-keys.ts";
 import { type Epoch, epoch, type OsdId, type PeerName, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -291,7 +291,7 @@ export class OsdMembership {
       });
       if (response.type !== "rejected") return undefined;
       if (response.code === "LATER") return response.message;
-      throw new ClusterError("CONFIG_INVALID", response.message);
+      throw configError(response.message);
     } catch (error) {
       if (isClusterError(error, "TIMEOUT")) return error.message;
       throw error;

@@ -5,7 +5,7 @@
 
 import { randomBytes, randomInt } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, configError, isClusterError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { describePrincipal, mayUseName, pinnedOsd } from "../../cluster/base/principal.ts";
@@ -22,7 +22,7 @@ import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
-import { HttpPort } from "../../cluster/runtime/http-port.ts";
+import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { DEFAULT_MACHINE, type Machine } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -157,7 +157,7 @@ async function joinCluster(
       });
       if (response?.type === "osdCreated") return response.osd;
       if (response?.type === "commandDone" && osd !== undefined) return osd;
-      if (response?.type === "rejected") throw new ClusterError("CONFIG_INVALID", response.message);
+      if (response?.type === "rejected") throw configError(response.message);
     }
   } finally {
     await messenger.close(0);
@@ -256,8 +256,7 @@ function advertisedAddress(address: string, advertise: string | undefined): stri
   const { host, port } = parseAddress(address);
   if (advertise !== undefined) return formatAddress(advertise, port);
   if (host !== "0.0.0.0" && host !== "::") return address;
-  throw new ClusterError(
-    "CONFIG_INVALID",
+  throw configError(
     `${address} is a wildcard address that peers cannot connect to; listen on a specific address or set --advertise`,
   );
 }
@@ -284,9 +283,9 @@ async function openHttp(
   running: Osd,
   store: ObjectStore,
   status: OsdStatus,
-  { http, shutdown }: RunOsdOptions,
+  options: RunOsdOptions,
 ): Promise<string | undefined> {
-  if (http === undefined) return undefined;
+  if (options.http === undefined) return undefined;
   const { activity } = running;
   const metrics = new Metrics();
   metrics.addProcessMetrics();
@@ -298,14 +297,11 @@ async function openHttp(
     collect();
   });
   const recovery = createRecoveryProbe(running, status.osd);
-  const port = new HttpPort({
+  return await serveMetrics(options, {
     metrics,
     whyNotReady: () => (isServing() ? undefined : "the OSD is not up in the cluster map"),
     probes: { "/readyz/recovered": () => recovery.whyNotRecovered() },
     pages: { "/status": () => status, "/slow": () => activity.operations.lists() },
     localPaths: ["/slow"],
   });
-  const address = await port.listen(http);
-  shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
-  return address;
 }

@@ -28,9 +28,14 @@ import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform, withController } from "../../connect/controller.ts";
-import { type ClusterSession, resolveKeyFile, withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { type OutputFlags, print } from "../../output/output.ts";
+import {
+  addQueryOptions,
+  type ClusterSession,
+  type MapFlags,
+  resolveKeyFile,
+  withCluster,
+} from "../../connect/coordinator.ts";
+import { type OutputFlags, print, printLine } from "../../output/output.ts";
 import { formatFields, formatTable } from "../../output/table.ts";
 
 const DEFAULT_GRACE_MS = 3_600_000;
@@ -50,14 +55,15 @@ Roles:
   monitor  run a standalone controller; monitors themselves use the cluster key`;
 
 export function registerAuth(program: Command): void {
-  const auth = program
-    .command("auth")
-    .summary("manage the credentials of daemons and operators")
-    .description(
-      "Manage credentials. A credential is a file with a TLS certificate for one role. Pass it " +
-        "to any daemon or command with --key-file, instead of the cluster key. Certificates " +
-        "renew themselves while they are in use. For S3 keys, see kelp user.",
-    );
+  const auth = subcommand(
+    program,
+    "auth",
+    "manage the credentials of daemons and operators",
+  ).description(
+    "Manage credentials. A credential is a file with a TLS certificate for one role. Pass it " +
+      "to any daemon or command with --key-file, instead of the cluster key. Certificates " +
+      "renew themselves while they are in use. For S3 keys, see kelp user.",
+  );
   addQueryOptions(subcommand(auth, "ls", "list credentials")).action(list);
   addQueryOptions(subcommand(auth, "create", "issue a credential"))
     .argument("<name>", "name of the credential, e.g. osd.3 or alice", parseName)
@@ -76,9 +82,7 @@ export function registerAuth(program: Command): void {
         const { out } = flags;
         if (existsSync(out)) throw usageError(`${out} already exists and will not be overwritten`);
         const input = { name, role, pools, hosts, lifetimeMs };
-        const entry = await withController(flags, (context) =>
-          runOperation(context, createCredential, input, saveTo(out)),
-        );
+        const entry = await perform(flags, createCredential, input, saveTo(out));
         await printIssued(flags, entry, [KEEP_SECRET]);
       },
     );
@@ -108,7 +112,7 @@ export function registerAuth(program: Command): void {
     .option("--force", "revoke a name that is not listed, e.g. after disaster recovery")
     .action(async (name, flags) => {
       const result = await perform(flags, revokeCredential, { name, force: flags.force });
-      await print(flags, result, () => [`revoked credential "${name}"\n`]);
+      await printLine(flags, result, `revoked credential "${name}"`);
     });
   addQueryOptions(subcommand(auth, "ca", "print the certificate of the cluster's CA")).action(
     printAuthority,
@@ -121,7 +125,7 @@ export function registerAuth(program: Command): void {
 async function printPrometheusToken(flags: MapFlags): Promise<void> {
   await withCluster(flags, async ({ keyring }) => {
     const token = toHex(keyring.secret("prometheusToken"));
-    await print(flags, { token }, () => [`${token}\n`]);
+    await printLine(flags, { token }, token);
   });
 }
 
@@ -156,7 +160,7 @@ async function createKey(file: string, flags: OutputFlags): Promise<void> {
   const isNew = !existsSync(file);
   if (isNew) await createKeyFile(file);
   else (await Keyring.open(file)).requireClusterKey();
-  await print(flags, { file, isNew }, () => [`${file} (${isNew ? "created" : "existing"})\n`]);
+  await printLine(flags, { file, isNew }, `${file} (${isNew ? "created" : "existing"})`);
 }
 
 async function list(flags: MapFlags): Promise<void> {

@@ -15,13 +15,14 @@ import type { PlacementReport, PlacementResults } from "../../../bench/placement
 import { catchCrushError } from "../../../bench/placement/scheme.ts";
 import { buildMap, DOMAINS, RULE_ID, WEIGHTS } from "../../../bench/placement/topology.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { integerParser } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
+import { subcommand } from "../../args/subcommand.ts";
 import { Progress } from "../../output/progress.ts";
 import { compareWithCrushtool, requireCrushtool } from "./crushtool.ts";
 import { formatHtmlReport } from "./html-report.ts";
@@ -37,10 +38,7 @@ const MAX_SEED = 2 ** 31 - 1;
 const PEER_RUN = { mappingCount: 200_000, roundCount: 5 } as const;
 
 export function registerBench(program: Command): void {
-  const bench = program
-    .command("bench")
-    .summary("benchmark an S3 server or data placement")
-    .description("Benchmark an S3 server, or compare data placement algorithms.");
+  const bench = subcommand(program, "bench", "benchmark an S3 server or data placement");
   registerS3Bench(bench);
   declarePlacement(bench).action(benchPlacement);
 }
@@ -48,9 +46,7 @@ export function registerBench(program: Command): void {
 type PlacementFlags = FlagsOf<typeof declarePlacement>;
 
 function declarePlacement(bench: Command) {
-  return bench
-    .command("placement")
-    .summary("compare CRUSH with other placement algorithms")
+  return subcommand(bench, "placement", "compare CRUSH with other placement algorithms")
     .description(
       "Map the PGs of one pool with each CRUSH bucket algorithm and with rendezvous, ring " +
         "and jump hashing. Reports mapping speed, balance, and how much data moves when the " +
@@ -142,10 +138,9 @@ function cpuTimeMs(): number {
 function loadCluster(flags: PlacementFlags): { cluster: Cluster; name: string } {
   const { map: file, rule, replicas, racks, hosts, osds, weights } = flags;
   if (file === undefined) {
-    if (rule !== undefined) throw new OperationError("INVALID", "--rule requires --map");
+    if (rule !== undefined) throw usageError("--rule requires --map");
     if (racks * hosts * osds > MAX_DEVICES) {
-      const message = `too many OSDs: the benchmark supports at most ${MAX_DEVICES}`;
-      throw new OperationError("INVALID", message);
+      throw usageError(`too many OSDs: the benchmark supports at most ${MAX_DEVICES}`);
     }
     const sizes = [
       formatQuantity(racks, "rack"),
@@ -188,8 +183,7 @@ function listRuleIds({ rules }: CrushMap): number[] {
 function resolveRuleId(map: CrushMap, rule: string): number {
   const id = findIdByName(map.ruleNames, rule) ?? Number(rule);
   if (map.rules[id] !== undefined) return id;
-  const message = `the map has no rule "${rule}"; rules: ${ruleNames(map) || "none"}`;
-  throw new OperationError("INVALID", message);
+  throw usageError(`the map has no rule "${rule}"; rules: ${ruleNames(map) || "none"}`);
 }
 
 function ruleNames({ ruleNames: names }: CrushMap): string {

@@ -11,7 +11,11 @@ import {
   workloadName,
 } from "../../../bench/s3-load/load-generator.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
+import {
+  errorWithHint,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { integerParser, parseDuration, parseSize } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
@@ -94,8 +98,7 @@ function parseSizes(text: string): number[] {
 /** LIST and DELETE run for the smallest size only, because they transfer no object data. */
 function planWorkloads({ workloads, sizes, concurrency, duration, warmUp }: Flags): Workload[] {
   if (duration === 0 || Math.max(duration, warmUp) > MAX_DURATION_MS) {
-    const message = "--duration must be between 1ms and 10m, and --warm-up at most 10m";
-    throw new OperationError("INVALID", message);
+    throw usageError("--duration must be between 1ms and 10m, and --warm-up at most 10m");
   }
   return sizes.flatMap((size, index) => {
     const count = concurrency ?? (size < LARGE_OBJECT_BYTES ? 16 : 4);

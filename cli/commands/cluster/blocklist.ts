@@ -4,15 +4,14 @@ import { formatDuration } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addChangeOptions, runControllerCommand } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
 export function registerBlocklist(program: Command): void {
-  const blocklist = program
-    .command("blocklist")
-    .summary("block or unblock clients")
-    .description("Manage the list of client addresses whose requests OSDs reject.");
+  const blocklist = subcommand(program, "blocklist", "block or unblock clients").description(
+    "Manage the list of client addresses whose requests OSDs reject.",
+  );
   addChangeOptions(subcommand(blocklist, "add", "add a client to the blocklist"))
     .argument("<address>", "client address, as seen by the OSDs")
     .option(

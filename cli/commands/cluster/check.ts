@@ -15,7 +15,7 @@ import {
   subcommand,
 } from "../../args/subcommand.ts";
 import { withInterrupt } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
 import { createJsonPrinter, createTextPrinter } from "../../output/findings.ts";
 
 const CONTROLLER_TIMEOUT_MS = 60_000;

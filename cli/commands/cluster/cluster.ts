@@ -19,27 +19,24 @@ import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { parseDuration } from "../../args/parsers.ts";
-import type { FlagsOf } from "../../args/subcommand.ts";
+import { subcommand } from "../../args/subcommand.ts";
 import {
+  addQueryOptions,
   type ClusterLocation,
   COORDINATOR_VARIABLE,
   KEY_FILE_VARIABLE,
+  type MapFlags,
   resolveCluster,
   withCluster,
   withSession,
 } from "../../connect/coordinator.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
-import { printJson } from "../../output/output.ts";
+import { print, printJson } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import type { RecoverFlags } from "./recover.ts";
 
 export function registerCluster(program: Command): void {
-  const cluster = program
-    .command("cluster")
-    .summary("create, identify or recover a cluster")
-    .description("Create a cluster on a coordinator, show its identity, or recover its monitors.");
-  declareInit(cluster).action(init);
+  const cluster = subcommand(program, "cluster", "create, identify or recover a cluster");
+  registerInit(cluster);
   addQueryOptions(cluster.command("info").aliases(["show", "stat"]))
     .summary("show the cluster ID, creation time and epoch")
     .description("Show the cluster ID, its creation time and the current map epoch.")
@@ -47,10 +44,8 @@ export function registerCluster(program: Command): void {
   registerRecovery(cluster);
 }
 
-type InitFlags = FlagsOf<typeof declareInit>;
-
-function declareInit(cluster: Command) {
-  return addQueryOptions(cluster.command("init"))
+function registerInit(cluster: Command): void {
+  addQueryOptions(cluster.command("init"))
     .summary("create a cluster and, if needed, its key file")
     .description(
       "Create a cluster on a coordinator: Kelp's monitors or ZooKeeper 3.8 or later. Its " +
@@ -68,7 +63,28 @@ function declareInit(cluster: Command) {
       "--set <setting>",
       "initial setting of a new cluster, e.g. controller/pool-default-size=2 (repeatable)",
       collectSetting,
-    );
+    )
+    .action(async (flags) => {
+      const { wait: waitMs, set: settings = [] } = flags;
+      const location = resolveCluster(flags);
+      const { coordinator } = location;
+      const { isNew, keyring } = await readOrCreateKey(location, waitMs);
+      const result = await withSession({ coordinator, keyring, waitMs }, (client) =>
+        initCluster(client, {
+          id: randomUUID(),
+          wallMs: Date.now(),
+          prepare: async () => {
+            for (const entry of settings) await setCentralConfig(client, CONFIG_TABLES, entry);
+          },
+        }),
+      );
+      if (result.type === "exists" && flags.ifNotExists !== true)
+        throw clusterExistsError(location);
+      if (flags.json === true) await printJson({ ...result.cluster, ...location, isNewKey: isNew });
+      else if (result.type === "exists")
+        process.stdout.write(`cluster ${result.cluster.id} exists\n`);
+      else process.stdout.write(formatInitReport(result, { ...location, isNew }));
+    });
 }
 
 /** The actions are loaded on demand, because they import most of the monitor and the OSD. */
@@ -118,26 +134,6 @@ function collectSetting(argument: string, previous: readonly CentralEntry[] = []
     throw toUsageError(error);
   }
   return [...previous, { who, name, text }];
-}
-
-async function init(flags: InitFlags): Promise<void> {
-  const { wait: waitMs, set: settings = [] } = flags;
-  const location = resolveCluster(flags);
-  const { coordinator } = location;
-  const { isNew, keyring } = await readOrCreateKey(location, waitMs);
-  const result = await withSession({ coordinator, keyring, waitMs }, (client) =>
-    initCluster(client, {
-      id: randomUUID(),
-      wallMs: Date.now(),
-      prepare: async () => {
-        for (const entry of settings) await setCentralConfig(client, CONFIG_TABLES, entry);
-      },
-    }),
-  );
-  if (result.type === "exists" && flags.ifNotExists !== true) throw clusterExistsError(location);
-  if (flags.json === true) await printJson({ ...result.cluster, ...location, isNewKey: isNew });
-  else if (result.type === "exists") process.stdout.write(`cluster ${result.cluster.id} exists\n`);
-  else process.stdout.write(formatInitReport(result, { ...location, isNew }));
 }
 
 /**
@@ -193,10 +189,6 @@ function formatInitReport(
 async function info(flags: MapFlags): Promise<void> {
   await withCluster(flags, async ({ client, cluster, coordinator }) => {
     const { epoch, checkpoint } = await withRetries(client, () => readEpochNode(client));
-    if (flags.json === true) {
-      await printJson({ ...cluster, coordinator, epoch, checkpoint });
-      return;
-    }
     const lines = formatFields([
       ["cluster", cluster.id],
       ["at", coordinator],
@@ -204,6 +196,6 @@ async function info(flags: MapFlags): Promise<void> {
       ["format", String(cluster.format)],
       ["epoch", String(epoch)],
     ]);
-    process.stdout.write(lines.join(""));
+    await print(flags, { ...cluster, coordinator, epoch, checkpoint }, () => lines);
   });
 }

@@ -21,9 +21,8 @@ import {
 } from "../../../cluster/coordination/config-scopes.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
-import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
-import { print } from "../../output/output.ts";
+import { addQueryOptions, withCluster } from "../../connect/coordinator.ts";
+import { print, printLine } from "../../output/output.ts";
 import { type Cell, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
 import { wrapText } from "../../output/text.ts";
 
@@ -73,12 +72,9 @@ const SCOPE_HELP = "global, a daemon type (controller, osd, gateway) or a daemon
 const NAME_HELP = "setting name, e.g. down-out-interval (see kelp config ls)";
 
 export function registerConfig(program: Command): void {
-  const config = program
-    .command("config")
-    .summary("show or change daemon settings")
-    .description(
-      "Show or change the central configuration. Most settings apply without a restart.",
-    );
+  const config = subcommand(program, "config", "show or change daemon settings").description(
+    "Show or change the central configuration. Most settings apply without a restart.",
+  );
   registerChanges(config);
   registerViews(config);
 }
@@ -101,7 +97,7 @@ function registerChanges(config: Command): void {
       const result = await perform(flags, removeSetting, { who, name });
       const outcome = result.isRemoved ? "removed" : "was not set";
       const note = result.source ? `; effective value: ${result.value} (${result.source})` : "";
-      await print(flags, result, () => [`${who}: ${name} ${outcome}${note}\n`]);
+      await printLine(flags, result, `${who}: ${name} ${outcome}${note}`);
     });
 }
 
@@ -114,7 +110,7 @@ function registerViews(config: Command): void {
         const settings = resolveSettings(requireTable(who), await listCentralConfig(client), who);
         const setting = settings.find((entry) => entry.name === name);
         if (setting === undefined) throw unknownSettingError(name);
-        await print(flags, { who, ...setting }, () => [`${setting.value}\n`]);
+        await printLine(flags, { who, ...setting }, setting.value);
       }),
     );
   addQueryOptions(

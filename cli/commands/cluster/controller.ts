@@ -5,9 +5,9 @@ import { type Command, Option } from "@commander-js/extra-typings";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
-import { HttpPort } from "../../../cluster/runtime/http-port.ts";
+import { serveMetrics } from "../../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
 import { addClusterMetrics } from "../../../monitor/controller/daemon/cluster-metrics.ts";
@@ -63,14 +63,13 @@ function declareController(program: Command) {
 async function run(flags: Flags): Promise<void> {
   const { name, listen, advertise, sessionTimeout, logLevel } = flags;
   if (!/^[a-z0-9][a-z0-9._-]{0,40}$/.test(name)) {
-    throw new OperationError(
-      "INVALID",
+    throw usageError(
       `--name: invalid controller name "${name}"; use lower-case letters, digits, ".", "_" and "-"`,
     );
   }
   const https = readCertificatePaths(flags);
   if (https !== undefined && flags.dashboard === undefined) {
-    throw new OperationError("INVALID", "--tls-cert applies to the dashboard; add --dashboard");
+    throw usageError("--tls-cert applies to the dashboard; add --dashboard");
   }
   const location = resolveCluster(flags);
   if (advertise === undefined)
@@ -116,17 +115,14 @@ async function openHttp(
   addClusterMetrics(metrics, () => running);
   const whyNotReady = () =>
     running.client.status === "connected" ? undefined : "not connected to the coordinator";
-  const port = new HttpPort({ metrics, whyNotReady });
-  const address = await port.listen(listen);
-  shutdown.register({ name: "http port", phase: "stop accepting", close: () => port.close() });
-  return address;
+  return await serveMetrics({ http: listen, shutdown }, { metrics, whyNotReady });
 }
 
 function parseUrl(text: string): string {
   const origin = parseOrigin(text);
   if (origin !== undefined) return origin;
   const expected = "a URL without a path, such as https://kelp.example.com";
-  throw new OperationError("INVALID", `--dashboard-url must be ${expected}, got "${text}"`);
+  throw usageError(`--dashboard-url must be ${expected}, got "${text}"`);
 }
 
 function defaultName(): string {

@@ -11,15 +11,14 @@ import {
 import { findRunningAgent } from "../../../agent/local/prepare-directory.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
+import { subcommand } from "../../args/subcommand.ts";
 
 /** How long to wait for the cluster to stop. Longer than every shutdown deadline. */
 const STOP_TIMEOUT_MS = SERVICE_STOP_TIMEOUT_MS + 5_000;
 const POLL_INTERVAL_MS = 20;
 
 export function registerDown(program: Command): void {
-  program
-    .command("down")
-    .summary("stop the local cluster, keeping its data")
+  subcommand(program, "down", "stop the local cluster, keeping its data")
     .description(
       "Stop the local cluster that kelp up started, or the daemons of this host. Data is kept.",
     )

@@ -3,7 +3,7 @@ import { Argument, type Command } from "@commander-js/extra-typings";
 import { MAP_FLAGS, type MapFlag } from "../../../cluster/map/osd-map.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addChangeOptions, runControllerCommand } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { type Cell, formatTable } from "../../output/table.ts";
 
@@ -21,10 +21,9 @@ const FLAG_EFFECTS: Readonly<Record<MapFlag, string>> = {
 };
 
 export function registerFlag(program: Command): void {
-  const flag = program
-    .command("flag")
-    .summary("set or clear cluster flags such as noout")
-    .description("Set or clear cluster-wide flags that suspend I/O or automatic actions.");
+  const flag = subcommand(program, "flag", "set or clear cluster flags such as noout").description(
+    "Set or clear cluster-wide flags that suspend I/O or automatic actions.",
+  );
   const flagsArgument = () => new Argument("<flags...>", "flag names").choices(MAP_FLAGS);
   addChangeOptions(subcommand(flag, "set", "set cluster flags"))
     .addArgument(flagsArgument())

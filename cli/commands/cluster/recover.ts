@@ -28,7 +28,7 @@ import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
-  type OperationError,
+  refusalError,
   toUsageError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
@@ -39,8 +39,7 @@ import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { restoreStore } from "../../../monitor/daemon/store-backup.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
-import { KEY_FILE_VARIABLE, withCluster } from "../../connect/coordinator.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
+import { KEY_FILE_VARIABLE, type MapFlags, withCluster } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
@@ -112,13 +111,13 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
   const lock = new AbortController();
   try {
     if (!(await lockDirectory(directory, lock.signal))) {
-      throw refusal(`the cluster in ${directory} is running`, "Stop it with kelp down.");
+      throw refusalError(`the cluster in ${directory} is running`, "Stop it with kelp down.");
     }
     const storeCount = listStores(directory, "mon").length;
     const monitors = daemonsOf(layout, "mon");
     if (2 * storeCount > monitors.length && flags.force !== true) {
       const problem = `${storeCount} of ${monitors.length} monitors still have a store`;
-      throw refusal(problem, "Start them with kelp up. To replace them anyway, use --force.");
+      throw refusalError(problem, "Start them with kelp up. To replace them anyway, use --force.");
     }
     const keyring = await openKeyring(flags.keyFile ?? keyPath(directory));
     const sources = osdsOf(layout).map(({ id }) => osdDirectory(directory, id));
@@ -141,7 +140,8 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
 }
 
 async function rebuild(extracts: readonly OsdExtract[], keyring: Keyring, flags: RecoverFlags) {
-  if (extracts.length === 0) throw refusal("no OSD could be read", "Check the paths and disks.");
+  if (extracts.length === 0)
+    throw refusalError("no OSD could be read", "Check the paths and disks.");
   checkSameCluster(extracts);
   const { snapshot, skipped } = await chooseSnapshot(extracts, keyring, flags);
   const recovered = await recoverCluster({
@@ -153,7 +153,7 @@ async function rebuild(extracts: readonly OsdExtract[], keyring: Keyring, flags:
   const risks = describeRisks(recovered.report);
   if (risks.length > 0 && flags.force !== true) {
     const hint = "Include every OSD that can still be read. To accept the risks, use --force.";
-    throw refusal("recovery could lose data", [...risks, hint].join("\n  "));
+    throw refusalError("recovery could lose data", [...risks, hint].join("\n  "));
   }
   return { file: recovered.file, report: { ...recovered.report, skipped } };
 }
@@ -172,7 +172,7 @@ async function chooseSnapshot(
     "Check the key file, or pass a backup with --snapshot FILE. To recover only the map and " +
     "lose all users, use --without-snapshot.";
   const lines = [...selection.skipped.map(describeSkipped), hint];
-  throw refusal("the OSDs hold no usable snapshot", lines.join("\n  "));
+  throw refusalError("the OSDs hold no usable snapshot", lines.join("\n  "));
 }
 
 async function repairMap(sources: readonly string[], flags: RecoverFlags): Promise<void> {
@@ -216,10 +216,6 @@ async function withExtracts<T>(
     progress.clear();
     await Promise.all(extracts.map((extract) => extract.close()));
   }
-}
-
-function refusal(problem: string, hint: string): OperationError {
-  return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);
 }
 
 const COLUMNS = 80;

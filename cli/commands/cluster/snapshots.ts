@@ -6,17 +6,10 @@ import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
 import { withOsds } from "../../connect/controller.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
+import type { MapFlags } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
-import { formatTable, RIGHT } from "../../output/table.ts";
+import { numberColumn, tabulate, textColumn } from "../../output/table.ts";
 import { formatZxid } from "../monitor/backup.ts";
-
-const COLUMNS = [
-  { title: "CREATED (UTC)" },
-  { title: "ZXID" },
-  { title: "EPOCH", ...RIGHT },
-  { title: "SIZE", ...RIGHT },
-];
 
 export async function listSnapshots(flags: MapFlags): Promise<void> {
   const snapshots = await withOsds(flags, async ({ zookeeper, client, map }) => {
@@ -31,12 +24,12 @@ export async function listSnapshots(flags: MapFlags): Promise<void> {
     return await new SnapshotPool(client, findSnapshotPool(map, pool)).list();
   });
   await print(flags, snapshots, (_, options) => {
-    const rows = snapshots.map(({ createdMs, zxid, mapEpoch, size }) => [
-      formatTime(createdMs),
-      formatZxid(zxid),
-      `${mapEpoch}`,
-      formatBytes(size),
+    if (snapshots.length === 0) return ["no snapshots yet\n"];
+    return tabulate(snapshots, options, [
+      textColumn("CREATED (UTC)", (snapshot) => formatTime(snapshot.createdMs)),
+      textColumn("ZXID", (snapshot) => formatZxid(snapshot.zxid)),
+      numberColumn("EPOCH", (snapshot) => snapshot.mapEpoch),
+      numberColumn("SIZE", (snapshot) => formatBytes(snapshot.size)),
     ]);
-    return rows.length === 0 ? ["no snapshots yet\n"] : formatTable(COLUMNS, rows, options);
   });
 }

@@ -29,7 +29,7 @@ import { hostCount } from "../../../agent/local/local-layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
@@ -220,11 +220,11 @@ function displayPath(directory: string): string {
 function parsePort(text: string): number {
   const port = parseCount(text);
   if (port <= MAX_S3_PORT) return port;
-  throw new OperationError("INVALID", `--port must be at most ${MAX_S3_PORT}, got ${text}`);
+  throw usageError(`--port must be at most ${MAX_S3_PORT}, got ${text}`);
 }
 
 function parseMonitorCount(text: string): number {
   const count = parsePositive(text);
   if (count % 2 === 1 && count <= 5) return count;
-  throw new OperationError("INVALID", "--monitors must be 1, 3 or 5");
+  throw usageError("--monitors must be 1, 3 or 5");
 }

@@ -28,11 +28,18 @@ import {
   withController,
 } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
-import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
+import {
+  type Cell,
+  formatTable,
+  numberColumn,
+  type TableOptions,
+  tabulate,
+  textColumn,
+  withStandardWidth,
+} from "../../output/table.ts";
 
-const MAX_WIDTH = 80;
 const KINDS = [
   "monitor",
   "controller",
@@ -60,10 +67,11 @@ export interface VersionReport {
 }
 
 export function registerVersions(program: Command): void {
-  const versions = program
-    .command("versions")
-    .summary("show the daemons' builds and the cluster features")
-    .description("Show which builds the daemons run, and which cluster features are enabled.");
+  const versions = subcommand(
+    program,
+    "versions",
+    "show the daemons' builds and the cluster features",
+  );
   addQueryOptions(versions.command("ls", { isDefault: true }).alias("list"))
     .summary("list the builds and features")
     .description("List the builds of each kind of daemon, and the state of each feature.")
@@ -97,32 +105,21 @@ async function readVersions(session: ClusterSession, map: OsdMap): Promise<Versi
 }
 
 function formatVersions({ builds, features }: VersionReport, terminal: TableOptions): string[] {
-  const options = { ...terminal, maxWidth: Math.min(terminal.maxWidth || MAX_WIDTH, MAX_WIDTH) };
-  const buildRows = builds.map(({ kind, build, daemons }) => [
-    kind,
-    build?.release || "unknown",
-    build === undefined ? "-" : formatWireVersions(build),
-    String(daemons.length),
-    formatList(daemons),
+  const options = withStandardWidth(terminal);
+  const buildTable = tabulate(builds, options, [
+    textColumn("KIND", (row) => row.kind),
+    textColumn("RELEASE", (row) => row.build?.release || "unknown"),
+    textColumn("WIRE", (row) => (row.build ? formatWireVersions(row.build) : "-")),
+    numberColumn("COUNT", (row) => row.daemons.length),
+    textColumn("DAEMONS", (row) => formatList(row.daemons)),
   ]);
   const featureRows = features.map(({ name, isEnabled, blockers }): Cell[] => {
     if (isEnabled) return [name, { text: "enabled", style: "good" }];
     const state = { text: blockers.length > 0 ? "pending" : "ready", style: "warning" } as const;
     return [name, state, formatList(blockers)];
   });
-  const buildColumns = [
-    { title: "KIND" },
-    { title: "RELEASE" },
-    { title: "WIRE" },
-    { title: "COUNT", ...RIGHT },
-    { title: "DAEMONS" },
-  ];
   const featureColumns = [{ title: "FEATURE" }, { title: "STATE" }, { title: "HELD BACK BY" }];
-  return [
-    ...formatTable(buildColumns, buildRows, options),
-    "\n",
-    ...formatTable(featureColumns, featureRows, options),
-  ];
+  return [...buildTable, "\n", ...formatTable(featureColumns, featureRows, options)];
 }
 
 function formatWireVersions({ minWireVersion: min, maxWireVersion: max }: Build): string {

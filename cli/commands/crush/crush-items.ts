@@ -15,7 +15,14 @@ import {
   type Tunables,
 } from "../../../crush/map/types.ts";
 import { formatWeight, WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { type Column, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
+import {
+  type Column,
+  formatTable,
+  numberColumn,
+  type TableOptions,
+  tabulate,
+  textColumn,
+} from "../../output/table.ts";
 
 export interface CrushItem {
   readonly id: number;
@@ -67,23 +74,14 @@ function typeNameOf({ typeNames }: CrushMap, type: number): string {
   return typeNames.get(type) ?? (type === 0 ? "osd" : `type${type}`);
 }
 
-const ITEM_COLUMNS: readonly Column[] = [
-  { title: "ID", ...RIGHT },
-  { title: "TYPE" },
-  { title: "NAME" },
-  { title: "WEIGHT", ...RIGHT },
-  { title: "ITEMS", ...RIGHT },
-];
-
 export function formatItems(items: readonly CrushItem[], options: TableOptions = {}): string[] {
-  const rows = items.map(({ id, type, name, weight, itemCount }) => [
-    String(id),
-    type,
-    name,
-    formatDecimalWeight(weight),
-    itemCount === undefined ? "" : String(itemCount),
+  return tabulate(items, options, [
+    numberColumn("ID", (item) => item.id),
+    textColumn("TYPE", (item) => item.type),
+    textColumn("NAME", (item) => item.name),
+    numberColumn("WEIGHT", (item) => formatDecimalWeight(item.weight)),
+    numberColumn("ITEMS", (item) => item.itemCount ?? ""),
   ]);
-  return formatTable(ITEM_COLUMNS, rows, options);
 }
 
 export interface CrushRule {

@@ -16,8 +16,8 @@ import {
   addForceOptions,
   runControllerCommand,
 } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
-import { print, writeOut } from "../../output/output.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
+import { print, printLine, printList, writeOut } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import {
   formatItems,
@@ -48,10 +48,7 @@ function registerListing(crush: Command): void {
   addQueryOptions(subcommand(crush, "ls", "list all buckets, or the items in one bucket"))
     .argument("[bucket]", "bucket name")
     .action((name, flags) =>
-      withMap(flags, async (map) => {
-        const items = listCrushItems(map.crush, name);
-        await print(flags, items, formatItems);
-      }),
+      withMap(flags, (map) => print(flags, listCrushItems(map.crush, name), formatItems)),
     );
 }
 
@@ -90,24 +87,16 @@ function registerItems(crush: Command): void {
         deviceClass: flags.class,
       }),
     );
-  addForceOptions(subcommand(crush, "move", "move an item and its subtree to another bucket"))
-    .argument("<item>", ITEM)
-    .argument("<parent>", PARENT, parseParent)
-    .action((item, parent, flags) =>
-      runControllerCommand(flags, { type: "crushMove", item, parent }),
-    );
-  addForceOptions(subcommand(crush, "link", "link an item into an additional bucket"))
-    .argument("<item>", ITEM)
-    .argument("<parent>", PARENT, parseParent)
-    .action((item, parent, flags) =>
-      runControllerCommand(flags, { type: "crushLink", item, parent }),
-    );
-  addForceOptions(subcommand(crush, "unlink", "unlink an item from a bucket"))
-    .argument("<item>", ITEM)
-    .argument("<parent>", PARENT, parseParent)
-    .action((item, parent, flags) =>
-      runControllerCommand(flags, { type: "crushUnlink", item, parent }),
-    );
+  for (const [name, type, summary] of [
+    ["move", "crushMove", "move an item and its subtree to another bucket"],
+    ["link", "crushLink", "link an item into an additional bucket"],
+    ["unlink", "crushUnlink", "unlink an item from a bucket"],
+  ] as const) {
+    addForceOptions(subcommand(crush, name, summary))
+      .argument("<item>", ITEM)
+      .argument("<parent>", PARENT, parseParent)
+      .action((item, parent, flags) => runControllerCommand(flags, { type, item, parent }));
+  }
   addForceOptions(subcommand(crush, "rm", "remove an item from the CRUSH map"))
 
     .argument("<item>", ITEM)
@@ -135,24 +124,18 @@ function registerClasses(crush: Command): void {
 }
 
 function registerRules(crush: Command): void {
-  const rule = crush
-    .command("rule")
-    .summary("list, create and remove CRUSH rules")
-    .description("List, create and remove the CRUSH rules that place pools.");
+  const rule = subcommand(crush, "rule", "list, create and remove CRUSH rules");
   addQueryOptions(subcommand(rule, "ls", "list rules")).action((flags) =>
     withMap(flags, async (map) => {
       const names = listCrushRules(map.crush).map(({ name }) => name);
-      await print(flags, names, () => names.map((name) => `${name}\n`));
+      await printList(flags, names);
     }),
   );
   addQueryOptions(subcommand(rule, "info", "print the steps of all rules, or of one"))
     .alias("dump")
     .argument("[rule]", "rule name")
     .action((name, flags) =>
-      withMap(flags, async (map) => {
-        const rules = listCrushRules(map.crush, name);
-        await print(flags, rules, formatRules);
-      }),
+      withMap(flags, (map) => print(flags, listCrushRules(map.crush, name), formatRules)),
     );
   for (const ruleType of ["replicated", "erasure"] as const) {
     const poolKind = ruleType === "erasure" ? "erasure-coded" : "replicated";
@@ -213,9 +196,11 @@ function registerImportExport(crush: Command): void {
         writeOutput(flags.osdmap, bytes);
         const { osdmap: file } = flags;
         const { epoch } = map;
-        await print(flags, { epoch, file, bytes: bytes.byteLength }, () => [
-          `epoch ${epoch}: wrote ${bytes.byteLength} bytes to ${file}\n`,
-        ]);
+        await printLine(
+          flags,
+          { epoch, file, bytes: bytes.byteLength },
+          `epoch ${epoch}: wrote ${bytes.byteLength} bytes to ${file}`,
+        );
       }),
     );
 }

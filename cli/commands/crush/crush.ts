@@ -8,7 +8,7 @@ import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-
 import { changeMap } from "../../../admin/operations/cluster.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { compileText } from "../../../crush/format/text.ts";
@@ -39,21 +39,16 @@ const DEFAULT_X: Range = { min: 0, max: 1023 };
 const MAP_FILE = "CRUSH map file, text or binary; - for standard input";
 
 export function registerCrush(program: Command): void {
-  const crush = program
-    .command("crush")
-    .summary("show, edit and test CRUSH maps")
-    .description(
-      "Show and edit the cluster's CRUSH map. The compile, decompile, diff, test and tree " +
-        "commands work offline, on map files in crushtool's formats.",
-    );
+  const crush = subcommand(program, "crush", "show, edit and test CRUSH maps").description(
+    "Show and edit the cluster's CRUSH map. The compile, decompile, diff, test and tree " +
+      "commands work offline, on map files in crushtool's formats.",
+  );
   registerCrushMap(crush);
   registerAddHost(crush);
   registerConversions(crush);
   registerTest(crush);
   registerViews(crush);
-  crush
-    .command("serve-vectors")
-    .summary("evaluate test vectors from standard input")
+  subcommand(crush, "serve-vectors", "evaluate test vectors from standard input")
     .description(
       "Evaluate CRUSH test vectors: read one JSON request per line from standard " +
         "input and print one JSON response for each.",
@@ -62,10 +57,7 @@ export function registerCrush(program: Command): void {
 }
 
 function registerConversions(crush: Command): void {
-  crush
-    .command("compile")
-    .summary("compile a text map file to binary")
-    .description("Compile a text CRUSH map to the binary format.")
+  subcommand(crush, "compile", "compile a text map file to binary")
     .argument("<text>", "text map file; - for standard input")
     .requiredOption("-o, --outfn <file>", "output file")
     .action((file, { outfn }) => {
@@ -75,10 +67,7 @@ function registerConversions(crush: Command): void {
         withFile(file, () => encodeBinary(compileText(text))),
       );
     });
-  crush
-    .command("decompile")
-    .summary("decompile a map file to text")
-    .description("Decompile a CRUSH map to text.")
+  subcommand(crush, "decompile", "decompile a map file to text")
     .argument("<map>", MAP_FILE)
     .option("-o, --outfn <file>", "output file (default: standard output)")
     .action(async (file, { outfn }) => {
@@ -101,9 +90,7 @@ function registerTest(crush: Command): void {
 type TestFlags = FlagsOf<typeof declareTest>;
 
 function declareTest(crush: Command) {
-  return crush
-    .command("test")
-    .summary("run the rules of a map file, like crushtool --test")
+  return subcommand(crush, "test", "run the rules of a map file, like crushtool --test")
     .description(
       "Map a range of inputs (x) with the rules of a map file. The output matches " +
         "`crushtool --test`.",
@@ -144,7 +131,7 @@ function testOptions(flags: TestFlags): TestOptions {
     showUtilizationAll: flags.showUtilizationAll ?? false,
   };
   if (!Object.values(show).includes(true)) {
-    throw new OperationError("INVALID", "nothing to print: pass at least one --show-* option");
+    throw usageError("nothing to print: pass at least one --show-* option");
   }
   return {
     ...show,
@@ -163,19 +150,14 @@ function toRange(only = -1, min = -1, max = -1): Range | undefined {
 }
 
 function registerViews(crush: Command): void {
-  crush
-    .command("tree")
-    .summary("show the hierarchy of a map file")
-    .description("Show the bucket hierarchy of a map file.")
+  subcommand(crush, "tree", "show the hierarchy of a map file")
     .argument("<map>", MAP_FILE)
     .option("--show-shadow", "include the shadow trees of device classes")
     .action(async (file, { showShadow }) => {
       const lines = formatCrushTree(readMapFile(file), { withShadows: showShadow ?? false });
       await writeOut(process.stdout, lines);
     });
-  crush
-    .command("diff")
-    .summary("compare two map files")
+  subcommand(crush, "diff", "compare two map files")
     .description("Show the differences between two map files. Prints nothing if they are equal.")
     .argument("<before>", MAP_FILE)
     .argument("<after>", MAP_FILE)
@@ -221,10 +203,7 @@ function collectNumbers(text: string, previous: readonly number[] = []): number[
 
 function toWeightPairs(list: readonly number[]): [device: number, weight: number][] {
   if (list.length % 2 !== 0) {
-    throw new OperationError(
-      "INVALID",
-      "--weight requires a device and a weight, e.g. --weight 3 0.5",
-    );
+    throw usageError("--weight requires a device and a weight, e.g. --weight 3 0.5");
   }
   const result: [number, number][] = [];
   for (let index = 0; index < list.length; index += 2) {
@@ -234,16 +213,8 @@ function toWeightPairs(list: readonly number[]): [device: number, weight: number
 }
 
 function registerAddHost(crush: Command): void {
-  declareAddHost(crush).action(addHost);
-}
-
-type AddHostFlags = FlagsOf<typeof declareAddHost>;
-
-function declareAddHost(crush: Command) {
   const labelHelp = "in a Kubernetes pod: take the zone from this label of the host's Node, if set";
-  return addForceOptions(
-    subcommand(crush, "add-host", "add a host and its zone, unless they exist"),
-  )
+  addForceOptions(subcommand(crush, "add-host", "add a host and its zone, unless they exist"))
     .description(
       "Add a host bucket and its zone to the CRUSH map, unless they exist. A host that is " +
         "directly in the default root or in another zone moves to the zone. A host in any " +
@@ -251,29 +222,25 @@ function declareAddHost(crush: Command) {
     )
     .argument("<host>", "host name, as in kelp osd run --host")
     .option("--zone <name>", "zone of the host")
-    .addOption(new Option("--zone-label <label>", labelHelp).conflicts("zone"));
-}
-
-async function addHost(host: string, flags: AddHostFlags): Promise<void> {
-  const { zoneLabel, force } = flags;
-  const zone = zoneLabel === undefined ? flags.zone : await readNodeLabel(host, zoneLabel);
-  await withController(flags, async (controller) => {
-    const commands = planHost((await controller.map()).crush, host, zone);
-    if (flags.dryRun === true) {
-      await printDryRun(flags, await controller.preview({ commands, force }));
-      return;
-    }
-    const results: { readonly epoch: number; readonly text: string }[] = [];
-    for (const command of commands) {
-      const { epoch, text } = await runOperation(controller, changeMap, {
-        command,
-        force: flags.force,
+    .addOption(new Option("--zone-label <label>", labelHelp).conflicts("zone"))
+    .action(async (host, flags) => {
+      const { zoneLabel, force } = flags;
+      const zone = zoneLabel === undefined ? flags.zone : await readNodeLabel(host, zoneLabel);
+      await withController(flags, async (controller) => {
+        const commands = planHost((await controller.map()).crush, host, zone);
+        if (flags.dryRun === true) {
+          await printDryRun(flags, await controller.preview({ commands, force }));
+          return;
+        }
+        const results: { readonly epoch: number; readonly text: string }[] = [];
+        for (const command of commands) {
+          const { epoch, text } = await runOperation(controller, changeMap, { command, force });
+          results.push({ epoch, text });
+        }
+        const lines = results.map(({ epoch, text }) => `epoch ${epoch}: ${sanitize(text)}\n`);
+        await print(flags, results, () => lines);
       });
-      results.push({ epoch, text });
-    }
-    const lines = results.map(({ epoch, text }) => `epoch ${epoch}: ${sanitize(text)}\n`);
-    await print(flags, results, () => lines);
-  });
+    });
 }
 
 /** Every command is idempotent, so OSDs of one host or zone can run the plan concurrently. */

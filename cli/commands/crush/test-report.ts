@@ -1,6 +1,12 @@
 /** Reproduces the output of `crushtool --test` byte for byte. */
 
-import { type CrushMap, chooseArgsFor, NONE, OPCODE, type Rule } from "../../../crush/map/types.ts";
+import {
+  type CrushMap,
+  chooseArgsFor,
+  isChooseStep,
+  NONE,
+  type Rule,
+} from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { type CompiledMap, compile } from "../../../crush/mapper/compiled.ts";
 import { hash2 } from "../../../crush/mapper/hash.ts";
@@ -128,7 +134,7 @@ function estimateMaxReplicas(map: CrushMap, { steps }: Rule): number {
   const requestedByType = new Map<number, number>();
   const available = new Map<number, number>();
   for (const { op, arg1, arg2: type } of steps) {
-    if (!CHOOSE_OPS.has(op) || type === 0) continue;
+    if (!isChooseStep(op) || type === 0) continue;
     const count = map.buckets.filter((bucket) => bucket?.type === type).length;
     requestedByType.set(type, arg1);
     available.set(type, (available.get(type) ?? 0) + count);
@@ -141,13 +147,6 @@ function estimateMaxReplicas(map: CrushMap, { steps }: Rule): number {
   }
   return maxReplicas;
 }
-
-const CHOOSE_OPS: ReadonlySet<number> = new Set([
-  OPCODE.chooseFirstn,
-  OPCODE.chooseIndep,
-  OPCODE.chooseleafFirstn,
-  OPCODE.chooseleafIndep,
-]);
 
 /** Formats like C's `%g`: six significant digits, ties to even, no trailing zeros. */
 export function formatFloat(value: number): string {

@@ -35,15 +35,16 @@ import {
   subcommand,
 } from "../../args/subcommand.ts";
 import { perform, withController, withInterrupt } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/coordinator.ts";
 import { shellQuote } from "../../output/banner.ts";
-import { print } from "../../output/output.ts";
+import { print, printLine } from "../../output/output.ts";
 import {
   formatFields,
-  formatTable,
   listField,
-  RIGHT,
+  numberColumn,
   type TableOptions,
+  tabulate,
+  textColumn,
 } from "../../output/table.ts";
 
 const CREATE_HELP = `
@@ -52,7 +53,7 @@ writable by every user, but only over loopback.`;
 
 export function registerFs(program: Command): void {
   const fs = subcommand(program, "fs", "manage shared file systems, which mount over NFS");
-  declareCreate(fs).action(create);
+  registerCreate(fs);
   declareSet(fs).action(set);
   addConfirmOption(addQueryOptions(subcommand(fs, "rm", "remove a file system with all its files")))
     .argument("<fs>", "file system name")
@@ -72,15 +73,24 @@ function declareSet(fs: Command) {
     .option("--no-root-squash", "give root its privileges again");
 }
 
-type CreateFlags = FlagsOf<typeof declareCreate>;
-
-function declareCreate(fs: Command) {
-  return addSettingOptions(subcommand(fs, "create", "create an empty file system"))
+function registerCreate(fs: Command): void {
+  addSettingOptions(subcommand(fs, "create", "create an empty file system"))
     .argument("<name>", "file system name: letters, digits, -, _ and .")
     .option("--pool <name>", "existing pool for file data (default: filesystems)")
     .option("--owner <uid:gid>", "owner of the root directory (default: 0:0)", parseOwner)
     .option("--mode <octal>", "mode of the root directory (default: 1777)", parseMode)
-    .addHelpText("after", CREATE_HELP);
+    .addHelpText("after", CREATE_HELP)
+    .action(async (name, flags) => {
+      const root = { ...flags.owner, mode: flags.mode };
+      const input = { name, root, pool: flags.pool, ...toChanges(flags) };
+      const entry = await perform(flags, createFileSystem, input);
+      await print(flags, entry, () => [
+        `Created file system ${name}.\n`,
+        entry.servers.length > 0
+          ? `To see how to mount it, run kelp fs mount-command ${name}\n`
+          : `It has no NFS server yet. Start one with kelp nfs run --group ${entry.group}\n`,
+      ]);
+    });
 }
 
 const addSettingOptions = optionGroup((command) =>
@@ -109,18 +119,6 @@ function toChanges(flags: SettingFlags) {
   };
 }
 
-async function create(name: string, flags: CreateFlags): Promise<void> {
-  const root = { ...flags.owner, mode: flags.mode };
-  const input = { name, root, pool: flags.pool, ...toChanges(flags) };
-  const entry = await perform(flags, createFileSystem, input);
-  await print(flags, entry, () => [
-    `Created file system ${name}.\n`,
-    entry.servers.length > 0
-      ? `To see how to mount it, run kelp fs mount-command ${name}\n`
-      : `It has no NFS server yet. Start one with kelp nfs run --group ${entry.group}\n`,
-  ]);
-}
-
 async function set(name: string, flags: SettingFlags): Promise<void> {
   const changes = toChanges(flags);
   if (Object.values(changes).every((value) => value === undefined))
@@ -144,7 +142,7 @@ async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<voi
       throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
     }
   });
-  await print(flags, { name, removed: true }, () => [`Removed file system ${name}.\n`]);
+  await printLine(flags, { name, removed: true }, `Removed file system ${name}.`);
 }
 
 function parseClients(text: string, previous: readonly string[] = []): readonly string[] {
@@ -192,21 +190,15 @@ async function check(name: string, flags: MapFlags): Promise<void> {
 
 function formatEntries(entries: readonly FileSystemEntry[], options: TableOptions): string[] {
   if (entries.length === 0) return ["No file systems. To add one, run kelp fs create.\n"];
-  const columns = [
-    { title: "NAME" },
-    ...["USED", "QUOTA", "FILES"].map((title) => ({ title, ...RIGHT })),
-    ...["STATE", "GROUP", "SERVER"].map((title) => ({ title })),
-  ];
-  const rows = entries.map(({ name, usage, maxBytes, state, group, servers }) => [
-    name,
-    usage ? formatBytes(usage.bytes) : "?",
-    maxBytes > 0 ? formatBytes(maxBytes) : "none",
-    usage ? formatCount(usage.files) : "?",
-    state,
-    group,
-    servers.find(({ isActive }) => isActive)?.address ?? "",
+  return tabulate(entries, options, [
+    textColumn("NAME", (fs) => fs.name),
+    numberColumn("USED", (fs) => (fs.usage ? formatBytes(fs.usage.bytes) : "?")),
+    numberColumn("QUOTA", (fs) => (fs.maxBytes > 0 ? formatBytes(fs.maxBytes) : "none")),
+    numberColumn("FILES", (fs) => (fs.usage ? formatCount(fs.usage.files) : "?")),
+    textColumn("STATE", (fs) => fs.state),
+    textColumn("GROUP", (fs) => fs.group),
+    textColumn("SERVER", (fs) => fs.servers.find(({ isActive }) => isActive)?.address ?? ""),
   ]);
-  return formatTable(columns, rows, options);
 }
 
 function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] {
@@ -238,42 +230,34 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
 }
 
 function registerMountCommand(fs: Command): void {
-  declareMountCommand(fs).action(printCommand);
-}
-
-type MountFlags = FlagsOf<typeof declareMountCommand>;
-
-function declareMountCommand(fs: Command) {
-  return addQueryOptions(
-    subcommand(fs, "mount-command", "print the command that mounts a file system"),
-  )
+  addQueryOptions(subcommand(fs, "mount-command", "print the command that mounts a file system"))
     .argument("<fs>", "file system name")
     .argument("[directory]", "existing directory to mount on (default: ./NAME)")
     .addOption(new Option("--os <name>", "the client's system, if not this one").choices(PLATFORMS))
-    .option("--server <address>", "HOST or HOST:PORT (default: the active server)", parseServer);
-}
-
-async function printCommand(name: string, directory: string | undefined, flags: MountFlags) {
-  const { os = process.platform === "darwin" ? "macos" : "linux" } = flags;
-  const server = await withController(flags, async (context) => {
-    const { fileSystems } = await openFileSystems(context);
-    const record = await fileSystems.require(name);
-    checkNotRemoving(record);
-    const chosen = flags.server ?? findServer(await describeResult(context, async () => record));
-    const isLoopbackOnly = record.settings.clients.join() === DEFAULT_SETTINGS.clients.join();
-    if (isLoopbackOnly && !isLoopbackHost(chosen.host.replaceAll(/[[\]]/g, "")))
-      context.caller.progress.printLine(
-        `kelp: only loopback clients have access; to change that, run kelp fs set ${name} --clients LIST`,
+    .option("--server <address>", "HOST or HOST:PORT (default: the active server)", parseServer)
+    .action(async (name, directory, flags) => {
+      const { os = process.platform === "darwin" ? "macos" : "linux" } = flags;
+      const server = await withController(flags, async (context) => {
+        const { fileSystems } = await openFileSystems(context);
+        const record = await fileSystems.require(name);
+        checkNotRemoving(record);
+        const chosen =
+          flags.server ?? findServer(await describeResult(context, async () => record));
+        const isLoopbackOnly = record.settings.clients.join() === DEFAULT_SETTINGS.clients.join();
+        if (isLoopbackOnly && !isLoopbackHost(chosen.host.replaceAll(/[[\]]/g, "")))
+          context.caller.progress.printLine(
+            `kelp: only loopback clients have access; to change that, run kelp fs set ${name} --clients LIST`,
+          );
+        return chosen;
+      });
+      const command = formatMountCommand(
+        name,
+        server,
+        os,
+        directory ? shellQuote(directory) : undefined,
       );
-    return chosen;
-  });
-  const command = formatMountCommand(
-    name,
-    server,
-    os,
-    directory ? shellQuote(directory) : undefined,
-  );
-  await print(flags, { ...server, path: `/${name}`, command }, () => [`${command}\n`]);
+      await printLine(flags, { ...server, path: `/${name}`, command }, command);
+    });
 }
 
 function findServer({ servers, group }: FileSystemEntry) {

@@ -12,7 +12,7 @@ import {
   type CertificateChoice,
   toCertificateHosts,
 } from "../../../cluster/auth/https-certificate.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
@@ -156,8 +156,7 @@ function declareRun(gateway: Command) {
 function addPublicUrl(text: string, urls: readonly PublicUrl[]): readonly PublicUrl[] {
   const url = parsePublicUrl(text);
   if (url !== undefined) return [...urls, url];
-  const message = `invalid public URL "${text}"; expected a URL such as https://s3.example.com`;
-  throw new OperationError("INVALID", message);
+  throw usageError(`invalid public URL "${text}"; expected a URL such as https://s3.example.com`);
 }
 
 /** Returns the names for the certificate that a gateway with the cluster key issues to itself. */
@@ -177,7 +176,7 @@ async function run(flags: Flags, version: string): Promise<void> {
     const message =
       "--http cannot be used with --workers because metrics are per process; run " +
       "several gateways instead";
-    throw new OperationError("INVALID", message);
+    throw usageError(message);
   }
   const https: CertificateChoice | undefined =
     readCertificatePaths(flags) ?? (flags.tls && "cluster");
@@ -185,8 +184,7 @@ async function run(flags: Flags, version: string): Promise<void> {
   const location = resolveCluster(flags);
   const keyring = await openKeyring(location.keyFile, listHostNames(flags, host));
   if (admin !== undefined && !keyring.hasClusterKey) {
-    const message = "--admin needs the cluster key; use the admin API of a monitor or controller";
-    throw new OperationError("INVALID", message);
+    throw usageError("--admin needs the cluster key; use the admin API of a monitor or controller");
   }
   const { keystoneConfig } = flags;
   const keystone = keystoneConfig ? await readKeystoneConfig(keystoneConfig) : undefined;

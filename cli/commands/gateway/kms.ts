@@ -10,15 +10,8 @@ import type { MasterKeyView } from "../../../admin/view/schemas.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, perform } from "../../connect/controller.ts";
-import { print } from "../../output/output.ts";
-import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
-
-const COLUMNS = [
-  { title: "NAME" },
-  { title: "STATE" },
-  { title: "VERSIONS", ...RIGHT },
-  { title: "NEWEST VERSION" },
-];
+import { print, printLine } from "../../output/output.ts";
+import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 
 export function registerKms(program: Command): void {
   const kms = subcommand(program, "kms", "manage the keys that encrypt S3 objects");
@@ -38,18 +31,19 @@ export function registerKms(program: Command): void {
           verb === "enable" || verb === "disable"
             ? await perform(flags, updateMasterKey, { name, isEnabled: verb === "enable" })
             : await perform(flags, verb === "create" ? createMasterKey : rotateMasterKey, { name });
-        await print(flags, key, () => [`${verb}d key ${name}\n`]);
+        await printLine(flags, key, `${verb}d key ${name}`);
       });
   }
 }
 
 function formatKeys(keys: readonly MasterKeyView[], options: TableOptions): string[] {
   if (keys.length === 0) return ["no keys; create one with kelp kms create\n"];
-  const rows = keys.map(({ name, isEnabled, versionCount, rotatedMs }): Cell[] => [
-    name,
-    isEnabled ? "enabled" : { text: "disabled", style: "warning" },
-    String(versionCount),
-    formatTime(rotatedMs),
+  return tabulate(keys, options, [
+    textColumn("NAME", (key) => key.name),
+    textColumn("STATE", (key) =>
+      key.isEnabled ? "enabled" : { text: "disabled", style: "warning" },
+    ),
+    numberColumn("VERSIONS", (key) => key.versionCount),
+    textColumn("NEWEST VERSION", (key) => formatTime(key.rotatedMs)),
   ]);
-  return formatTable(COLUMNS, rows, options);
 }

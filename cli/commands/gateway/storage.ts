@@ -9,9 +9,8 @@ import { formatBytes, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addControllerOptions, type ControllerFlags, perform } from "../../connect/controller.ts";
-import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
-import { print } from "../../output/output.ts";
+import { addQueryOptions, withCluster } from "../../connect/coordinator.ts";
+import { print, printLine } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
 const CLASS_HELP = "class name in capitals, as clients send it in x-amz-storage-class";
@@ -34,13 +33,13 @@ export function registerStorageClass(gateway: Command): void {
     .argument("<pool>", "an existing pool")
     .action(async (name, pool, flags) => {
       const result = await perform(flags, setStorageClass, { name, pool });
-      await print(flags, result, () => [`new ${name} objects are stored in pool "${pool}"\n`]);
+      await printLine(flags, result, `new ${name} objects are stored in pool "${pool}"`);
     });
   addQueryOptions(subcommand(group, "rm", "remove a class; its objects stay readable"))
     .argument("<class>", CLASS_HELP)
     .action(async (name, flags) => {
       const result = await perform(flags, removeStorageClass, { name });
-      await print(flags, result, () => [`removed storage class ${name}\n`]);
+      await printLine(flags, result, `removed storage class ${name}`);
     });
 }
 

@@ -22,14 +22,15 @@ import { OperationError, usageError } from "../../../cluster/base/operation-erro
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { print } from "../../output/output.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/coordinator.ts";
+import { print, printList } from "../../output/output.ts";
 import {
   type Cell,
-  type Column,
   formatFields,
-  formatTable,
+  numberColumn,
   type TableOptions,
+  tabulate,
+  textColumn,
 } from "../../output/table.ts";
 
 interface UserReport extends UserView {
@@ -49,8 +50,8 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
       ["user", user.name],
       ["id", user.id],
       ["display name", user.displayName],
-      ["e-mail", orDash(user.email)],
-      ["tenant", orDash(user.tenant)],
+      ["e-mail", user.email || "-"],
+      ["tenant", user.tenant || "-"],
       ["state", stateCell(user)],
       ["quota", formatUserQuota(user)],
       ["buckets", `at most ${formatCount(user.bucketsMax)}`],
@@ -66,25 +67,15 @@ function formatPolicyField(title: string, policy: string | undefined): [string, 
   return policy === undefined ? [] : [[title, "set; see kelp user policy get"]];
 }
 
-const COLUMNS: readonly Column[] = [
-  { title: "NAME" },
-  { title: "KEYS", align: "right" },
-  { title: "STATE" },
-  { title: "QUOTA" },
-  { title: "E-MAIL" },
-  { title: "DISPLAY NAME" },
-];
-
 export function formatUsers(users: readonly UserView[], options: TableOptions = {}): string[] {
-  const rows = users.map((user) => [
-    user.name,
-    String(user.keys.length),
-    stateCell(user),
-    formatUserQuota(user),
-    orDash(user.email),
-    user.displayName,
+  return tabulate(users, options, [
+    textColumn("NAME", (user) => user.name),
+    numberColumn("KEYS", (user) => user.keys.length),
+    textColumn("STATE", stateCell),
+    textColumn("QUOTA", formatUserQuota),
+    textColumn("E-MAIL", (user) => user.email || "-"),
+    textColumn("DISPLAY NAME", (user) => user.displayName),
   ]);
-  return formatTable(COLUMNS, rows, options);
 }
 
 function stateCell({ isSuspended, isAdmin, policy }: UserView): Cell {
@@ -97,10 +88,6 @@ function stateCell({ isSuspended, isAdmin, policy }: UserView): Cell {
 function formatUserQuota({ quota: { bytesMax, objectsMax } }: UserView): string {
   if (bytesMax === 0 || objectsMax === 0) return bytesMax === 0 ? "0 B" : "0 objects";
   return formatQuota({ quotaBytes: bytesMax ?? 0, quotaObjects: objectsMax ?? 0 });
-}
-
-function orDash(text: string): string {
-  return text === "" ? "-" : text;
 }
 
 /** "-" reads the secret from standard input, because other local users can see command lines. */
@@ -118,10 +105,7 @@ function readPolicy(file: string): string {
 }
 
 export function registerUser(program: Command): void {
-  const user = program
-    .command("user")
-    .summary("manage S3 users, keys and quotas")
-    .description("Manage S3 users and their access keys, policies and quotas.");
+  const user = subcommand(program, "user", "manage S3 users, keys and quotas");
   registerCreate(user);
   registerViews(user);
   registerKeys(user);
@@ -188,7 +172,7 @@ function registerViews(user: Command): void {
       const users = await perform(flags, listUsers, {});
       const names = users.map(({ name }) => name);
       if (flags.detail) await print(flags, users, formatUsers);
-      else await print(flags, names, () => names.map((name) => `${name}\n`));
+      else await printList(flags, names);
     });
   addUserCommand(user, "info", "show a user's details")
     .option("--secrets", "include secret keys")
@@ -201,10 +185,7 @@ function registerViews(user: Command): void {
 }
 
 function registerKeys(user: Command): void {
-  const key = user
-    .command("key")
-    .summary("add or remove access keys")
-    .description("Add or remove a user's access keys.");
+  const key = subcommand(user, "key", "add or remove access keys");
   addKeyOptions(addUserCommand(key, "create", "add an access key and print it with its secret key"))
     .option("--policy <file>", "restrict the key with this JSON policy")
     .action(async (user, flags) =>
@@ -218,10 +199,9 @@ function registerKeys(user: Command): void {
 }
 
 function registerPolicies(user: Command): void {
-  const group = user
-    .command("policy")
-    .summary("restrict a user or an access key")
-    .description("Restrict a user or one of its access keys. A policy never grants access.");
+  const group = subcommand(user, "policy", "restrict a user or an access key").description(
+    "Restrict a user or one of its access keys. A policy never grants access.",
+  );
   const addCommand = (name: string, summary: string) =>
     addUserCommand(group, name, summary).option(
       "--access-key <key>",

@@ -11,21 +11,12 @@ import { formatCount, formatDuration, sanitize } from "../../../cluster/base/for
 import { readInput } from "../../args/map-file.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
-import { print } from "../../output/output.ts";
-import {
-  type Cell,
-  type Column,
-  formatTable,
-  RIGHT,
-  type TableOptions,
-} from "../../output/table.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
+import { print, printLine } from "../../output/output.ts";
+import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 
 export function registerWebhook(program: Command): void {
-  const webhook = program
-    .command("webhook")
-    .summary("manage the destinations of bucket notifications")
-    .description("Manage webhooks, the destinations of bucket notifications.");
+  const webhook = subcommand(program, "webhook", "manage the destinations of bucket notifications");
   const addCommand = (name: string, summary: string) =>
     addQueryOptions(subcommand(webhook, name, summary));
   addCommand("create", "add a webhook and print its ARN")
@@ -50,7 +41,7 @@ export function registerWebhook(program: Command): void {
     .argument("<name>", "webhook name")
     .action(async (name, flags) => {
       const result = await perform(flags, testWebhook, { name });
-      await print(flags, result, () => [`webhook ${name} accepted the test event\n`]);
+      await printLine(flags, result, `webhook ${name} accepted the test event`);
     });
   addConfirmOption(addCommand("rm", "remove a webhook and discard its undelivered events"))
     .argument("<name>", "webhook name")
@@ -59,24 +50,21 @@ export function registerWebhook(program: Command): void {
     );
 }
 
-const COLUMNS: readonly Column[] = [
-  { title: "NAME" },
-  { title: "PENDING", ...RIGHT },
-  { title: "OLDEST", ...RIGHT },
-  { title: "SERVER" },
-  { title: "ALLOWED OWNERS" },
-];
-
 function formatWebhooks(summaries: readonly WebhookView[], options: TableOptions): string[] {
-  const rows = summaries.map(({ name, origin, owners, pendingEvents, oldestEventMs, isFull }) => {
-    const text = formatCount(pendingEvents);
-    const pending: Cell = isFull ? { text: `${text} (full)`, style: "warning" } : text;
-    const ageMs = oldestEventMs === undefined ? undefined : Math.max(0, Date.now() - oldestEventMs);
-    const age = ageMs === undefined ? "-" : formatDuration(ageMs);
-    return [name, pending, age, origin, owners.join(" ")];
-  });
+  const table = tabulate(summaries, options, [
+    textColumn("NAME", (webhook) => webhook.name),
+    numberColumn("PENDING", ({ pendingEvents, isFull }) => {
+      const text = formatCount(pendingEvents);
+      return isFull ? { text: `${text} (full)`, style: "warning" } : text;
+    }),
+    numberColumn("OLDEST", ({ oldestEventMs }) =>
+      oldestEventMs === undefined ? "-" : formatDuration(Math.max(0, Date.now() - oldestEventMs)),
+    ),
+    textColumn("SERVER", (webhook) => webhook.origin),
+    textColumn("ALLOWED OWNERS", (webhook) => webhook.owners.join(" ")),
+  ]);
   const errors = summaries.flatMap(({ name, lastError }) =>
     lastError === undefined ? [] : [`${name}: ${sanitize(lastError)}\n`],
   );
-  return [...formatTable(COLUMNS, rows, options), ...errors];
+  return [...table, ...errors];
 }

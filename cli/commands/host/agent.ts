@@ -12,6 +12,7 @@ import {
 import { type JoinedLayout, RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
+import { subcommand } from "../../args/subcommand.ts";
 import { sendToParent, startService } from "../../connect/detached.ts";
 
 export function registerAgent(program: Command): void {
@@ -21,9 +22,7 @@ export function registerAgent(program: Command): void {
 type Flags = FlagsOf<typeof declareAgent>;
 
 function declareAgent(program: Command) {
-  return program
-    .command("agent")
-    .summary("run this host's daemons, e.g. after a reboot")
+  return subcommand(program, "agent", "run this host's daemons, e.g. after a reboot")
     .description(
       "Run the daemons of a host that kelp bootstrap or kelp join has set up, in the " +
         "foreground. Daemons that crash are restarted. Stop them with Ctrl-C or kelp down.",

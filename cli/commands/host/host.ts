@@ -24,10 +24,16 @@ import {
   printMapChange,
   withInterrupt,
 } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
-import { type Cell, formatTable, RIGHT, type TableOptions } from "../../output/table.ts";
+import {
+  numberColumn,
+  type TableOptions,
+  tabulate,
+  textColumn,
+  withStandardWidth,
+} from "../../output/table.ts";
 
 const REMOVE_HELP = `
 A running host must be drained first, with kelp host drain. The data of a dead
@@ -35,10 +41,11 @@ host is copied from the other replicas, and this command waits for that. If the
 host runs a monitor, another host with the monitor role takes over.`;
 
 export function registerHost(program: Command): void {
-  const host = program
-    .command("host")
-    .summary("list, drain and remove hosts, or put them into maintenance")
-    .description("Manage hosts: the machines that run OSDs and other daemons.");
+  const host = subcommand(
+    program,
+    "host",
+    "list, drain and remove hosts, or put them into maintenance",
+  );
   addControllerOptions(subcommand(host, "ls", "list the hosts, their daemons and usage")).action(
     async (flags) => print(flags, await perform(flags, listHosts, {}), formatHosts),
   );
@@ -117,36 +124,25 @@ function changeHost(operation: typeof cancelDrain) {
       : printMapChange(flags, await perform(flags, operation, { host, force }));
 }
 
-const MAX_WIDTH = 80;
-const COLUMNS = [
-  { title: "HOST" },
-  { title: "ADDRESS" },
-  { title: "STATE" },
-  { title: "OSDS UP", ...RIGHT },
-  { title: "DATA", ...RIGHT },
-  { title: "%USED", ...RIGHT },
-  { title: "DAEMONS" },
-];
-
 function formatHosts(hosts: readonly HostReport[], terminal: TableOptions): string[] {
-  const rows = hosts.map((host): Cell[] => {
-    const { state, servers, utilization } = host;
-    const daemons = [
-      ...host.failedDaemons.map((name) => `${name} down`),
-      ...host.monitors.map(({ name }) => name),
-      ...new Set(servers.map((role) => (role === "gateway" ? "s3" : role))),
-      ...(host.hasAgent ? ["agent"] : []),
-    ];
-    return [
-      host.name,
-      host.addresses[0] ?? "-",
-      { text: state, style: state === "up" ? "good" : state === "down" ? "bad" : "warning" },
-      `${host.upOsdCount}/${host.osds.length}`,
-      formatBytes(host.dataBytes),
-      utilization === undefined ? "-" : formatPercent(utilization),
-      daemons.join(", ") || "-",
-    ];
-  });
-  const maxWidth = Math.min(terminal.maxWidth || MAX_WIDTH, MAX_WIDTH);
-  return formatTable(COLUMNS, rows, { ...terminal, maxWidth });
+  const listDaemons = (host: HostReport) => [
+    ...host.failedDaemons.map((name) => `${name} down`),
+    ...host.monitors.map(({ name }) => name),
+    ...new Set(host.servers.map((role) => (role === "gateway" ? "s3" : role))),
+    ...(host.hasAgent ? ["agent"] : []),
+  ];
+  return tabulate(hosts, withStandardWidth(terminal), [
+    textColumn("HOST", (host) => host.name),
+    textColumn("ADDRESS", (host) => host.addresses[0] ?? "-"),
+    textColumn("STATE", ({ state }) => ({
+      text: state,
+      style: state === "up" ? "good" : state === "down" ? "bad" : "warning",
+    })),
+    numberColumn("OSDS UP", (host) => `${host.upOsdCount}/${host.osds.length}`),
+    numberColumn("DATA", (host) => formatBytes(host.dataBytes)),
+    numberColumn("%USED", (host) =>
+      host.utilization === undefined ? "-" : formatPercent(host.utilization),
+    ),
+    textColumn("DAEMONS", (host) => listDaemons(host).join(", ") || "-"),
+  ]);
 }

@@ -5,7 +5,7 @@ import { restartDaemons } from "../../../admin/operations/restart.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { withInterrupt } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 
 export function registerRestart(program: Command): void {

@@ -16,9 +16,8 @@ import { listTokens } from "../../../cluster/coordination/join-tokens.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
-import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions, type MapFlags } from "../../connect/latest-map.ts";
-import { print } from "../../output/output.ts";
+import { addQueryOptions, type MapFlags, withCluster } from "../../connect/coordinator.ts";
+import { print, printLine } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
 const ROLES_HELP = `
@@ -41,7 +40,7 @@ export function registerToken(program: Command): void {
     .action(
       async ({ roles = DEFAULT_TOKEN_ROLES, lifetime = DEFAULT_TOKEN_LIFETIME_MS, ...flags }) => {
         const created = await perform(flags, createJoinToken, { roles, lifetimeMs: lifetime });
-        await print(flags, created, () => [`${created.token}\n`]);
+        await printLine(flags, created, created.token);
       },
     );
   addQueryOptions(subcommand(token, "ls", "list the tokens that are valid")).action(list);

@@ -2,6 +2,7 @@
 
 import type { Command } from "@commander-js/extra-typings";
 import { setSetting } from "../../../admin/operations/config.ts";
+import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import { CONFIG_TABLES, resolveSettings } from "../../../admin/view/settings.ts";
 import { addTargets } from "../../../cluster/balancer/targets.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
@@ -16,14 +17,14 @@ import {
 } from "../../../cluster/map/rule-constraints.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/coordinator.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import {
-  type Column,
   formatFields,
-  formatTable,
-  RIGHT,
+  numberColumn,
   type TableOptions,
+  tabulate,
+  textColumn,
 } from "../../output/table.ts";
 
 export interface Distribution {
@@ -50,22 +51,17 @@ export interface PoolDistribution {
 
 /** Measures how evenly each pool's PGs are distributed over its OSDs, before and after upmaps. */
 export function measureDistributions(map: OsdMap): PoolDistribution[] {
-  const ids = [...map.pools.keys()].sort((left, right) => left - right);
-  return ids.flatMap((id) => measurePool(map, id) ?? []);
+  return listPools(map).map((pool) => measurePool(map, pool));
 }
 
-function measurePool(map: OsdMap, id: PoolId): PoolDistribution | undefined {
-  const info = map.pools.get(id);
-  const settings = map.poolSettings.get(id);
-  if (info === undefined || settings === undefined) return undefined;
+function measurePool(map: OsdMap, { pool: id, name, pgNum, size }: PoolEntry): PoolDistribution {
   const placement = placementOf(map);
   const ruleId = placement.ruleIdOf(id);
   const reweights = placement.map.osds.map(({ exists, up, weight }) => (exists && up ? weight : 0));
-  const { size } = settings;
   const constraints =
     ruleId === undefined ? undefined : analyzeRule(map.crush, ruleId, { size, reweights });
   const upmapCount = (map.pgUpmap.get(id)?.size ?? 0) + (map.pgUpmapItems.get(id)?.size ?? 0);
-  const base = { pool: id, name: settings.name, pgNum: info.pgNum, upmapCount };
+  const base = { pool: id, name, pgNum, upmapCount };
   if (constraints === undefined) return { ...base, osdCount: 0 };
   const isEligible = reweights.map((_, osd) => hasWeight(constraints, osd));
   return {
@@ -121,36 +117,24 @@ function compareToTargets(
   return { above, below, deviation: osds === 0 ? 0 : Math.sqrt(squares / osds) };
 }
 
-const COLUMNS: readonly Column[] = [
-  { title: "POOL" },
-  { title: "PGS", ...RIGHT },
-  { title: "OSDS", ...RIGHT },
-  { title: "UPMAPS", ...RIGHT },
-  { title: "BY CRUSH", ...RIGHT },
-  { title: "STDDEV", ...RIGHT },
-  { title: "WITH UPMAPS", ...RIGHT },
-  { title: "STDDEV", ...RIGHT },
-];
-
 export function formatDistributions(
   distributions: readonly PoolDistribution[],
   options: TableOptions = {},
 ): string[] {
-  const rows = distributions.map(({ name, pgNum, osdCount, upmapCount, crush, upmapped }) => [
-    name,
-    String(pgNum),
-    String(osdCount),
-    String(upmapCount),
-    ...distributionCells(crush),
-    ...distributionCells(upmapped),
+  return tabulate(distributions, options, [
+    textColumn("POOL", (pool) => pool.name),
+    numberColumn("PGS", (pool) => pool.pgNum),
+    numberColumn("OSDS", (pool) => pool.osdCount),
+    numberColumn("UPMAPS", (pool) => pool.upmapCount),
+    numberColumn("BY CRUSH", (pool) => formatRange(pool.crush)),
+    numberColumn("STDDEV", (pool) => pool.crush?.deviation.toFixed(2) ?? "?"),
+    numberColumn("WITH UPMAPS", (pool) => formatRange(pool.upmapped)),
+    numberColumn("STDDEV", (pool) => pool.upmapped?.deviation.toFixed(2) ?? "?"),
   ]);
-  return formatTable(COLUMNS, rows, options);
 }
 
-function distributionCells(distribution: Distribution | undefined): [string, string] {
-  if (distribution === undefined) return ["?", "?"];
-  const { above, below, deviation } = distribution;
-  return [`${signed("-", below)}..${signed("+", above)}`, deviation.toFixed(2)];
+function formatRange(range: Distribution | undefined): string {
+  return range ? `${signed("-", range.below)}..${signed("+", range.above)}` : "?";
 }
 
 /** Omits the sign for zero. */
@@ -161,13 +145,13 @@ function signed(sign: string, count: number): string {
 
 const DAEMON_TYPE = "controller";
 const SETTING = "balancer";
+const PAUSING_FLAGS = ["norebalance", "nobackfill"] as const;
 const SHOWN_SETTINGS = [SETTING, "balancer-interval", "max-misplaced-ratio"];
 
 export function registerBalancer(program: Command): void {
-  const balancer = program
-    .command("balancer")
-    .summary("control the PG balancer")
-    .description("Control the balancer, which evens out the number of PGs per OSD using upmaps.");
+  const balancer = subcommand(program, "balancer", "control the PG balancer").description(
+    "Control the balancer, which evens out the number of PGs per OSD using upmaps.",
+  );
   const addToggle = (state: "on" | "off", summary: string) =>
     addQueryOptions(subcommand(balancer, state, summary)).action((flags) =>
       setBalancer(state, flags),
@@ -188,9 +172,7 @@ export function registerBalancer(program: Command): void {
         const entries = await listCentralConfig(client);
         const all = resolveSettings(CONFIG_TABLES.controller, entries, DAEMON_TYPE);
         const settings = all.filter(({ name }) => SHOWN_SETTINGS.includes(name));
-        const pausingFlags = ["norebalance", "nobackfill"].filter((name) =>
-          [...map.flags].some((flag) => flag === name),
-        );
+        const pausingFlags = PAUSING_FLAGS.filter((name) => map.flags.has(name));
         const pools = measureDistributions(map);
         await print(flags, { settings, flags: pausingFlags, pools }, () => [
           ...formatFields([

@@ -10,15 +10,19 @@ import {
 import { formatQuantity, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { readEpochNode, readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";
+import {
+  readEpoch,
+  readEpochNode,
+  readHistory,
+  readUndo,
+} from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { parseCount, parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
+import { addQueryOptions, withCluster } from "../../connect/coordinator.ts";
 import { print, terminalOptions } from "../../output/output.ts";
 import { type Column, formatFields, formatTable, type TableOptions } from "../../output/table.ts";
 
@@ -91,14 +95,6 @@ export async function newestEpoch(client: ZooKeeperClient): Promise<Epoch> {
     await client.sync(PATHS.mapEpoch);
     return (await readEpochNode(client)).epoch;
   });
-}
-
-export async function readEpoch(
-  client: ZooKeeperClient,
-  target: Epoch,
-): Promise<EpochRecord | undefined> {
-  for await (const record of readHistory(client, { from: target, to: target })) return record;
-  return undefined;
 }
 
 function unknownEpochError(epochNumber: number, newest: Epoch): OperationError {

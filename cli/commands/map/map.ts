@@ -8,8 +8,8 @@ import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
-import { print, printJson } from "../../output/output.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
+import { printJson, printLine } from "../../output/output.ts";
 import { listCrushRules } from "../crush/crush-items.ts";
 import { osdIds } from "../osd/osd-state.ts";
 
@@ -77,14 +77,11 @@ function toCrushJson(crush: CrushMap): object {
 }
 
 export function registerMap(program: Command): void {
-  const map = program
-    .command("map")
-    .summary("print the cluster map or its epoch")
-    .description("Print the cluster map or its epoch, for use in scripts.");
+  const map = subcommand(program, "map", "print the cluster map or its epoch");
   addQueryOptions(subcommand(map, "epoch", "print the current epoch")).action((flags) =>
     withMap(flags, async ({ epoch, digest }) => {
       const json = { epoch, digest: digest.toString(16).padStart(16, "0") };
-      await print(flags, json, () => [`${epoch}\n`]);
+      await printLine(flags, json, `${epoch}`);
     }),
   );
   addQueryOptions(subcommand(map, "dump", "print the full cluster map as JSON")).action((flags) =>

@@ -5,7 +5,7 @@ import { previewOperation, runOperation } from "../../../admin/operations/operat
 import { sanitize } from "../../../cluster/base/format.ts";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
-import { readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";
+import { readEpoch, readHistory, readUndo } from "../../../cluster/coordination/map-reader.ts";
 import { type EpochRecord, isConfigurationCommand } from "../../../cluster/map/epoch-record.ts";
 import { isReversible, parseUndoneEpoch } from "../../../cluster/map/undo.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
@@ -15,7 +15,7 @@ import { addForceOptions, type ControllerFlags, withController } from "../../con
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { wrapHanging } from "../../output/text.ts";
-import { newestEpoch, readEpoch } from "./epochs.ts";
+import { newestEpoch } from "./epochs.ts";
 
 const MAX_SEARCHED_EPOCHS = 1_000;
 const LINE_WIDTH = 80;
@@ -43,16 +43,13 @@ async function undo(given: number | undefined, flags: ControllerFlags): Promise<
     const changes = causes.map(({ what, author }) => `${what}, by ${author}`).join("; ");
     const explain = (text: string): string =>
       parseUndoneEpoch(text) === undefined || changes === "" ? text : `${text} (${changes})`;
-    const command = { type: "undo", epoch: target } as const;
+    const input = { command: { type: "undo", epoch: target }, force: flags.force } as const;
     if (flags.dryRun === true) {
-      const impact = await previewOperation(controller, changeMap, { command, force: flags.force });
+      const impact = await previewOperation(controller, changeMap, input);
       await printDryRun(flags, { ...impact, text: explain(impact.text) });
       return;
     }
-    const { epoch: published, text } = await runOperation(controller, changeMap, {
-      command,
-      force: flags.force,
-    });
+    const { epoch: published, text } = await runOperation(controller, changeMap, input);
     await print(flags, { epoch: published, text, target, causes }, () => [
       `${wrapHanging(`epoch ${published}: ${sanitize(explain(text))}`, LINE_WIDTH)}\n`,
     ]);

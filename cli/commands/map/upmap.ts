@@ -8,7 +8,7 @@ import { MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
 import { parseOsd, parseOsdList, parsePg } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addChangeOptions, runControllerCommand } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
@@ -18,10 +18,9 @@ const BALANCER_NOTE =
   "turn the balancer off or set the norebalance flag.";
 
 export function registerUpmap(program: Command): void {
-  const upmap = program
-    .command("upmap")
-    .summary("override the CRUSH placement of a PG")
-    .description("Manage explicit PG-to-OSD mappings that override CRUSH.");
+  const upmap = subcommand(program, "upmap", "override the CRUSH placement of a PG").description(
+    "Manage explicit PG-to-OSD mappings that override CRUSH.",
+  );
   addChangeOptions(subcommand(upmap, "set-items", "replace individual OSDs in a PG's mapping"))
     .alias("pg-upmap-items")
     .argument("<pg>", PG, parsePg)

@@ -35,8 +35,7 @@ import { lastZxid } from "../../../monitor/tree/state.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseSize } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
-import { resolveCluster, withSession } from "../../connect/coordinator.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
+import { addQueryOptions, resolveCluster, withSession } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { withTransfer } from "../znode/migrate.ts";
@@ -44,14 +43,12 @@ import { parsePath } from "../znode/znode.ts";
 import { findClusterRoots, restoreSubtree } from "./restore-subtree.ts";
 
 export function registerMonitorBackup(monitor: Command): void {
-  declareBackup(monitor).action(backUp);
+  registerBackup(monitor);
   declareRestore(monitor).action(restore);
 }
 
-type BackupFlags = FlagsOf<typeof declareBackup>;
-
-function declareBackup(monitor: Command) {
-  return addQueryOptions(monitor.command("backup"))
+function registerBackup(monitor: Command): void {
+  addQueryOptions(monitor.command("backup"))
     .summary("save the znode tree to an encrypted file")
     .description(
       "Save a consistent snapshot of the whole znode tree, with ACLs and stats, to a file " +
@@ -59,7 +56,44 @@ function declareBackup(monitor: Command) {
         "running monitors and includes every write acknowledged so far.",
     )
     .requiredOption("--out <file>", "snapshot file to write")
-    .option("--config <file>", "read the store of the stopped monitor with this zoo.cfg instead");
+    .option("--config <file>", "read the store of the stopped monitor with this zoo.cfg instead")
+    .action(async (flags) => {
+      const { out, config } = flags;
+      const save = (file: ByteSource, keyring: Keyring): Promise<TreeSnapshot> =>
+        writeOutputFile(out, file, (path) => readSnapshotFile(path, keyring));
+      let snapshot: TreeSnapshot;
+      if (config === undefined) {
+        const location = resolveCluster(flags);
+        const source = { ...location, keyring: await openKeyring(location.keyFile) };
+        snapshot = await withSession(source, (client) =>
+          save(new BackupDownload({ ...source, client }), source.keyring),
+        );
+      } else {
+        const cfg = await readZooCfg(config);
+        const keyring = await openStoreKeyring(cfg, flags.keyFile);
+        const stopped = await readStoppedTree(cfg);
+        const wrappedKeys = readAdminWrappedKeys(stopped, cfg.chroot);
+        keyring.unlock(wrappedKeys);
+        const { records } = extractZnodes(stopped);
+        const info = { createdMs: Date.now(), isRecovered: false };
+        snapshot = await save(encodeSnapshot(records, info, keyring, wrappedKeys), keyring);
+      }
+      const { tree, createdMs } = snapshot;
+      const { size } = await stat(out);
+      const result = {
+        file: out,
+        size,
+        createdMs,
+        zxid: lastZxid(tree),
+        znodes: tree.znodes.count,
+      };
+      await print(flags, result, ({ zxid, znodes }) =>
+        formatFields([
+          ["file", `${out} (${formatBytes(size)})`],
+          ["contents", `${formatQuantity(znodes, "znode")} at zxid ${formatZxid(zxid)}`],
+        ]),
+      );
+    });
 }
 
 type RestoreFlags = FlagsOf<typeof declareRestore>;
@@ -96,38 +130,6 @@ function declareRestore(monitor: Command) {
         "path",
       ),
     );
-}
-
-async function backUp(flags: BackupFlags): Promise<void> {
-  const { out, config } = flags;
-  const save = (file: ByteSource, keyring: Keyring): Promise<TreeSnapshot> =>
-    writeOutputFile(out, file, (path) => readSnapshotFile(path, keyring));
-  let snapshot: TreeSnapshot;
-  if (config === undefined) {
-    const location = resolveCluster(flags);
-    const source = { ...location, keyring: await openKeyring(location.keyFile) };
-    snapshot = await withSession(source, (client) =>
-      save(new BackupDownload({ ...source, client }), source.keyring),
-    );
-  } else {
-    const cfg = await readZooCfg(config);
-    const keyring = await openStoreKeyring(cfg, flags.keyFile);
-    const stopped = await readStoppedTree(cfg);
-    const wrappedKeys = readAdminWrappedKeys(stopped, cfg.chroot);
-    keyring.unlock(wrappedKeys);
-    const { records } = extractZnodes(stopped);
-    const info = { createdMs: Date.now(), isRecovered: false };
-    snapshot = await save(encodeSnapshot(records, info, keyring, wrappedKeys), keyring);
-  }
-  const { tree, createdMs } = snapshot;
-  const { size } = await stat(out);
-  const result = { file: out, size, createdMs, zxid: lastZxid(tree), znodes: tree.znodes.count };
-  await print(flags, result, ({ zxid, znodes }) =>
-    formatFields([
-      ["file", `${out} (${formatBytes(size)})`],
-      ["contents", `${formatQuantity(znodes, "znode")} at zxid ${formatZxid(zxid)}`],
-    ]),
-  );
 }
 
 async function restore(file: string, flags: RestoreFlags): Promise<void> {

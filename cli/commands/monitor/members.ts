@@ -17,8 +17,12 @@ import { readEnsembleConfig } from "../../../cluster/zookeeper/client/ensemble-c
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { withContextOn } from "../../connect/controller.ts";
-import { addClusterOptions, resolveCluster, withSession } from "../../connect/coordinator.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
+import {
+  addClusterOptions,
+  type MapFlags,
+  resolveCluster,
+  withSession,
+} from "../../connect/coordinator.ts";
 import { writeOut } from "../../output/output.ts";
 import { registerMonitorBackup } from "./backup.ts";
 import { addQuorumStatus } from "./quorum.ts";

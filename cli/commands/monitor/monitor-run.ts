@@ -4,7 +4,7 @@ import { Argument, type Command, InvalidArgumentError } from "@commander-js/extr
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import type { LogLevel } from "../../../cluster/base/log.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -82,7 +82,7 @@ export function registerRun(monitor: Command, version: string): void {
           action === "form"
             ? 'the "form" action requires --without'
             : `--without is only valid with the "form" action, not "${action}"`;
-        throw new OperationError("INVALID", `${problem}; for example: ${example}`);
+        throw usageError(`${problem}; for example: ${example}`);
       }
       if (action === "rejoin") await rejoin(options);
       else await run(version, options);
@@ -205,7 +205,7 @@ function checkAbsent({ cfg, member }: MonitorConfig, absent: readonly number[]):
 }
 
 function invalidWithoutOption(problem: string): OperationError {
-  return new OperationError("INVALID", `--without: ${problem}`);
+  return usageError(`--without: ${problem}`);
 }
 
 function parseId(text: string): number {

@@ -1,7 +1,7 @@
 /** `kelp quorum status`: probes each member of an ensemble and checks for a leader and a quorum. */
 import type { Command } from "@commander-js/extra-typings";
 import { truncate } from "../../../cluster/base/format.ts";
-import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, toUsageError, usageError } from "../../../cluster/base/operation-error.ts";
 import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
 import {
   describeQuorumLoss,
@@ -20,6 +20,7 @@ import {
 } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { defaultClientAddress, listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
+import { subcommand } from "../../args/subcommand.ts";
 import { openServerNetwork } from "../../connect/server-tls.ts";
 import { addServerOptions, resolveServer, type ServerFlags } from "../../connect/zookeeper.ts";
 import { writeOut } from "../../output/output.ts";
@@ -46,10 +47,9 @@ type Flags = FlagsOf<typeof declareStatus>;
 type MemberAddress = Pick<ProbedMember, "name" | "address" | "isObserver">;
 
 export function registerQuorum(program: Command): void {
-  const quorum = program
-    .command("quorum")
-    .summary("show the state of the monitor quorum")
-    .description("Show the state of an ensemble of Kelp monitors or ZooKeeper servers.");
+  const quorum = subcommand(program, "quorum", "show the state of the monitor quorum").description(
+    "Show the state of an ensemble of Kelp monitors or ZooKeeper servers.",
+  );
   addQuorumStatus(
     quorum
       .command("status", { isDefault: true })
@@ -127,7 +127,7 @@ async function resolveMembers({
     return { addresses, network: await openServerNetwork(flags, keyFile) };
   }
   if (flags.server !== undefined || flags.dir !== undefined) {
-    throw new OperationError("INVALID", "--config cannot be used with --server or --dir");
+    throw usageError("--config cannot be used with --server or --dir");
   }
   const { readZooCfg } = await loadMonitor();
   const cfg = await readZooCfg(config);
@@ -185,8 +185,7 @@ export function membersFromConfig(cfg: ZooCfg, path: string): MemberAddress[] {
 }
 
 function ambiguousConfigError(path: string): OperationError {
-  return new OperationError(
-    "INVALID",
+  return usageError(
     `${path} does not give each member a distinct client address; list them with ` +
       "--server host:port,host:port, or append ;port to each server line",
   );

@@ -4,7 +4,6 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
 import { issueNbdCredential, type SaveKey } from "../../../admin/operations/credentials.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
 import { isNbdClient } from "../../../block/nbd/negotiation.ts";
 import { formatPrivateKey, parseCredential } from "../../../cluster/auth/credential.ts";
 import { assert } from "../../../cluster/base/assert.ts";
@@ -15,8 +14,8 @@ import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
-import { withController } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
+import { perform } from "../../connect/controller.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { parseLifetime, parseName } from "../auth/auth.ts";
@@ -59,8 +58,11 @@ async function issue(name: string, flags: Flags): Promise<void> {
     const hint = `Unless kelp auth ls --json shows the key ID ${keyId}, delete the files in ${out}.`;
     return { hint, discard: () => Promise.all(paths.map((path) => rm(path))) };
   };
-  const issued = await withController(flags, (context) =>
-    runOperation(context, issueNbdCredential, { name, lifetimeMs, rotate, graceMs }, save),
+  const issued = await perform(
+    flags,
+    issueNbdCredential,
+    { name, lifetimeMs, rotate, graceMs },
+    save,
   );
   await print(flags, { ...issued, directory: out }, ({ expiresAtMs }) => [
     ...formatFields([

@@ -7,18 +7,11 @@ import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
-import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
 
 export function registerRun(nbd: Command, version: string): void {
-  declareRun(nbd).action((flags) => run(flags, version));
-}
-
-type RunFlags = FlagsOf<typeof declareRun>;
-
-function declareRun(nbd: Command) {
-  return addDaemonOptions(addClusterOptions(nbd.command("run")), NBD_SESSION_TIMEOUT_MS)
+  addDaemonOptions(addClusterOptions(nbd.command("run")), NBD_SESSION_TIMEOUT_MS)
     .summary("run an NBD server")
     .description(
       "Run an NBD server in the foreground. It exports each volume as NAME and each snapshot " +
@@ -37,32 +30,31 @@ function declareRun(nbd: Command) {
         "--public-host <names...>",
         "host names or addresses by which clients reach the server",
       ).default([], "none"),
-    );
-}
-
-async function run(flags: RunFlags, version: string): Promise<void> {
-  const { listen, http, publicHost } = flags;
-  const host = hostname().split(".")[0] ?? "";
-  const { coordinator, keyFile } = resolveCluster(flags);
-  const hosts = toCertificateHosts([host, parseAddress(listen).host, ...publicHost]);
-  const keyring = await openKeyring(keyFile, hosts);
-  const daemon = { name: "nbd", label: "the NBD server", level: flags.logLevel };
-  await runInForeground(daemon, async (foreground) => {
-    tuneGarbageCollector();
-    const { name, url, metrics, httpAddress } = await runNbdServer({
-      ...foreground,
-      coordinator,
-      keyring,
-      listen,
-      tls: flags.tls === true,
-      publicHost: publicHost[0],
-      http,
-      host,
-      sessionTimeoutMs: flags.sessionTimeout,
-      version,
+    )
+    .action(async (flags) => {
+      const { listen, http, publicHost } = flags;
+      const host = hostname().split(".")[0] ?? "";
+      const { coordinator, keyFile } = resolveCluster(flags);
+      const hosts = toCertificateHosts([host, parseAddress(listen).host, ...publicHost]);
+      const keyring = await openKeyring(keyFile, hosts);
+      const daemon = { name: "nbd", label: "the NBD server", level: flags.logLevel };
+      await runInForeground(daemon, async (foreground) => {
+        tuneGarbageCollector();
+        const { name, url, metrics, httpAddress } = await runNbdServer({
+          ...foreground,
+          coordinator,
+          keyring,
+          listen,
+          tls: flags.tls === true,
+          publicHost: publicHost[0],
+          http,
+          host,
+          sessionTimeoutMs: flags.sessionTimeout,
+          version,
+        });
+        if (http !== undefined) metrics.addProcessMetrics();
+        const metricsUrl = httpAddress === undefined ? "" : `, metrics at http://${httpAddress}`;
+        process.stdout.write(`nbd.${name}: listening on ${url}${metricsUrl}\n`);
+      });
     });
-    if (http !== undefined) metrics.addProcessMetrics();
-    const metricsUrl = httpAddress === undefined ? "" : `, metrics at http://${httpAddress}`;
-    process.stdout.write(`nbd.${name}: listening on ${url}${metricsUrl}\n`);
-  });
 }

@@ -17,19 +17,12 @@ import {
   runNfsServer,
 } from "../../../fs/daemon/nfs-process.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
-import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type Foreground, runInForeground } from "../../connect/foreground.ts";
 import { type ObjectName, requireApiServer, setEndpoint } from "../../connect/kubernetes.ts";
 
 export function registerRun(nfs: Command, version: string): void {
-  declareRun(nfs).action((flags) => run(flags, version));
-}
-
-type RunFlags = FlagsOf<typeof declareRun>;
-
-function declareRun(nfs: Command) {
-  return addDaemonOptions(addClusterOptions(nfs.command("run")), NFS_SESSION_TIMEOUT_MS)
+  addDaemonOptions(addClusterOptions(nfs.command("run")), NFS_SESSION_TIMEOUT_MS)
     .summary("run an NFS server")
     .description(
       "Run an NFSv3 server in the foreground. One server of each group is active, and exports " +
@@ -49,41 +42,40 @@ function declareRun(nfs: Command) {
       "--endpoint-slice <name>",
       "NAMESPACE/NAME of a Kubernetes EndpointSlice to point at this server while it is active",
       parseObjectName,
-    );
-}
-
-async function run(flags: RunFlags, version: string): Promise<void> {
-  const { listen, group, http, publicHost, rpcbind, endpointSlice } = flags;
-  parseAddress(listen); // Reject a bad address before waiting for the cluster.
-  const { coordinator, keyFile } = resolveCluster(flags);
-  const keyring = await openKeyring(keyFile);
-  const daemon = { name: "nfs", label: "the NFS server", level: flags.logLevel };
-  await runInForeground(daemon, async (foreground) => {
-    tuneGarbageCollector();
-    let server: RunningNfsServer | undefined;
-    // A server that is cut off from the cluster stays active, but must not reclaim the Service.
-    const isServing = () => server?.isReady() === true;
-    server = await runNfsServer({
-      ...foreground,
-      coordinator,
-      keyring,
-      listen,
-      group,
-      publicHost,
-      rpcbind,
-      http,
-      host: hostname().split(".")[0] ?? "",
-      sessionTimeoutMs: flags.sessionTimeout,
-      version,
-      onActiveChange:
-        endpointSlice && maintainEndpoint(endpointSlice, listen, isServing, foreground),
+    )
+    .action(async (flags) => {
+      const { listen, group, http, publicHost, rpcbind, endpointSlice } = flags;
+      parseAddress(listen); // Reject a bad address before waiting for the cluster.
+      const { coordinator, keyFile } = resolveCluster(flags);
+      const keyring = await openKeyring(keyFile);
+      const daemon = { name: "nfs", label: "the NFS server", level: flags.logLevel };
+      await runInForeground(daemon, async (foreground) => {
+        tuneGarbageCollector();
+        let server: RunningNfsServer | undefined;
+        // A server that is cut off from the cluster stays active, but must not reclaim the Service.
+        const isServing = () => server?.isReady() === true;
+        server = await runNfsServer({
+          ...foreground,
+          coordinator,
+          keyring,
+          listen,
+          group,
+          publicHost,
+          rpcbind,
+          http,
+          host: hostname().split(".")[0] ?? "",
+          sessionTimeoutMs: flags.sessionTimeout,
+          version,
+          onActiveChange:
+            endpointSlice && maintainEndpoint(endpointSlice, listen, isServing, foreground),
+        });
+        const { name, url, metrics, httpAddress } = server;
+        if (http !== undefined) metrics.addProcessMetrics();
+        const metricsUrl = httpAddress === undefined ? "" : `, metrics at http://${httpAddress}`;
+        const state = server.isActive() ? "listening on" : "standing by for";
+        process.stdout.write(`nfs.${name}: ${state} ${url}${metricsUrl}\n`);
+      });
     });
-    const { name, url, metrics, httpAddress } = server;
-    if (http !== undefined) metrics.addProcessMetrics();
-    const metricsUrl = httpAddress === undefined ? "" : `, metrics at http://${httpAddress}`;
-    const state = server.isActive() ? "listening on" : "standing by for";
-    process.stdout.write(`nfs.${name}: ${state} ${url}${metricsUrl}\n`);
-  });
 }
 
 function parseHost(text: string): string {

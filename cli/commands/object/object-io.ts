@@ -9,7 +9,7 @@ import type { Writable } from "node:stream";
 import type { ObjectChunk } from "../../../client/whole-object.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { MAX_OBJECT_SIZE, MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
 import { toFileError } from "../../args/map-file.ts";
 import { writeOut } from "../../output/output.ts";
@@ -86,8 +86,7 @@ async function* readChunks(
 function checkSize(name: string, size: number): void {
   if (size <= MAX_OBJECT_SIZE) return;
   const max = `${formatBytes(MAX_OBJECT_SIZE)}, ${MAX_OBJECT_SIZE} bytes`;
-  const text = `${name} exceeds the maximum object size (${max}); nothing was sent`;
-  throw new OperationError("INVALID", text);
+  throw usageError(`${name} exceeds the maximum object size (${max}); nothing was sent`);
 }
 
 async function withFileErrors<T>(name: string, attempt: () => Promise<T>): Promise<T> {
@@ -147,7 +146,7 @@ export function terminalTarget(output: Writable): ObjectTarget {
         const text =
           `the object is too large to print (${formatBytes(size)}); specify a file, or - ` +
           "to print it anyway";
-        throw new OperationError("INVALID", text);
+        throw usageError(text);
       }
       await writeOut(output, [formatBytesForTerminal(data)]);
     },

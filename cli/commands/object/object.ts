@@ -15,7 +15,7 @@ import { formatVersion } from "../../../cluster/message/object-version.ts";
 import { type ObjectStep, OPERATION_FAILURES } from "../../../cluster/message/osd-op.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, type ControllerFlags, withOsds } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -104,12 +104,13 @@ const READ_CONFLICT = "the object was modified during the read; try again";
 const WRITE_CONFLICT = "the object was modified concurrently by another client";
 
 export function registerObject(program: Command): void {
-  const object = program
-    .command("object")
-    .summary("put, get, list and locate raw objects in a pool")
-    .description(
-      "Put, get, list, remove and locate raw objects in a pool. For S3 objects, use kelp s3.",
-    );
+  const object = subcommand(
+    program,
+    "object",
+    "put, get, list and locate raw objects in a pool",
+  ).description(
+    "Put, get, list, remove and locate raw objects in a pool. For S3 objects, use kelp s3.",
+  );
   registerTransfers(object);
   registerQueries(object);
   addObjectCommand(object, "rm", "remove an object").action((pool, name, flags) =>

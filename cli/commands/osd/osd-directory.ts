@@ -22,12 +22,13 @@ import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
+import { subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type CommandContext,
   withController,
 } from "../../connect/controller.ts";
-import { print, printJson, writeOut } from "../../output/output.ts";
+import { print, printJson, printLine, writeOut } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 
 /** Minimum interval between progress updates. */
@@ -36,7 +37,7 @@ const PROGRESS_INTERVAL_MS = 100;
 export function registerOsdDirectory(osd: Command): void {
   declareMkfs(osd).action(runMkfs);
   declareFsck(osd).action(runFsck);
-  declareExtract(osd).action(runExtract);
+  registerExtract(osd);
 }
 
 type MkfsFlags = FlagsOf<typeof declareMkfs>;
@@ -57,9 +58,7 @@ function declareMkfs(osd: Command) {
 type FsckFlags = FlagsOf<typeof declareFsck>;
 
 function declareFsck(osd: Command) {
-  return osd
-    .command("fsck")
-    .summary("check a stopped OSD's store for corruption")
+  return subcommand(osd, "fsck", "check a stopped OSD's store for corruption")
     .description(
       "Read an OSD's entire store and report corruption. The OSD must be stopped. " +
         "Nothing is modified without --repair.",
@@ -73,32 +72,27 @@ function declareFsck(osd: Command) {
     .option("--json", "print one JSON line per finding, then a summary line");
 }
 
-type ExtractFlags = FlagsOf<typeof declareExtract>;
-
-function declareExtract(osd: Command) {
-  return osd
-    .command("extract")
-    .summary("copy what kelp cluster recover needs from a stopped OSD")
+function registerExtract(osd: Command): void {
+  subcommand(osd, "extract", "copy what kelp cluster recover needs from a stopped OSD")
     .description(
       "Copy a stopped OSD's cluster map and its replicas of the monitors' snapshots to a file, " +
         "for kelp cluster recover on another host. The snapshots stay encrypted.",
     )
     .requiredOption("--dir <path>", "OSD data directory")
     .requiredOption("--out <file>", "file to write")
-    .option("--json", "print the result as JSON");
-}
-
-async function runExtract(flags: ExtractFlags): Promise<void> {
-  const { encodeExtract, openExtract } = await import("../../../admin/backup/osd-extract.ts");
-  const extract = await openExtract(flags.dir).catch((error: unknown) => {
-    throw toUsageError(error);
-  });
-  await writeOutputFile(flags.out, encodeExtract(extract)).finally(() => extract.close());
-  const { osd, map, parts } = extract;
-  const result = { osd, epoch: map?.epoch ?? 0, snapshotParts: parts.length, file: flags.out };
-  await print(flags, result, ({ epoch, file }) => [
-    `osd.${osd}: wrote epoch ${epoch} and ${formatQuantity(parts.length, "snapshot part")} to ${file}\n`,
-  ]);
+    .option("--json", "print the result as JSON")
+    .action(async (flags) => {
+      const { encodeExtract, openExtract } = await import("../../../admin/backup/osd-extract.ts");
+      const extract = await openExtract(flags.dir).catch((error: unknown) => {
+        throw toUsageError(error);
+      });
+      await writeOutputFile(flags.out, encodeExtract(extract)).finally(() => extract.close());
+      const { osd, map, parts } = extract;
+      const result = { osd, epoch: map?.epoch ?? 0, snapshotParts: parts.length, file: flags.out };
+      await print(flags, result, ({ epoch, file }) => [
+        `osd.${osd}: wrote epoch ${epoch} and ${formatQuantity(parts.length, "snapshot part")} to ${file}\n`,
+      ]);
+    });
 }
 
 async function runMkfs(flags: MkfsFlags): Promise<void> {
@@ -111,9 +105,11 @@ async function runMkfs(flags: MkfsFlags): Promise<void> {
     const outcome = identity.osd === undefined ? "created" : "already exists";
     const host = (await controller.map()).osds.get(osd)?.host;
     const run = `kelp osd run --dir ${dir}${host ? ` --host ${host}` : ""} --listen ADDRESS:PORT`;
-    await print(flags, { osd, uuid: identity.uuid, dir, blobStore: identity.blobStore }, () => [
-      `osd.${osd} ${outcome}; run it with ${run}\n`,
-    ]);
+    await printLine(
+      flags,
+      { osd, uuid: identity.uuid, dir, blobStore: identity.blobStore },
+      `osd.${osd} ${outcome}; run it with ${run}`,
+    );
   });
 }
 

@@ -16,7 +16,6 @@ import { formatBytes, formatDecimalWeight, formatPercent } from "../../../cluste
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";
 import type { OsdDf, OsdDfRow } from "../../../cluster/message/query.ts";
 import { shadowIdsOf } from "../../../crush/map/classes.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
@@ -35,9 +34,9 @@ import {
   withController,
   withInterrupt,
 } from "../../connect/controller.ts";
-import { addQueryOptions, type MapFlags, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags, withMap } from "../../connect/coordinator.ts";
 import { printDryRun } from "../../output/impact.ts";
-import { print } from "../../output/output.ts";
+import { print, printList } from "../../output/output.ts";
 import {
   type Cell,
   type Column,
@@ -55,10 +54,9 @@ const OSD = "OSD ID, e.g. 3 or osd.3";
 const OSDS = "OSD IDs, e.g. 3 or osd.3";
 
 export function registerOsd(program: Command): void {
-  const osd = program
-    .command("osd")
-    .summary("run, inspect, add and remove OSDs")
-    .description("Run, inspect, add and remove object storage daemons (OSDs).");
+  const osd = subcommand(program, "osd", "run, inspect, add and remove OSDs").description(
+    "Run, inspect, add and remove object storage daemons (OSDs).",
+  );
   registerOsdDirectory(osd);
   registerOsdAgent(osd);
   registerOsdRemove(osd);
@@ -83,7 +81,7 @@ function registerListings(osd: Command): void {
     .action((states, flags) =>
       withMap(flags, async (map) => {
         const ids = osdIds(map).filter((id) => matchesFilters(map, id, states));
-        await print(flags, ids, () => ids.map((id) => `${id}\n`));
+        await printList(flags, ids);
       }),
     );
   addQueryOptions(subcommand(osd, "info", "show an OSD's entry in the cluster map"))
@@ -134,32 +132,26 @@ function registerStateAndWeightCommands(osd: Command): void {
       .argument("<osds...>", OSDS, parseOsdList)
       .action((osds, flags) => runControllerCommand(flags, { type, osds }));
   }
-  const addWeightCommand = (
-    name: string,
-    { summary, valueHelp }: { readonly summary: string; readonly valueHelp: string },
-    toCommand: (osd: OsdId, value: number) => ControllerCommand,
-    addFlags = addChangeOptions,
-  ) =>
-    addFlags(subcommand(osd, name, summary))
-      .argument("<osd>", OSD, parseOsd)
-      .argument("<number>", valueHelp, parseNumber)
-      .action((id, value, flags) => runControllerCommand(flags, toCommand(id, value)));
-  addWeightCommand(
-    "reweight",
-    { summary: "set an OSD's reweight factor", valueHelp: "value from 0 to 1" },
-    (id, weight) => ({ type: "osdReweight", osd: id, weight }),
-  );
-  addWeightCommand(
-    "primary-affinity",
-    { summary: "set how likely an OSD is to be chosen as primary", valueHelp: "value from 0 to 1" },
-    (id, affinity) => ({ type: "osdPrimaryAffinity", osd: id, affinity }),
-  );
-  addWeightCommand(
-    "crush-reweight",
-    { summary: "set an OSD's CRUSH weight", valueHelp: "CRUSH weight, usually the size in TiB" },
-    (id, weight) => ({ type: "crushReweight", item: `osd.${id}`, weight }),
-    addForceOptions,
-  );
+  addChangeOptions(subcommand(osd, "reweight", "set an OSD's reweight factor"))
+    .argument("<osd>", OSD, parseOsd)
+    .argument("<number>", "value from 0 to 1", parseNumber)
+    .action((osd, weight, flags) =>
+      runControllerCommand(flags, { type: "osdReweight", osd, weight }),
+    );
+  addChangeOptions(
+    subcommand(osd, "primary-affinity", "set how likely an OSD is to be chosen as primary"),
+  )
+    .argument("<osd>", OSD, parseOsd)
+    .argument("<number>", "value from 0 to 1", parseNumber)
+    .action((osd, affinity, flags) =>
+      runControllerCommand(flags, { type: "osdPrimaryAffinity", osd, affinity }),
+    );
+  addForceOptions(subcommand(osd, "crush-reweight", "set an OSD's CRUSH weight"))
+    .argument("<osd>", OSD, parseOsd)
+    .argument("<number>", "CRUSH weight, usually the size in TiB", parseNumber)
+    .action((osd, weight, flags) =>
+      runControllerCommand(flags, { type: "crushReweight", item: `osd.${osd}`, weight }),
+    );
 }
 
 function registerLifecycle(osd: Command): void {
@@ -216,7 +208,7 @@ function registerOsdAgent(osd: Command): void {
     const addFlags: typeof addChangeOptions =
       action === "start" ? addQueryOptions : addChangeOptions;
     addFlags(subcommand(osd, action, summary))
-      .argument("<osds...>", "OSD IDs, e.g. 3 or osd.3", parseOsdList)
+      .argument("<osds...>", OSDS, parseOsdList)
       .addHelpText("after", PROCESS_HELP)
       .action((ids, flags) =>
         withController(flags, async (context) => {
@@ -242,7 +234,7 @@ function registerOsdAgent(osd: Command): void {
         : printResult(flags, await perform(flags, addOsd, { host, disk })),
     );
   addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
-    .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
+    .argument("<osd>", OSD, parseOsd)
     .addHelpText("after", CORRUPT_HELP)
     .action(async (id, flags) =>
       printResult(flags, await perform(flags, controlOsd, { osd: id, action: "corrupt" })),
@@ -255,7 +247,7 @@ function printResult(flags: MapFlags, result: { readonly text: string }): Promis
 
 function registerOsdRemove(osd: Command): void {
   addChangeOptions(subcommand(osd, "rm", "permanently remove an OSD that is safe to destroy"))
-    .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
+    .argument("<osd>", OSD, parseOsd)
     .option("--drain", "first mark the OSD out and wait for its data to migrate")
     .addHelpText(
       "after",

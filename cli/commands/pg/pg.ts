@@ -4,7 +4,7 @@ import { type Command, Option } from "@commander-js/extra-typings";
 import { unknownOsdError } from "../../../admin/operations/osds.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { formatBytes, formatCount, formatDuration } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import {
@@ -33,7 +33,7 @@ import {
   runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -43,10 +43,10 @@ import {
 } from "../../output/output.ts";
 import {
   type Cell,
-  type Column,
-  formatTable,
-  RIGHT,
+  numberColumn,
   type TableOptions,
+  tabulate,
+  textColumn,
 } from "../../output/table.ts";
 import { requirePool } from "../pool/pool-list.ts";
 import { buildPgMapping, findObject, formatOsdSet, formatPgMapping } from "./pg-mapping.ts";
@@ -55,10 +55,7 @@ import { registerPgPrimaryCommands } from "./pg-primary.ts";
 const PG = "PG ID, e.g. 1.2f";
 
 export function registerPg(program: Command): void {
-  const pg = program
-    .command("pg")
-    .summary("inspect, scrub and repair placement groups")
-    .description("Inspect, scrub and repair placement groups (PGs).");
+  const pg = subcommand(program, "pg", "inspect, scrub and repair placement groups");
   registerMap(pg);
   registerListings(pg);
   registerPgPrimaryCommands(pg);
@@ -88,7 +85,7 @@ function registerMap(pg: Command): void {
         (id === undefined) === (object === undefined) ||
         (object !== undefined && pool === undefined)
       ) {
-        throw new OperationError("INVALID", "specify either a PG, or --pool and --object");
+        throw usageError("specify either a PG, or --pool and --object");
       }
       return withMap(flags, async (map) => {
         const found =
@@ -190,18 +187,6 @@ async function* listPages(
   } while (after !== undefined);
 }
 
-const PG_COLUMNS: readonly Column[] = [
-  { title: "PG", minWidth: 6 },
-  { title: "OBJECTS", ...RIGHT },
-  { title: "BYTES", ...RIGHT, minWidth: 8 },
-  { title: "DEGR", ...RIGHT },
-  { title: "MISPL", ...RIGHT },
-  { title: "UP", minWidth: 9 },
-  { title: "ACTING", minWidth: 9 },
-];
-const STATE: Column = { title: "STATE" };
-const STUCK: Column = { title: "FOR", ...RIGHT, minWidth: 7 };
-
 interface PgTableOptions extends TableOptions {
   /** Adds a column showing how long each PG has been stuck in this condition. */
   readonly stuck?: StuckState | undefined;
@@ -211,27 +196,20 @@ export function formatPgs(
   rows: readonly PgRow[],
   { stuck, ...options }: PgTableOptions = {},
 ): string[] {
-  const columns = [...PG_COLUMNS, ...(stuck === undefined ? [] : [STUCK]), STATE];
-  const cells = rows.map((row) => [
-    formatPgId(row.pg),
-    formatCount(row.objects),
-    formatBytes(row.bytes),
-    formatCount(row.degraded),
-    formatCount(row.misplaced),
-    formatSetWithPrimary(row.up, row.upPrimary),
-    formatSetWithPrimary(row.acting, row.actingPrimary),
-    ...(stuck === undefined ? [] : [formatStuckTime(row, stuck)]),
-    stateCell(row),
+  return tabulate(rows, options, [
+    textColumn("PG", (row) => formatPgId(row.pg), 6),
+    numberColumn("OBJECTS", (row) => formatCount(row.objects)),
+    numberColumn("BYTES", (row) => formatBytes(row.bytes), 8),
+    numberColumn("DEGR", (row) => formatCount(row.degraded)),
+    numberColumn("MISPL", (row) => formatCount(row.misplaced)),
+    textColumn("UP", (row) => formatSetWithPrimary(row.up, row.upPrimary), 9),
+    textColumn("ACTING", (row) => formatSetWithPrimary(row.acting, row.actingPrimary), 9),
+    ...(stuck ? [numberColumn("FOR", (row: PgRow) => formatStuckTime(row, stuck), 7)] : []),
+    textColumn("STATE", stateCell),
   ]);
-  return formatTable(columns, cells, options);
 }
 
-interface PgJson extends Omit<PgRow, "pg" | "state"> {
-  readonly pg: string;
-  readonly state: string;
-}
-
-export function toPgJson({ pg, state, ...row }: PgRow): PgJson {
+export function toPgJson({ pg, state, ...row }: PgRow) {
   return { ...row, pg: formatPgId(pg), state: formatPgState(state) };
 }
 
@@ -264,7 +242,7 @@ export async function buildPgFilter(
   map: () => Promise<OsdMap>,
 ): Promise<PgFilter> {
   if (stuck === undefined && sinceMs > 0) {
-    throw new OperationError("INVALID", "--for requires --stuck, e.g. --stuck inactive --for 5m");
+    throw usageError("--for requires --stuck, e.g. --stuck inactive --for 5m");
   }
   const stateNames = state
     .flatMap((text) => text.split(/[+,]/))
@@ -286,5 +264,5 @@ function parseState(stateName: string): PgState {
   const name = PG_STATES.find((known): known is PgStateName => known === stateName);
   if (name !== undefined) return pgState(name);
   const known = [...PG_STATES, UNKNOWN];
-  throw new OperationError("INVALID", formatUnknownName({ kind: "state" }, stateName, known));
+  throw usageError(formatUnknownName({ kind: "state" }, stateName, known));
 }

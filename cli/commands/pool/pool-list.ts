@@ -12,13 +12,7 @@ import {
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
-import {
-  type Cell,
-  type Column,
-  formatTable,
-  RIGHT,
-  type TableOptions,
-} from "../../output/table.ts";
+import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 
 /** Throws OperationError with a suggestion if the pool does not exist. */
 export function requirePool(map: OsdMap, name: string): PoolEntry {
@@ -29,35 +23,20 @@ export function requirePool(map: OsdMap, name: string): PoolEntry {
   throw new OperationError("REJECTED", formatUnknownName({ kind: "pool" }, name, names));
 }
 
-const COLUMNS: readonly Column[] = [
-  { title: "ID", ...RIGHT },
-  { title: "NAME" },
-  { title: "SIZE", ...RIGHT },
-  { title: "MIN", ...RIGHT },
-  { title: "PGS", ...RIGHT },
-  { title: "RULE" },
-  { title: "APPLICATION" },
-  { title: "FLAGS" },
-  { title: "QUOTA" },
-];
-
 export function formatPools(pools: readonly PoolEntry[], options: TableOptions = {}): string[] {
-  return formatTable(COLUMNS, pools.map(formatRow), options);
-}
-
-function formatRow(pool: PoolEntry): Cell[] {
-  const { size, minSize, pgNum, pgNumTarget, rule, application } = pool;
-  return [
-    String(pool.pool),
-    pool.name,
-    String(size),
-    String(minSize),
-    pgNum < pgNumTarget ? `${pgNum}->${pgNumTarget}` : String(pgNum),
-    rule ?? { text: "no match", style: "bad" },
-    application === "" ? "-" : application,
-    formatFlags(pool),
-    formatQuota(pool),
-  ];
+  return tabulate(pools, options, [
+    numberColumn("ID", (pool) => pool.pool),
+    textColumn("NAME", (pool) => pool.name),
+    numberColumn("SIZE", (pool) => pool.size),
+    numberColumn("MIN", (pool) => pool.minSize),
+    numberColumn("PGS", ({ pgNum, pgNumTarget }) =>
+      pgNum < pgNumTarget ? `${pgNum}->${pgNumTarget}` : pgNum,
+    ),
+    textColumn("RULE", (pool) => pool.rule ?? { text: "no match", style: "bad" }),
+    textColumn("APPLICATION", (pool) => pool.application || "-"),
+    textColumn("FLAGS", formatFlags),
+    textColumn("QUOTA", formatQuota),
+  ]);
 }
 
 function formatFlags(pool: PoolEntry): string {
@@ -72,40 +51,24 @@ function formatFlags(pool: PoolEntry): string {
   return flags.length === 0 ? "-" : flags.join(",");
 }
 
-const USAGE_COLUMNS: readonly Column[] = [
-  { title: "POOL" },
-  { title: "ID", ...RIGHT },
-  { title: "PGS", ...RIGHT },
-  { title: "STORED", ...RIGHT },
-  { title: "OBJECTS", ...RIGHT },
-  { title: "USED", ...RIGHT },
-  { title: "%USED", ...RIGHT },
-  { title: "MAX AVAIL", ...RIGHT },
-  { title: "QUOTA" },
-];
-
 /** Formats one row per pool, followed by any warnings. */
 export function formatPoolDf(rows: readonly PoolDfRow[], options: TableOptions = {}): string[] {
-  return [
-    ...formatTable(USAGE_COLUMNS, rows.map(formatUsageRow), options),
-    ...rows.flatMap(formatWarnings),
-  ];
-}
-
-function formatUsageRow(row: PoolDfRow): Cell[] {
-  const { maxAvailBytes, quotaRatio } = row;
-  const quota = formatQuota(row);
-  return [
-    row.name,
-    String(row.pool),
-    String(row.pgNum),
-    formatBytes(row.storedBytes),
-    formatCount(row.objects),
-    formatBytes(row.usedBytes),
-    formatPercent(row.usedRatio),
-    maxAvailBytes === undefined ? "-" : formatBytes(maxAvailBytes),
-    quotaRatio === undefined ? "-" : `${quota} (${formatPercent(quotaRatio)})`,
-  ];
+  const table = tabulate(rows, options, [
+    textColumn("POOL", (row) => row.name),
+    numberColumn("ID", (row) => row.pool),
+    numberColumn("PGS", (row) => row.pgNum),
+    numberColumn("STORED", (row) => formatBytes(row.storedBytes)),
+    numberColumn("OBJECTS", (row) => formatCount(row.objects)),
+    numberColumn("USED", (row) => formatBytes(row.usedBytes)),
+    numberColumn("%USED", (row) => formatPercent(row.usedRatio)),
+    numberColumn("MAX AVAIL", (row) =>
+      row.maxAvailBytes === undefined ? "-" : formatBytes(row.maxAvailBytes),
+    ),
+    textColumn("QUOTA", (row) =>
+      row.quotaRatio === undefined ? "-" : `${formatQuota(row)} (${formatPercent(row.quotaRatio)})`,
+    ),
+  ]);
+  return [...table, ...rows.flatMap(formatWarnings)];
 }
 
 function formatWarnings(row: PoolDfRow): string[] {

@@ -2,7 +2,7 @@
 import type { Command } from "@commander-js/extra-typings";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { parseBoolean, parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
@@ -13,8 +13,8 @@ import {
   runControllerCommand,
   withController,
 } from "../../connect/controller.ts";
-import { addQueryOptions, withMap } from "../../connect/latest-map.ts";
-import { print, terminalOptions } from "../../output/output.ts";
+import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
+import { print, printList, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
 
@@ -99,7 +99,7 @@ export function requirePoolSetting(text: string): PoolSetting {
   const setting = Object.hasOwn(POOL_SETTINGS, name) ? POOL_SETTINGS[name] : undefined;
   if (setting !== undefined) return setting;
   const known = Object.keys(POOL_SETTINGS);
-  throw new OperationError("INVALID", formatUnknownName({ kind: "setting" }, text, known));
+  throw usageError(formatUnknownName({ kind: "setting" }, text, known));
 }
 
 export function formatSettingsHelp(): string {
@@ -122,10 +122,7 @@ export function poolFields(
 const POOL = "pool name";
 
 export function registerPool(program: Command): void {
-  const pool = program
-    .command("pool")
-    .summary("create, configure and delete pools")
-    .description("Create, inspect, configure and delete pools.");
+  const pool = subcommand(program, "pool", "create, configure and delete pools");
   registerListings(pool);
   registerCreate(pool);
   registerDeleteAndRename(pool);
@@ -142,7 +139,7 @@ function registerListings(pool: Command): void {
         if (flags.detail === true) {
           await print(flags, pools, formatPools);
         } else {
-          await print(flags, names, () => names.map((name) => `${name}\n`));
+          await printList(flags, names);
         }
       }),
     );
@@ -218,7 +215,7 @@ function registerSettings(pool: Command): void {
     .action((name, setting, text, flags) => {
       const change = requirePoolSetting(setting).parse?.(text);
       if (change === undefined) {
-        throw new OperationError("INVALID", `${setting} is read-only; it follows pg_num`);
+        throw usageError(`${setting} is read-only; it follows pg_num`);
       }
       if ("scaling" in change) {
         return runControllerCommand(flags, { type: "poolScale", ...change.scaling, name });
@@ -233,7 +230,7 @@ function registerSettings(pool: Command): void {
     .action((name, flags) => {
       const { bytes: quotaBytes, objects: quotaObjects } = flags;
       if (quotaBytes === undefined && quotaObjects === undefined) {
-        throw new OperationError("INVALID", "specify a limit with --bytes or --objects");
+        throw usageError("specify a limit with --bytes or --objects");
       }
       const change = { quotaBytes, quotaObjects, name, confirm: false };
       return runControllerCommand(flags, { type: "poolSet", ...change });

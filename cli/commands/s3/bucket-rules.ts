@@ -8,7 +8,7 @@ import type { LifecycleRule } from "../../../gateway/s3/protocol/lifecycle.ts";
 import { readInput } from "../../args/map-file.ts";
 import { parsePositive } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
-import { print, writeOut } from "../../output/output.ts";
+import { print, printLine, writeOut } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { parseBucketUrl } from "./s3-url.ts";
 import { bucketLifecycle, bucketVersioning } from "./subresources.ts";
@@ -24,9 +24,11 @@ export function registerBucketRules(s3: Command): void {
         if (flags.on || flags.off)
           await bucketVersioning.put(client, url, flags.on ? "Enabled" : "Suspended");
         const versioning = (await bucketVersioning.get(client, url))?.toLowerCase();
-        await print(flags, { bucket: url.bucket, versioning }, () => [
-          `${formatS3Url(url)}: versioning is ${versioning}\n`,
-        ]);
+        await printLine(
+          flags,
+          { bucket: url.bucket, versioning },
+          `${formatS3Url(url)}: versioning is ${versioning}`,
+        );
       }),
     );
   s3Subcommand(s3, "policy", "print or replace a bucket's policy")

@@ -21,7 +21,7 @@ import { formatWebsiteUrl } from "../../../gateway/s3/protocol/website.ts";
 import { coversEventType, EVENT_TYPES } from "../../../gateway/store/notification-rules.ts";
 import { formatWebhookArn } from "../../../gateway/webhooks/webhook.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
-import { print } from "../../output/output.ts";
+import { print, printLine } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { describeEncryption, describeRule, formatEncryption } from "./info.ts";
 import { parseBucketUrl } from "./s3-url.ts";
@@ -55,24 +55,22 @@ export function registerBucketSettings(s3: Command): void {
         if (off) await bucketEncryption.remove(client, url);
         else await bucketEncryption.put(client, url, { keyId, hasBucketKey: false });
         const encryption = off ? undefined : describeEncryption(keyId);
-        await print(flags, { bucket: url.bucket, encryption }, () => [
-          `${formatS3Url(url)}: default encryption is ${formatEncryption(encryption)}\n`,
-        ]);
+        await printLine(
+          flags,
+          { bucket: url.bucket, encryption },
+          `${formatS3Url(url)}: default encryption is ${formatEncryption(encryption)}`,
+        );
       }),
     );
-  declareWebsite(s3).action((url, flags) =>
-    withS3(flags, (client) => setWebsite(client, url, flags)),
-  );
+  registerWebsite(s3);
   declareNotify(s3).action((url, webhook, flags) => {
     if (webhook === undefined && !flags.off) throw usageError("specify a webhook, or --off");
     return withS3(flags, (client) => setNotifications(client, url, webhook, flags));
   });
 }
 
-type WebsiteFlags = FlagsOf<typeof declareWebsite>;
-
-function declareWebsite(s3: Command) {
-  return s3Subcommand(s3, "website", "serve a bucket as a static website")
+function registerWebsite(s3: Command): void {
+  s3Subcommand(s3, "website", "serve a bucket as a static website")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--index <name>", "index document (default: unchanged, or index.html)")
     .option("--error <key>", 'error document, or "" for none (default: unchanged)')
@@ -80,7 +78,32 @@ function declareWebsite(s3: Command) {
       new Option("--off", "remove the website and its rules").conflicts(["index", "error"]),
     )
     .option(...JSON_OPTION)
-    .addHelpText("after", WEBSITE_HELP);
+    .addHelpText("after", WEBSITE_HELP)
+    .action((url, flags) =>
+      withS3(flags, async (client) => {
+        const [name, { bucket }] = [formatS3Url(url), url];
+        if (flags.off) {
+          await bucketWebsite.remove(client, url);
+          return await printLine(flags, { bucket }, `${name} is not a website`);
+        }
+        const current = await bucketWebsite.get(client, url);
+        if (current?.redirectAll !== undefined) {
+          const problem = `${name} redirects all requests to ${current.redirectAll.host}`;
+          throw errorWithHint("REJECTED", problem, "Remove the redirect with --off first.");
+        }
+        const website = {
+          indexSuffix: flags.index ?? current?.indexSuffix ?? "index.html",
+          errorKey: (flags.error ?? current?.errorKey) || undefined,
+          rules: current?.rules ?? [],
+        };
+        await bucketWebsite.put(client, url, website);
+        const defaultUrl = await findDefaultUrl(client, url);
+        await print(flags, { bucket, website, defaultUrl }, () => [
+          `${name} is a website that serves its public objects\n`,
+          defaultUrl ? `Unless website-domain is set, its address is:\n  ${defaultUrl}\n` : "",
+        ]);
+      }),
+    );
 }
 
 type NotifyFlags = FlagsOf<typeof declareNotify>;
@@ -95,30 +118,6 @@ function declareNotify(s3: Command) {
     .addOption(new Option("--off", "remove rules instead of adding one").conflicts("events"))
     .option(...JSON_OPTION)
     .addHelpText("after", NOTIFY_HELP);
-}
-
-async function setWebsite(client: S3Client, url: S3Url, flags: WebsiteFlags): Promise<void> {
-  const [name, { bucket }] = [formatS3Url(url), url];
-  if (flags.off) {
-    await bucketWebsite.remove(client, url);
-    return await print(flags, { bucket }, () => [`${name} is not a website\n`]);
-  }
-  const current = await bucketWebsite.get(client, url);
-  if (current?.redirectAll !== undefined) {
-    const problem = `${name} redirects all requests to ${current.redirectAll.host}`;
-    throw errorWithHint("REJECTED", problem, "Remove the redirect with --off first.");
-  }
-  const website = {
-    indexSuffix: flags.index ?? current?.indexSuffix ?? "index.html",
-    errorKey: (flags.error ?? current?.errorKey) || undefined,
-    rules: current?.rules ?? [],
-  };
-  await bucketWebsite.put(client, url, website);
-  const defaultUrl = await findDefaultUrl(client, url);
-  await print(flags, { bucket, website, defaultUrl }, () => [
-    `${name} is a website that serves its public objects\n`,
-    defaultUrl ? `Unless website-domain is set, its address is:\n  ${defaultUrl}\n` : "",
-  ]);
 }
 
 /** The S3 API does not disclose the website domain. The default one works only on loopback. */

@@ -16,6 +16,7 @@ import {
   errorWithHint,
   isSystemError,
   OperationError,
+  usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { integerParser, parseSize } from "../../args/parsers.ts";
@@ -137,7 +138,7 @@ function toCopyRequest(places: readonly Place[], flags: CopyFlags): CopyRequest 
   const [sources, target = ""] = [places.slice(0, -1), places.at(-1)];
   const isDirectory = (url: S3Url) => asDirectory(url).key === url.key;
   const reject = (problem: string): never => {
-    throw new OperationError("INVALID", problem);
+    throw usageError(problem);
   };
   if (sources.length === 0) reject("specify a source and a target");
   if (recursive && sources.length > 1) reject("-r takes exactly one source");

@@ -14,7 +14,7 @@ import {
   usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
-import { print } from "../../output/output.ts";
+import { print, printLine } from "../../output/output.ts";
 import {
   BYPASS_OPTION,
   JSON_OPTION,
@@ -27,7 +27,7 @@ import { asDirectory, parseBucketUrl, parseS3Url } from "./s3-url.ts";
 import { bucketLock } from "./subresources.ts";
 
 export function registerCreateAndDelete(s3: Command): void {
-  declareMb(s3).action((url, flags) => withS3(flags, (client) => createBucket(client, url, flags)));
+  registerMb(s3);
   addConfirmOption(s3Subcommand(s3, "rb", "delete a bucket"))
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--force", "delete the bucket even if it is not empty")
@@ -47,9 +47,11 @@ export function registerCreateAndDelete(s3: Command): void {
           await client.send({ method: "DELETE", ...url });
         });
         const contents = deleted === 0 ? "" : ` and ${formatQuantity(deleted, "object version")}`;
-        await print(flags, { bucket: url.bucket, deleted }, () => [
-          `deleted ${formatS3Url(url)}${contents}\n`,
-        ]);
+        await printLine(
+          flags,
+          { bucket: url.bucket, deleted },
+          `deleted ${formatS3Url(url)}${contents}`,
+        );
       }),
     );
   declareRm(s3).action((url, flags) => {
@@ -63,14 +65,34 @@ export function registerCreateAndDelete(s3: Command): void {
   });
 }
 
-type CreateFlags = FlagsOf<typeof declareMb>;
-
-function declareMb(s3: Command) {
-  return s3Subcommand(s3, "mb", "create a bucket")
+function registerMb(s3: Command): void {
+  s3Subcommand(s3, "mb", "create a bucket")
     .alias("create")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--object-lock", "enable object lock and versioning permanently")
-    .option(...JSON_OPTION);
+    .option(...JSON_OPTION)
+    .action((url, flags) =>
+      withS3(flags, async (client) => {
+        // CreateBucket also succeeds for a bucket that the user already owns.
+        const exists = await ignoreStatus(client.send({ method: "HEAD", ...url }), 400, 403, 404);
+        if (!exists) {
+          const { region } = client;
+          const location = encodeXml([
+            "CreateBucketConfiguration",
+            [["LocationConstraint", region]],
+          ]);
+          const body = region === DEFAULT_REGION ? [] : [location];
+          const headers = flags.objectLock ? { "x-amz-bucket-object-lock-enabled": "true" } : {};
+          await client.send({ method: "PUT", ...url, headers, body });
+        } else if (flags.objectLock && (await bucketLock.get(client, url)) === undefined) {
+          const problem = `${formatS3Url(url)} already exists, without object lock`;
+          throw errorWithHint("REJECTED", problem, "Enable it with kelp s3 lock.");
+        }
+        await print(flags, { bucket: url.bucket, created: !exists }, () => [
+          exists ? `${formatS3Url(url)} already exists\n` : `created ${formatS3Url(url)}\n`,
+        ]);
+      }),
+    );
 }
 
 type DeleteFlags = FlagsOf<typeof declareRm>;
@@ -85,24 +107,6 @@ function declareRm(s3: Command) {
     .option(...BYPASS_OPTION)
     .option(...JSON_OPTION)
     .addHelpText("after", "\nIn a versioned bucket, this adds delete markers and keeps the data.");
-}
-
-async function createBucket(client: S3Client, url: S3Url, flags: CreateFlags): Promise<void> {
-  // CreateBucket also succeeds for a bucket that the user already owns.
-  const exists = await ignoreStatus(client.send({ method: "HEAD", ...url }), 400, 403, 404);
-  if (!exists) {
-    const { region } = client;
-    const location = encodeXml(["CreateBucketConfiguration", [["LocationConstraint", region]]]);
-    const body = region === DEFAULT_REGION ? [] : [location];
-    const headers = flags.objectLock ? { "x-amz-bucket-object-lock-enabled": "true" } : {};
-    await client.send({ method: "PUT", ...url, headers, body });
-  } else if (flags.objectLock && (await bucketLock.get(client, url)) === undefined) {
-    const problem = `${formatS3Url(url)} already exists, without object lock`;
-    throw errorWithHint("REJECTED", problem, "Enable it with kelp s3 lock.");
-  }
-  await print(flags, { bucket: url.bucket, created: !exists }, () => [
-    exists ? `${formatS3Url(url)} already exists\n` : `created ${formatS3Url(url)}\n`,
-  ]);
 }
 
 async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Promise<void> {
@@ -128,9 +132,11 @@ async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Prom
   const headers = flags.bypassGovernance ? BYPASS_HEADERS : {};
   const response = await client.send({ method: "DELETE", ...request, headers });
   const isKept = flags.versionId === undefined && "x-amz-delete-marker" in response.headers;
-  await print(flags, { deleted: 1 }, () => [
-    `deleted ${subject}${isKept ? "; its versions are kept" : ""}\n`,
-  ]);
+  await printLine(
+    flags,
+    { deleted: 1 },
+    `deleted ${subject}${isKept ? "; its versions are kept" : ""}`,
+  );
 }
 
 async function removeAll(client: S3Client, url: S3Url, flags: S3Flags): Promise<void> {
@@ -142,9 +148,7 @@ async function removeAll(client: S3Client, url: S3Url, flags: S3Flags): Promise<
   if (deleted === 0 && url.key !== "") {
     throw new OperationError("REJECTED", `no keys start with ${name}`);
   }
-  await print(flags, { deleted }, () => [
-    `deleted ${formatQuantity(deleted, "object")} from ${name}\n`,
-  ]);
+  await printLine(flags, { deleted }, `deleted ${formatQuantity(deleted, "object")} from ${name}`);
 }
 
 /** Shows a running count on a terminal, and adds it to the error if `body` fails midway. */

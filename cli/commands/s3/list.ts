@@ -11,7 +11,6 @@ import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import type { FlagsOf } from "../../args/subcommand.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -34,7 +33,7 @@ const ENTRY_COLUMNS = [
 const USAGE_COLUMNS = [SIZE_COLUMN, { title: "OBJECTS", ...RIGHT }, { title: "LOCATION" }];
 
 export function registerListings(s3: Command): void {
-  declareLs(s3).action((url, flags) => withS3(flags, (client) => list(client, url, flags)));
+  registerLs(s3);
   s3Subcommand(s3, "du", "count the objects and bytes in buckets or a directory")
     .argument("[url]", "s3://BUCKET or s3://BUCKET/DIRECTORY (default: each bucket)", parseS3Url)
     .option(...JSON_OPTION)
@@ -42,28 +41,27 @@ export function registerListings(s3: Command): void {
     .action((url, flags) => withS3(flags, (client) => printUsage(client, url, flags)));
 }
 
-type ListFlags = FlagsOf<typeof declareLs>;
-
-function declareLs(s3: Command) {
-  return s3Subcommand(s3, "ls", "list buckets, or the objects with a prefix")
+function registerLs(s3: Command): void {
+  s3Subcommand(s3, "ls", "list buckets, or the objects with a prefix")
     .argument("[url]", "s3://BUCKET or s3://BUCKET/PREFIX (default: list buckets)", parseS3Url)
     .option("-r, --recursive", "list all keys instead of grouping them by directory")
-    .option(...JSON_OPTION);
-}
-
-async function list(client: S3Client, url: S3Url | undefined, flags: ListFlags): Promise<void> {
-  if (url === undefined) {
-    await printPages(flags, listBuckets(client), BUCKET_COLUMNS, ({ name, created }) => [
-      formatTime(Date.parse(created)),
-      name,
-    ]);
-    return;
-  }
-  const pages = listEntries(client, url, flags.recursive ? undefined : "/");
-  const count = await printPages(flags, pages, ENTRY_COLUMNS, formatEntry);
-  if (count === 0 && url.key !== "" && !flags.json) {
-    throw new OperationError("FAILED", `no keys start with ${formatS3Url(url)}`);
-  }
+    .option(...JSON_OPTION)
+    .action((url, flags) =>
+      withS3(flags, async (client) => {
+        if (url === undefined) {
+          await printPages(flags, listBuckets(client), BUCKET_COLUMNS, ({ name, created }) => [
+            formatTime(Date.parse(created)),
+            name,
+          ]);
+          return;
+        }
+        const pages = listEntries(client, url, flags.recursive ? undefined : "/");
+        const count = await printPages(flags, pages, ENTRY_COLUMNS, formatEntry);
+        if (count === 0 && url.key !== "" && !flags.json) {
+          throw new OperationError("FAILED", `no keys start with ${formatS3Url(url)}`);
+        }
+      }),
+    );
 }
 
 function formatEntry(entry: ListedEntry): Cell[] {

@@ -2,7 +2,8 @@
 import type { Command } from "@commander-js/extra-typings";
 import type { OperationContext } from "../../../admin/operations/context.ts";
 import { openIndex } from "../../../admin/operations/gateway.ts";
-import { locateObject, type ObjectLocation } from "../../../admin/view/object-location.ts";
+import { locateObject } from "../../../admin/view/object-location.ts";
+import type { ObjectLocation } from "../../../admin/view/schemas.ts";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -11,21 +12,12 @@ import { parseCount } from "../../args/parsers.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, withController } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
-import { formatTable, RIGHT } from "../../output/table.ts";
+import { numberColumn, tabulate, textColumn } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
 import { VERSION_OPTION } from "./connect.ts";
 import { parseObjectUrl } from "./s3-url.ts";
 
 const DEFAULT_LIMIT = 16;
-
-const COLUMNS = [
-  { title: "PIECE" },
-  { title: "OFFSET", ...RIGHT },
-  { title: "SIZE", ...RIGHT },
-  { title: "PG" },
-  { title: "OSDS" },
-  { title: "OBJECT" },
-];
 
 export function registerLocate(s3: Command): void {
   declareLocate(s3).action((url, flags) =>
@@ -76,17 +68,22 @@ function formatLocation(url: S3Url, location: ObjectLocation): string[] {
       ? "inline in the bucket index"
       : `in ${formatQuantity(stripeCount, "stripe")}${where}`;
   const version = versionId === undefined ? "" : ` (version ${versionId})`;
-  const rows = pieces.map(({ role, offset, length, pg, up, acting, object }) => [
-    role,
-    ...(length === 0 ? ["-", "-"] : [formatBytes(offset), formatBytes(length)]),
-    pg,
-    `${acting.join() || "none"}${up.join() === acting.join() ? "" : ` -> ${up.join()}`}`,
-    object,
+  const table = tabulate(pieces, {}, [
+    textColumn("PIECE", (piece) => piece.role),
+    numberColumn("OFFSET", (piece) => (piece.length === 0 ? "-" : formatBytes(piece.offset))),
+    numberColumn("SIZE", (piece) => (piece.length === 0 ? "-" : formatBytes(piece.length))),
+    textColumn("PG", (piece) => piece.pg),
+    textColumn(
+      "OSDS",
+      ({ up, acting }) =>
+        `${acting.join() || "none"}${up.join() === acting.join() ? "" : ` -> ${up.join()}`}`,
+    ),
+    textColumn("OBJECT", (piece) => piece.object),
   ]);
   const omitted = stripeCount - (pieces.length - 1);
   return [
     `${wrapHanging(`${formatS3Url(url)}${version}: ${formatBytes(size)} ${layout}`, 80)}\n\n`,
-    ...formatTable(COLUMNS, rows),
+    ...table,
     omitted > 0 ? `... and ${omitted} more; use --limit ${stripeCount} to show all\n` : "",
   ];
 }

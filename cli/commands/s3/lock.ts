@@ -12,7 +12,7 @@ import { legalHoldXml, retentionXml } from "../../../gateway/s3/protocol/object-
 import type { LockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { integerParser } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
-import { print } from "../../output/output.ts";
+import { printLine } from "../../output/output.ts";
 import {
   BYPASS_OPTION,
   JSON_OPTION,
@@ -55,9 +55,11 @@ export function registerLocks(s3: Command): void {
       withS3(flags, async (client) => {
         const query = { "legal-hold": "", ...versionQuery(flags) };
         await putXml(client, { ...url, query }, legalHoldXml(!flags.off));
-        await print(flags, { ...url, hasLegalHold: !flags.off }, () => [
-          `${formatS3Url(url)}: legal hold ${flags.off ? "off" : "on"}\n`,
-        ]);
+        await printLine(
+          flags,
+          { ...url, hasLegalHold: !flags.off },
+          `${formatS3Url(url)}: legal hold ${flags.off ? "off" : "on"}`,
+        );
       }),
     );
 }
@@ -126,9 +128,11 @@ async function lockBucket(client: S3Client, url: S3Url, flags: LockFlags): Promi
     await bucketVersioning.put(client, url, "Enabled");
     await bucketLock.put(client, url, objectLock);
   });
-  await print(flags, { bucket: url.bucket, objectLock }, () => [
-    `${name}: object lock enabled, ${formatDefaultRetention(objectLock)}\n`,
-  ]);
+  await printLine(
+    flags,
+    { bucket: url.bucket, objectLock },
+    `${name}: object lock enabled, ${formatDefaultRetention(objectLock)}`,
+  );
 }
 
 async function lockObject(client: S3Client, url: S3Url, flags: LockFlags): Promise<void> {
@@ -139,9 +143,11 @@ async function lockObject(client: S3Client, url: S3Url, flags: LockFlags): Promi
   const document = retention ? retentionXml(retention) : (["Retention", []] as const);
   await putXml(client, { ...url, query, headers }, document);
   const json = retention && { mode: retention.mode, until: new Date(until).toJSON() };
-  await print(flags, { ...url, retention: json }, () => [
-    `${formatS3Url(url)}: ${retention ? formatRetention(retention) : "no retention"}\n`,
-  ]);
+  await printLine(
+    flags,
+    { ...url, retention: json },
+    `${formatS3Url(url)}: ${retention ? formatRetention(retention) : "no retention"}`,
+  );
 }
 
 export function formatDefaultRetention({ defaultRetention }: LockConfiguration): string {

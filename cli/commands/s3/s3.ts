@@ -1,5 +1,6 @@
 /** `kelp s3`: works with buckets and objects through an S3 gateway, like `aws s3`. */
 import type { Command } from "@commander-js/extra-typings";
+import { subcommand } from "../../args/subcommand.ts";
 import { registerBucketRules } from "./bucket-rules.ts";
 import { registerBucketSettings } from "./bucket-settings.ts";
 import { registerCopy } from "./copy.ts";
@@ -18,9 +19,7 @@ Examples:
   kelp s3 share s3://photos/2026/cat.jpg --expires 1d`;
 
 export function registerS3(program: Command): void {
-  const s3 = program
-    .command("s3")
-    .summary("list, copy, share and delete S3 objects and buckets")
+  const s3 = subcommand(program, "s3", "list, copy, share and delete S3 objects and buckets")
     .description(
       "List, copy, share and delete S3 objects and buckets. A local cluster needs no keys. For " +
         "another server, use --endpoint or set AWS_ENDPOINT_URL, and set AWS_ACCESS_KEY_ID and " +

@@ -6,23 +6,18 @@ import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import { type S3Client, textOf } from "../../../client/s3/s3-client.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
-import type { FlagsOf } from "../../args/subcommand.ts";
 import { shellQuote } from "../../output/banner.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { parseBucketUrl, parseObjectUrl } from "./s3-url.ts";
 
 export function registerSharing(s3: Command): void {
-  declareShare(s3).action((url, flags) => withS3(flags, (client) => share(client, url, flags)));
-  declarePublic(s3).action((url, flags) =>
-    withS3(flags, (client) => setPublicAccess(client, url, flags)),
-  );
+  registerShare(s3);
+  registerPublic(s3);
 }
 
-type ShareFlags = FlagsOf<typeof declareShare>;
-
-function declareShare(s3: Command) {
-  return s3Subcommand(s3, "share", "print a temporary link to an object")
+function registerShare(s3: Command): void {
+  s3Subcommand(s3, "share", "print a temporary link to an object")
     .argument("<url>", "s3://BUCKET/KEY", parseObjectUrl)
     .addOption(
       new Option("--expires <duration>", "how long the link is valid, at most 7d")
@@ -30,13 +25,24 @@ function declareShare(s3: Command) {
         .default(parseExpiry("1h"), "1h"),
     )
     .option("--upload", "create a link for uploading with PUT instead")
-    .option(...JSON_OPTION);
+    .option(...JSON_OPTION)
+    .action((object, flags) =>
+      withS3(flags, async (client) => {
+        const method = flags.upload ? "PUT" : "GET";
+        // Signing is local, so check that the link can work.
+        await client.send({ method: "HEAD", ...object, ...(flags.upload && { key: "" }) });
+        const nowMs = Date.now();
+        const url = client.presign(method, object, flags.expires, nowMs);
+        const expires = new Date(nowMs + flags.expires * 1_000).toISOString();
+        await (flags.json
+          ? printJson({ url, method, expires })
+          : writeOut(process.stdout, [`${url}\n`]));
+      }),
+    );
 }
 
-type PublicFlags = FlagsOf<typeof declarePublic>;
-
-function declarePublic(s3: Command) {
-  return s3Subcommand(s3, "public", "allow or stop anonymous access to a bucket")
+function registerPublic(s3: Command): void {
+  s3Subcommand(s3, "public", "allow or stop anonymous access to a bucket")
     .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
     .option("--write", "also allow anyone to upload and overwrite objects")
     .addOption(new Option("--off", "remove the access again").conflicts("write"))
@@ -45,6 +51,37 @@ function declarePublic(s3: Command) {
       "after",
       "\nAnyone can then download objects, but cannot list or delete them. Other\n" +
         "statements in the bucket policy are kept.",
+    )
+    .action((url, flags) =>
+      withS3(flags, async (client) => {
+        const granted = flags.write ? "read-write" : "read";
+        const access: PublicAccess = flags.off ? "private" : granted;
+        const request = { ...url, query: { policy: "" } };
+        const current = await ignoreStatus(client.send({ method: "GET", ...request }), 404);
+        // A policy names the bucket without its tenant.
+        const name = url.bucket.slice(url.bucket.indexOf(":") + 1);
+        const policy = withPublicAccess(current?.body.toString(), name, access);
+        await client.send(
+          policy === undefined
+            ? { method: "DELETE", ...request }
+            : { method: "PUT", ...request, body: [Buffer.from(policy)] },
+        );
+        const isPublic = access !== "private" || (await hasPublicStatus(client, url));
+        const [bucket, base] = [formatS3Url(url), `${client.url.origin}/${url.bucket}/`];
+        const curl = client.caFile ? `curl --cacert ${shellQuote(client.caFile)}` : "curl";
+        const messages = {
+          private: isPublic
+            ? `${bucket} is still public through its ACL or another policy statement\n`
+            : `${bucket} is private\n`,
+          read: `anyone can now download from ${bucket}:\n  ${curl} ${base}KEY\n`,
+          "read-write":
+            `anyone can now download from and upload to ${bucket}:\n` +
+            `  ${curl} ${base}KEY\n  ${curl} -T FILE ${base}\n`,
+        };
+        await print(flags, { bucket: url.bucket, access, isPublic, url: base }, () => [
+          messages[access],
+        ]);
+      }),
     );
 }
 
@@ -52,44 +89,6 @@ function parseExpiry(text: string): number {
   const seconds = Math.floor(parseDuration(text) / 1_000);
   if (seconds >= 1 && seconds <= MAX_EXPIRES_SECONDS) return seconds;
   throw new InvalidArgumentError("Expected a duration from 1s to 7d.");
-}
-
-async function share(client: S3Client, object: S3Url, flags: ShareFlags): Promise<void> {
-  const method = flags.upload ? "PUT" : "GET";
-  // Signing is local, so check that the link can work.
-  await client.send({ method: "HEAD", ...object, ...(flags.upload && { key: "" }) });
-  const nowMs = Date.now();
-  const url = client.presign(method, object, flags.expires, nowMs);
-  const expires = new Date(nowMs + flags.expires * 1_000).toISOString();
-  await (flags.json ? printJson({ url, method, expires }) : writeOut(process.stdout, [`${url}\n`]));
-}
-
-async function setPublicAccess(client: S3Client, url: S3Url, flags: PublicFlags): Promise<void> {
-  const granted = flags.write ? "read-write" : "read";
-  const access: PublicAccess = flags.off ? "private" : granted;
-  const request = { ...url, query: { policy: "" } };
-  const current = await ignoreStatus(client.send({ method: "GET", ...request }), 404);
-  // A policy names the bucket without its tenant.
-  const name = url.bucket.slice(url.bucket.indexOf(":") + 1);
-  const policy = withPublicAccess(current?.body.toString(), name, access);
-  await client.send(
-    policy === undefined
-      ? { method: "DELETE", ...request }
-      : { method: "PUT", ...request, body: [Buffer.from(policy)] },
-  );
-  const isPublic = access !== "private" || (await hasPublicStatus(client, url));
-  const [bucket, base] = [formatS3Url(url), `${client.url.origin}/${url.bucket}/`];
-  const curl = client.caFile ? `curl --cacert ${shellQuote(client.caFile)}` : "curl";
-  const messages = {
-    private: isPublic
-      ? `${bucket} is still public through its ACL or another policy statement\n`
-      : `${bucket} is private\n`,
-    read: `anyone can now download from ${bucket}:\n  ${curl} ${base}KEY\n`,
-    "read-write":
-      `anyone can now download from and upload to ${bucket}:\n` +
-      `  ${curl} ${base}KEY\n  ${curl} -T FILE ${base}\n`,
-  };
-  await print(flags, { bucket: url.bucket, access, isPublic, url: base }, () => [messages[access]]);
 }
 
 async function hasPublicStatus(client: S3Client, url: S3Url): Promise<boolean> {

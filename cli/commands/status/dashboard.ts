@@ -3,7 +3,7 @@ import type { Command } from "@commander-js/extra-typings";
 import { createSignInLink } from "../../../admin/operations/users.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 
 export function registerDashboardLink(program: Command): void {

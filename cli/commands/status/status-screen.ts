@@ -25,10 +25,11 @@ import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/me
 import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/health/health-codes.ts";
 import {
   type Cell,
-  type Column,
-  formatTable,
-  RIGHT,
+  type ItemColumn,
+  numberColumn,
   type TableOptions,
+  tabulate,
+  textColumn,
 } from "../../output/table.ts";
 import { type Paint, plain, type Style } from "../../output/text.ts";
 import { formatHealthSummary, HEALTH_STYLE } from "./health.ts";
@@ -71,17 +72,24 @@ function formatEta({ etaMs, perSecond }: ProgressEvent): string {
 }
 
 const USAGE_BAR_WIDTH = 10;
-const OSD_COLUMNS: readonly Column[] = [
-  { title: "OSD", ...RIGHT },
-  { title: "HOST" },
+const RATE_WIDTH = "1.2 MiB/s".length;
+
+const OSD_COLUMNS: readonly ItemColumn<OsdDfRow>[] = [
+  numberColumn("OSD", (row) => row.osd),
+  textColumn("HOST", (row) => row.host),
   // Fixed width, so that the columns do not shift when an OSD goes down.
-  { title: "STATE", minWidth: "down, out".length },
-  { title: "DISK" },
-  { title: "DATA", minWidth: "1.2 MiB".length, ...RIGHT },
-  { title: "PGS", ...RIGHT },
-  { title: "CLIENT", minWidth: "1.2 MiB/s".length, ...RIGHT },
-  { title: "RECOVERY", minWidth: "1.2 MiB/s".length, ...RIGHT },
+  textColumn("STATE", osdStateCell, "down, out".length),
+  textColumn("DISK", (row) => (row.isHeard ? formatUsageBar(row.utilization) : "-")),
+  numberColumn("DATA", (row) => (row.isUp ? formatBytes(row.dataBytes) : "-"), "1.2 MiB".length),
+  numberColumn("PGS", (row) => row.pgCount),
+  numberColumn(
+    "CLIENT",
+    (row) => formatRate(row, row.rates.readBytes + row.rates.writtenBytes),
+    RATE_WIDTH,
+  ),
+  numberColumn("RECOVERY", (row) => formatRate(row, row.rates.recoveredBytes), RATE_WIDTH),
 ];
+
 const TITLE_LINES = 1;
 
 /**
@@ -94,34 +102,19 @@ export function formatOsdOverview(
   options: TableOptions = {},
 ): string[] {
   const capacity = Math.max(1, maxRows - TITLE_LINES);
-  if (osds.length <= capacity) return formatTable(OSD_COLUMNS, osds.map(osdRow), options);
+  if (osds.length <= capacity) return tabulate(osds, options, OSD_COLUMNS);
   const sorted = osds.toSorted((left, right) => Number(isUpAndIn(left)) - Number(isUpAndIn(right)));
   const shown = sorted.slice(0, capacity - 1);
   const rest = sorted.slice(shown.length);
   const unhealthy = rest.filter((osd) => !isUpAndIn(osd)).length;
   const summary = unhealthy === 0 ? "all up and in" : `${unhealthy} of them down or out`;
   const more = `     and ${formatQuantity(rest.length, "more OSD")}, ${summary}; see kelp osd df\n`;
-  const rows = shown.toSorted((left, right) => left.osd - right.osd).map(osdRow);
-  return [...formatTable(OSD_COLUMNS, rows, options), more];
+  const rows = shown.toSorted((left, right) => left.osd - right.osd);
+  return [...tabulate(rows, options, OSD_COLUMNS), more];
 }
 
 function isUpAndIn({ isUp, reweight }: OsdDfRow): boolean {
   return isUp && reweight > 0;
-}
-
-function osdRow(row: OsdDfRow): Cell[] {
-  const { osd, host, isHeard, isUp, utilization, dataBytes, pgCount, rates } = row;
-  const { readBytes, writtenBytes, recoveredBytes } = rates;
-  return [
-    String(osd),
-    host,
-    osdStateCell(row),
-    isHeard ? formatUsageBar(utilization) : "-",
-    isUp ? formatBytes(dataBytes) : "-",
-    String(pgCount),
-    formatRate(isUp ? readBytes + writtenBytes : 0),
-    formatRate(isUp ? recoveredBytes : 0),
-  ];
 }
 
 function osdStateCell({ isUp, reweight }: OsdDfRow): Cell {
@@ -135,8 +128,8 @@ function formatUsageBar(ratio: number): string {
   return `${bar} ${String(Math.round(ratio * 100)).padStart(3)}%`;
 }
 
-function formatRate(bytes: number): string {
-  return bytes < 1 ? "-" : `${formatBytes(bytes)}/s`;
+function formatRate({ isUp }: OsdDfRow, bytes: number): string {
+  return !isUp || bytes < 1 ? "-" : `${formatBytes(bytes)}/s`;
 }
 
 const LEVEL_STYLE: Readonly<Record<EventLevel, Style>> = {
@@ -145,20 +138,13 @@ const LEVEL_STYLE: Readonly<Record<EventLevel, Style>> = {
   error: "bad",
 };
 
-const LOG_COLUMNS: readonly Column[] = [
-  { title: "TIME (UTC)" },
-  { title: "LEVEL", minWidth: 5 },
-  { title: "MESSAGE" },
-];
-
 /** Formats cluster log events without a header row, so that --follow can append more. */
 export function formatLog(events: readonly NumberedEvent[], options: TableOptions = {}): string[] {
-  const rows = events.map(({ wallMs, level, text }): Cell[] => [
-    formatTime(wallMs),
-    { text: level, style: LEVEL_STYLE[level] },
-    text,
+  return tabulate(events, { ...options, omitHeader: true }, [
+    textColumn("TIME (UTC)", (event) => formatTime(event.wallMs)),
+    textColumn("LEVEL", ({ level }) => ({ text: level, style: LEVEL_STYLE[level] })),
+    textColumn("MESSAGE", (event) => event.text),
   ]);
-  return formatTable(LOG_COLUMNS, rows, { ...options, omitHeader: true });
 }
 
 export interface Snapshot {

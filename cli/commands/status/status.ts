@@ -4,7 +4,7 @@ import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cl
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
+import { isOperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import {
   ClusterLogFollower,
   MAX_EVENTS,
@@ -25,8 +25,7 @@ import {
   perform,
   withController,
 } from "../../connect/controller.ts";
-import { withCluster } from "../../connect/coordinator.ts";
-import { addQueryOptions } from "../../connect/latest-map.ts";
+import { addQueryOptions, withCluster } from "../../connect/coordinator.ts";
 import {
   formatJsonLine,
   print,
@@ -39,17 +38,9 @@ import { formatHealth } from "./health.ts";
 import { formatLog, formatProgress, formatStatus } from "./status-screen.ts";
 
 /** The status that can be derived from the cluster map alone, when no controller responds. */
-export interface PartialStatus {
-  readonly clusterId: string;
-  readonly epoch: number;
-  readonly controller: null;
-  readonly osds: { readonly count: number; readonly up: number; readonly in: number };
-  readonly poolCount: number;
-  readonly pgCount: number;
-  readonly flags: readonly string[];
-}
+type PartialStatus = ReturnType<typeof buildPartialStatus>;
 
-export function buildPartialStatus(map: OsdMap, clusterId: string): PartialStatus {
+export function buildPartialStatus(map: OsdMap, clusterId: string) {
   const ids = [...map.osds.keys()];
   return {
     clusterId,
@@ -99,15 +90,42 @@ export function registerStatus(program: Command): void {
       );
     }),
   );
-  declareLog(program).action(log);
+  registerLog(program);
 }
 
-type LogFlags = FlagsOf<typeof declareLog>;
-
-function declareLog(program: Command) {
-  return addQueryOptions(subcommand(program, "log", "print the cluster log"))
+function registerLog(program: Command): void {
+  addQueryOptions(subcommand(program, "log", "print the cluster log"))
     .option("-n, --lines <n>", `number of events to print (default: ${LOG_LINES})`, parsePositive)
-    .option("-f, --follow", "keep printing new events until Ctrl-C");
+    .option("-f, --follow", "keep printing new events until Ctrl-C")
+    .action(async ({ lines = LOG_LINES, ...flags }) => {
+      const format = (events: readonly NumberedEvent[]): string[] =>
+        flags.json === true ? events.map(formatJsonLine) : formatLog(events, terminalOptions());
+      await withCluster(flags, async ({ client }) => {
+        const events = await readClusterLog(client, Math.min(lines, MAX_EVENTS));
+        if (flags.follow !== true) {
+          await print(flags, events, format);
+          return;
+        }
+        await writeOut(process.stdout, format(events));
+        const from = events.at(-1);
+        await new Promise<void>((resolve, reject) => {
+          const follower = new ClusterLogFollower({
+            client,
+            ...(from !== undefined && { from: from.number + 1 }),
+            onEvents: (newEvents) => process.stdout.write(format(newEvents).join("")),
+            onFailure: (error) => {
+              process.off("SIGINT", onInterrupt);
+              reject(error);
+            },
+          });
+          const onInterrupt = (): void => {
+            process.exitCode = EXIT_CODE.interrupted;
+            follower.stop().then(resolve, reject);
+          };
+          process.once("SIGINT", onInterrupt);
+        });
+      });
+    });
 }
 
 /** If no controller responds, prints what the cluster map shows and then rethrows the timeout. */
@@ -184,7 +202,7 @@ function parseHealthCode(text: string): string {
   const code = text.toUpperCase();
   const known = Object.keys(HEALTH_CODES);
   if (known.includes(code)) return code;
-  throw new OperationError("INVALID", formatUnknownName({ kind: "health code" }, code, known));
+  throw usageError(formatUnknownName({ kind: "health code" }, code, known));
 }
 
 async function printHealth(
@@ -196,34 +214,4 @@ async function printHealth(
     ...formatHealth(report, { detail: flags.detail === true, paint }),
     ...notes,
   ]);
-}
-
-async function log({ lines = LOG_LINES, ...flags }: LogFlags): Promise<void> {
-  const format = (events: readonly NumberedEvent[]): string[] =>
-    flags.json === true ? events.map(formatJsonLine) : formatLog(events, terminalOptions());
-  await withCluster(flags, async ({ client }) => {
-    const events = await readClusterLog(client, Math.min(lines, MAX_EVENTS));
-    if (flags.follow !== true) {
-      await print(flags, events, format);
-      return;
-    }
-    await writeOut(process.stdout, format(events));
-    const from = events.at(-1);
-    await new Promise<void>((resolve, reject) => {
-      const follower = new ClusterLogFollower({
-        client,
-        ...(from !== undefined && { from: from.number + 1 }),
-        onEvents: (newEvents) => process.stdout.write(format(newEvents).join("")),
-        onFailure: (error) => {
-          process.off("SIGINT", onInterrupt);
-          reject(error);
-        },
-      });
-      const onInterrupt = (): void => {
-        process.exitCode = EXIT_CODE.interrupted;
-        follower.stop().then(resolve, reject);
-      };
-      process.once("SIGINT", onInterrupt);
-    });
-  });
 }

@@ -15,10 +15,8 @@ import {
   readRegistrations,
 } from "../../../cluster/coordination/registration.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
-import type { FlagsOf } from "../../args/subcommand.ts";
 import { print } from "../../output/output.ts";
-import { volumeCommand } from "./arguments.ts";
-import { withVolumes } from "./session.ts";
+import { volumeCommand, withVolumes } from "./session.ts";
 
 /** How long QEMU holds requests while it reconnects. libvirt before 9.2 ignores the setting. */
 const RECONNECT_DELAY_SECONDS = 3_600;
@@ -32,33 +30,26 @@ interface NbdAddress {
 }
 
 export function registerLibvirtXml(volume: Command): void {
-  declareLibvirtXml(volume).action(printDisk);
-}
-
-type DiskFlags = FlagsOf<typeof declareLibvirtXml>;
-
-function declareLibvirtXml(volume: Command) {
-  return volumeCommand(volume, "libvirt-xml", "print the disk definition for a libvirt VM")
+  volumeCommand(volume, "libvirt-xml", "print the disk definition for a libvirt VM")
     .argument("<volume>", "NAME, or NAME@SNAPSHOT for a read-only disk", parseSpec)
     .option(
       "--server <url>",
       "nbd://HOST:PORT, or nbds:// for TLS (default: a running server, preferably on this host)",
       parseServer,
     )
-    .option("--target <device>", "name of the virtio disk", parseTarget, "vda");
-}
-
-async function printDisk(spec: VolumeSpec, flags: DiskFlags): Promise<void> {
-  const server = await withVolumes(flags, async ({ volumes, cluster }) => {
-    const volume = await volumes.catalog.require({ name: spec.name });
-    checkComplete(volume);
-    if (spec.snapshot !== undefined) requireSnapshot(volume, spec.snapshot);
-    if (flags.server !== undefined) return flags.server;
-    const daemons = await readRegistrations(cluster.client, "nbd");
-    return chooseServer([...daemons.values()], hostname().split(".")[0] ?? "");
-  });
-  const xml = formatDisk(spec, server, flags.target);
-  await print(flags, { server, xml }, () => [xml]);
+    .option("--target <device>", "name of the virtio disk", parseTarget, "vda")
+    .action(async (spec, flags) => {
+      const server = await withVolumes(flags, async ({ volumes }, { session }) => {
+        const volume = await volumes.catalog.require({ name: spec.name });
+        checkComplete(volume);
+        if (spec.snapshot !== undefined) requireSnapshot(volume, spec.snapshot);
+        if (flags.server !== undefined) return flags.server;
+        const daemons = await readRegistrations(session.client, "nbd");
+        return chooseServer([...daemons.values()], hostname().split(".")[0] ?? "");
+      });
+      const xml = formatDisk(spec, server, flags.target);
+      await print(flags, { server, xml }, () => [xml]);
+    });
 }
 
 /** Prefers a server on `localHost`, and never returns the loopback address of another host. */

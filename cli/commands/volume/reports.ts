@@ -1,5 +1,6 @@
 /** `kelp volume ls`, `info` and `du`. */
 import { type Command, Option } from "@commander-js/extra-typings";
+import { openVolumes } from "../../../admin/operations/volumes.ts";
 import {
   describeVolume,
   summarizeVolume,
@@ -9,16 +10,19 @@ import {
 import { formatSpec, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { Usage } from "../../../block/volume/usage.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
+import { type CommandContext, withController } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import {
   formatFields,
   formatTable,
   listField,
+  numberColumn,
   RIGHT,
   type TableOptions,
+  tabulate,
+  textColumn,
 } from "../../output/table.ts";
-import { parseVolumeName, volumeCommand } from "./arguments.ts";
-import { type VolumeSession, withVolumes } from "./session.ts";
+import { parseVolumeName, volumeCommand, withVolumes } from "./session.ts";
 
 const TASKS = { flatten: "flattening", collect: "freeing space" };
 
@@ -38,13 +42,13 @@ export function registerReports(volume: Command): void {
     .action(async (flags) => {
       const summaries: VolumeSummary[] = [];
       const names: string[] = [];
-      await withVolumes(flags, async ({ volumes, viewContext }) => {
-        const context = await viewContext();
+      await withVolumes(flags, async ({ volumes, client }) => {
+        const map = await client.ready();
         for await (const volume of volumes.catalog.list()) {
           const { name, snapshots } = volume;
           if (flags.names)
             names.push(`${name}\n`, ...snapshots.map((each) => `${name}@${each.name}\n`));
-          else summaries.push(summarizeVolume(volume, context));
+          else summaries.push(summarizeVolume(volume, map));
         }
       });
       await print(flags, summaries, flags.names ? () => names : formatSummaries);
@@ -52,8 +56,8 @@ export function registerReports(volume: Command): void {
   volumeCommand(volume, "info", "show a volume's snapshots, clones, attachments and grants")
     .argument("<volume>", "volume name", parseVolumeName)
     .action(async (name, flags) => {
-      const details = await withVolumes(flags, async ({ volumes: { catalog }, viewContext }) =>
-        describeVolume(catalog, await catalog.require({ name }), await viewContext()),
+      const details = await withVolumes(flags, async ({ volumes: { catalog }, client }) =>
+        describeVolume(catalog, await catalog.require({ name }), await client.ready()),
       );
       await print(flags, details, formatDetails);
     });
@@ -61,15 +65,14 @@ export function registerReports(volume: Command): void {
     .argument("[volume]", "volume name (default: all)", parseVolumeName)
     .addHelpText("after", DU_HELP)
     .action(async (name, flags) => {
-      await print(
-        flags,
-        await withVolumes(flags, (session) => measure(session, name)),
-        formatUsage,
-      );
+      const usages = await withController(flags, (context) => measure(context, name));
+      await print(flags, usages, formatUsage);
     });
 }
 
-async function measure({ volumes, progress }: VolumeSession, name: string | undefined) {
+async function measure(context: CommandContext, name: string | undefined) {
+  const { volumes } = await openVolumes(context);
+  const { progress } = context.caller;
   const records: VolumeRecord[] = [];
   if (name !== undefined) records.push(await volumes.catalog.require({ name }));
   else for await (const volume of volumes.catalog.list()) records.push(volume);
@@ -85,18 +88,14 @@ async function measure({ volumes, progress }: VolumeSession, name: string | unde
 
 function formatSummaries(summaries: readonly VolumeSummary[], options: TableOptions): string[] {
   if (summaries.length === 0) return ["No volumes. To add one, run kelp volume create.\n"];
-  const columns = [
-    { title: "NAME" },
-    { title: "SIZE", ...RIGHT },
-    { title: "POOL" },
-    { title: "SNAPSHOTS", ...RIGHT },
-    { title: "STATE" },
-    { title: "PARENT" },
-  ];
-  const rows = summaries.map(({ name, size, pool, snapshotCount, state, parent = "" }) => {
-    return [name, formatBytes(size), pool, `${snapshotCount}`, state, parent];
-  });
-  return formatTable(columns, rows, options);
+  return tabulate(summaries, options, [
+    textColumn("NAME", (volume) => volume.name),
+    numberColumn("SIZE", (volume) => formatBytes(volume.size)),
+    textColumn("POOL", (volume) => volume.pool),
+    numberColumn("SNAPSHOTS", (volume) => volume.snapshotCount),
+    textColumn("STATE", (volume) => volume.state),
+    textColumn("PARENT", (volume) => volume.parent ?? ""),
+  ]);
 }
 
 function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
@@ -125,16 +124,13 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
     options,
   );
   if (snapshots.length === 0) return fields;
-  const columns = [
-    { title: "SNAPSHOT" },
-    { title: "SIZE", ...RIGHT },
-    { title: "CREATED (UTC)" },
-    { title: "CLONES" },
-  ];
-  const rows = snapshots.map((each) => {
-    return [each.name, formatBytes(each.size), formatTime(each.createdMs), each.clones.join(", ")];
-  });
-  return [...fields, "\n", ...formatTable(columns, rows, options)];
+  const table = tabulate(snapshots, options, [
+    textColumn("SNAPSHOT", (snapshot) => snapshot.name),
+    numberColumn("SIZE", (snapshot) => formatBytes(snapshot.size)),
+    textColumn("CREATED (UTC)", (snapshot) => formatTime(snapshot.createdMs)),
+    textColumn("CLONES", (snapshot) => snapshot.clones.join(", ")),
+  ]);
+  return [...fields, "\n", ...table];
 }
 
 function formatUsage(usages: readonly VolumeUsage[], options: TableOptions): string[] {

@@ -1,32 +1,35 @@
-/** Connects a command to the volumes. */
+/** The arguments, options and connection that the `kelp volume` commands share. */
 
+import type { Command } from "@commander-js/extra-typings";
 import { openVolumes } from "../../../admin/operations/volumes.ts";
 import { summarizeVolume } from "../../../admin/view/volumes.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
-import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import {
+  checkSize,
+  parseSpec,
+  SECTOR_SIZE,
+  type VolumeSpec,
+} from "../../../block/volume/record.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
+import { parseSize } from "../../args/parsers.ts";
+import { optionGroup, subcommand } from "../../args/subcommand.ts";
 import {
   type CommandContext,
   type ControllerFlags,
   withController,
   withInterrupt,
 } from "../../connect/controller.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
+import { addQueryOptions, type MapFlags } from "../../connect/coordinator.ts";
 
 const TASK_TITLES = { flatten: "Flattening", collect: "Freeing space" };
 
-export type VolumeSession = Awaited<ReturnType<typeof openVolumeSession>>;
-
-export async function openVolumeSession(context: CommandContext) {
-  const { client, volumes } = await openVolumes(context);
-  const viewContext = async () => ({ map: await client.ready() });
-  return { volumes, viewContext, cluster: context.session, progress: context.caller.progress };
-}
+export type VolumeConnection = Awaited<ReturnType<typeof openVolumes>>;
 
 export function withVolumes<T>(
   flags: MapFlags,
-  body: (session: VolumeSession) => Promise<T>,
+  body: (connection: VolumeConnection, context: CommandContext) => Promise<T>,
 ): Promise<T> {
-  return withController(flags, async (context) => await body(await openVolumeSession(context)));
+  return withController(flags, async (context) => await body(await openVolumes(context), context));
 }
 
 /**
@@ -40,7 +43,8 @@ export function changeVolume(
 ) {
   return withInterrupt(flags, async (context, signal) => {
     let volume = await change(context, signal);
-    const { volumes, progress, viewContext } = await openVolumeSession(context);
+    const { volumes, client } = await openVolumes(context);
+    const { progress } = context.caller;
     if (waitsForFlatten || volume.collectFrom !== undefined) {
       await volumes
         .finishPendingWork(volume, {
@@ -52,6 +56,35 @@ export function changeVolume(
         });
       if (!volume.isRemoving) volume = await volumes.catalog.require(volume);
     }
-    return summarizeVolume(volume, await viewContext());
+    return summarizeVolume(volume, await client.ready());
   });
+}
+
+export function volumeCommand(parent: Command, name: string, summary: string) {
+  return addQueryOptions(subcommand(parent, name, summary));
+}
+
+export const addLayoutOptions = optionGroup((command) =>
+  command
+    .option("--pool <name>", "existing pool for the data (default: volumes)")
+    .option("--object-size <size>", "a power of two from 4K to 4M (default: 1M)", (text) => {
+      const objectSize = parseSize(text);
+      checkSize(SECTOR_SIZE, objectSize);
+      return objectSize;
+    }),
+);
+
+export function parseVolumeName(text: string): string {
+  if (parseSpec(text).snapshot === undefined) return text;
+  throw usageError(`expected the name of a volume, but ${text} names a snapshot`);
+}
+
+export interface SnapshotSpec extends VolumeSpec {
+  readonly snapshot: string;
+}
+
+export function parseSnapshotSpec(text: string): SnapshotSpec {
+  const { name, snapshot } = parseSpec(text);
+  if (snapshot !== undefined) return { name, snapshot };
+  throw usageError(`expected a snapshot, as in ${name}@monday`);
 }

@@ -1,7 +1,7 @@
 /** `kelp volume import`, `export`, `import-diff` and `export-diff`. */
 import type { Command } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/operations/operation.ts";
-import { importVolume, importVolumeDiff } from "../../../admin/operations/volumes.ts";
+import { importVolume, importVolumeDiff, openVolumes } from "../../../admin/operations/volumes.ts";
 import { type ExportSource, withExport } from "../../../block/transfer/export.ts";
 import type { Input, TransferOptions } from "../../../block/transfer/transfer.ts";
 import {
@@ -22,9 +22,8 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { type CommandContext, withInterrupt } from "../../connect/controller.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
-import { print } from "../../output/output.ts";
-import { addLayoutOptions, parseVolumeName, volumeCommand } from "./arguments.ts";
+import type { MapFlags } from "../../connect/coordinator.ts";
+import { printLine } from "../../output/output.ts";
 import {
   checkOutputPath,
   fillHoles,
@@ -33,7 +32,13 @@ import {
   writeImageFile,
   writeStandardOutput,
 } from "./files.ts";
-import { changeVolume, openVolumeSession, type VolumeSession } from "./session.ts";
+import {
+  addLayoutOptions,
+  changeVolume,
+  parseVolumeName,
+  type VolumeConnection,
+  volumeCommand,
+} from "./session.ts";
 
 type ExportFlags = FlagsOf<typeof declareExportDiff>;
 
@@ -47,9 +52,7 @@ export function registerTransfers(volume: Command): void {
       const summary = await importFrom(path, name, flags, (context, ...io) =>
         runOperation(context, importVolume, { name, objectSize, pool, isRaw }, ...io),
       );
-      await print(flags, summary, () => [
-        `Imported volume ${name} (${formatBytes(summary.size)}).\n`,
-      ]);
+      await printLine(flags, summary, `Imported volume ${name} (${formatBytes(summary.size)}).`);
     });
   volumeCommand(volume, "import-diff", "apply a diff to a volume, and take its end snapshot")
     .argument("<file>", 'file in the format "rbd diff v1"; - for standard input')
@@ -86,9 +89,7 @@ async function runImportDiff(path: string, name: string, flags: MapFlags): Promi
     return volume;
   });
   const also = snapshot === undefined ? "" : `, and created snapshot ${snapshot}`;
-  await print(flags, { ...summary, snapshot }, () => [
-    `Applied the diff to volume ${name}${also}.\n`,
-  ]);
+  await printLine(flags, { ...summary, snapshot }, `Applied the diff to volume ${name}${also}.`);
 }
 
 /** Runs an import. If it fails after it has started, the error says how to go on. */
@@ -156,24 +157,26 @@ async function exportTo(
   spec: VolumeSpec,
   path: string,
   flags: ExportFlags,
-  write: (source: ExportSource, session: VolumeSession, signal: AbortSignal) => Promise<void>,
+  write: (source: ExportSource, block: VolumeConnection, signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   if (path !== STANDARD_STREAM) await checkOutputPath(path, flags.force);
   else if (flags.json) throw usageError("--json cannot be used when writing to standard output");
   else if (process.stdout.isTTY) throw usageError("standard output is a terminal; redirect it");
   const size = await withInterrupt(flags, async (context, signal) => {
-    const session = await openVolumeSession(context);
-    const onProgress = session.progress.trackBytes("Exporting");
+    const block = await openVolumes(context);
+    const onProgress = context.caller.progress.trackBytes("Exporting");
     const options = { clock: realClock, signal, onProgress };
-    return withExport(session.volumes, spec, options, async (source) => {
-      await write(source, session, signal);
+    return withExport(block.volumes, spec, options, async (source) => {
+      await write(source, block, signal);
       return source.size;
     });
   });
   if (path === STANDARD_STREAM) return;
-  await print(flags, { ...spec, from: flags.from, size, file: path }, () => [
-    `Exported ${formatSpec(spec)} to ${path}.\n`,
-  ]);
+  await printLine(
+    flags,
+    { ...spec, from: flags.from, size, file: path },
+    `Exported ${formatSpec(spec)} to ${path}.`,
+  );
 }
 
 /** Adds advice to an expected failure. Its exit code no longer promises that nothing changed. */

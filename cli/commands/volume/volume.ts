@@ -15,28 +15,29 @@ import {
 import { formatSpec, parseSpec, requireSnapshot } from "../../../block/volume/record.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { parseSize } from "../../args/parsers.ts";
-import { addConfirmOption } from "../../args/subcommand.ts";
+import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { type CommandContext, perform, withInterrupt } from "../../connect/controller.ts";
-import type { MapFlags } from "../../connect/latest-map.ts";
-import { print } from "../../output/output.ts";
+import type { MapFlags } from "../../connect/coordinator.ts";
+import { printLine } from "../../output/output.ts";
+import { registerLibvirtXml } from "./libvirt-xml.ts";
+import { registerReports } from "./reports.ts";
 import {
   addLayoutOptions,
+  changeVolume,
   parseSnapshotSpec,
   parseVolumeName,
   volumeCommand,
-} from "./arguments.ts";
-import { registerLibvirtXml } from "./libvirt-xml.ts";
-import { registerReports } from "./reports.ts";
-import { changeVolume } from "./session.ts";
+} from "./session.ts";
 import { registerTransfers } from "./transfers.ts";
 
 const SIZE_HELP = "size, e.g. 512M or 10G; units are binary";
 
 export function registerVolume(program: Command): void {
-  const volume = program
-    .command("volume")
-    .summary("manage block volumes, snapshots and clones")
-    .description("Manage thin-provisioned block volumes, their snapshots and their clones.");
+  const volume = subcommand(
+    program,
+    "volume",
+    "manage block volumes, snapshots and clones",
+  ).description("Manage thin-provisioned block volumes, their snapshots and their clones.");
   registerVolumes(volume);
   registerSnapshots(volume);
   registerGrants(volume);
@@ -53,7 +54,7 @@ function registerVolumes(volume: Command): void {
       const summary = await changeVolume(flags, (context) =>
         runOperation(context, createVolume, { name, size, pool, objectSize }),
       );
-      await print(flags, summary, () => [`Created volume ${name} (${formatBytes(size)}).\n`]);
+      await printLine(flags, summary, `Created volume ${name} (${formatBytes(size)}).`);
     });
   addConfirmOption(volumeCommand(volume, "resize", "grow or shrink a volume"))
     .argument("<volume>", "volume name", parseVolumeName)
@@ -62,7 +63,7 @@ function registerVolumes(volume: Command): void {
       const summary = await changeVolume(flags, (context) =>
         runOperation(context, resizeVolume, { volume: name, size }),
       );
-      await print(flags, summary, () => [`Resized volume ${name} to ${formatBytes(size)}.\n`]);
+      await printLine(flags, summary, `Resized volume ${name} to ${formatBytes(size)}.`);
     });
   addConfirmOption(volumeCommand(volume, "rm", "remove a snapshot, or a volume with its snapshots"))
     .argument("<volume>", "NAME or NAME@SNAPSHOT", parseSpec)
@@ -74,9 +75,11 @@ function registerVolumes(volume: Command): void {
           : runOperation(context, removeSnapshot, { volume, snapshot });
       const hint = "The snapshot is removed. Space is freed when the volume is next used.";
       await changeVolume(flags, remove, snapshot === undefined ? {} : { hint });
-      await print(flags, { ...spec, removed: true }, () => [
-        `Removed ${snapshot === undefined ? "volume" : "snapshot"} ${formatSpec(spec)}.\n`,
-      ]);
+      await printLine(
+        flags,
+        { ...spec, removed: true },
+        `Removed ${snapshot === undefined ? "volume" : "snapshot"} ${formatSpec(spec)}.`,
+      );
     });
 }
 
@@ -88,9 +91,11 @@ function registerSnapshots(volume: Command): void {
         runOperation(context, createSnapshot, { volume: name, name: snapshot }),
       );
       const { size, createdMs } = requireSnapshot(record, snapshot);
-      await print(flags, { name, snapshot, size, createdMs }, () => [
-        `Created snapshot ${name}@${snapshot}.\n`,
-      ]);
+      await printLine(
+        flags,
+        { name, snapshot, size, createdMs },
+        `Created snapshot ${name}@${snapshot}.`,
+      );
     });
   addConfirmOption(volumeCommand(volume, "rollback", "return a volume to one of its snapshots"))
     .argument("<volume>", "NAME@SNAPSHOT", parseSnapshotSpec)
@@ -100,7 +105,7 @@ function registerSnapshots(volume: Command): void {
         (context) => runOperation(context, rollBackVolume, { volume: name, snapshot }),
         { hint: "The rollback is complete. Space is freed when the volume is next used." },
       );
-      await print(flags, summary, () => [`Rolled volume ${name} back to snapshot ${snapshot}.\n`]);
+      await printLine(flags, summary, `Rolled volume ${name} back to snapshot ${snapshot}.`);
     });
   volumeCommand(volume, "clone", "create a volume that shares a snapshot's data")
     .argument("<volume>", "NAME@SNAPSHOT", parseSnapshotSpec)
@@ -110,7 +115,7 @@ function registerSnapshots(volume: Command): void {
       const summary = await changeVolume(flags, (context) =>
         runOperation(context, cloneVolume, { volume, snapshot, name, pool }),
       );
-      await print(flags, summary, () => [`Created volume ${name} from ${volume}@${snapshot}.\n`]);
+      await printLine(flags, summary, `Created volume ${name} from ${volume}@${snapshot}.`);
     });
   volumeCommand(volume, "flatten", "copy a clone's shared data, so that it needs no parent")
     .argument("<volume>", "name of a clone", parseVolumeName)
@@ -120,7 +125,7 @@ function registerSnapshots(volume: Command): void {
         (context) => runOperation(context, flattenVolume, { volume: name }),
         { waitsForFlatten: true },
       );
-      await print(flags, summary, () => [`Flattened volume ${name}.\n`]);
+      await printLine(flags, summary, `Flattened volume ${name}.`);
     });
 }
 
@@ -147,7 +152,9 @@ async function setGrant(
 ): Promise<void> {
   await perform(flags, setVolumeGrant, { name, client, access });
   const verbs = { read: "can read", write: "can read and write", none: "can no longer use" };
-  await print(flags, { name, client, access }, () => [
-    `Client ${client} ${verbs[access]} volume ${name}.\n`,
-  ]);
+  await printLine(
+    flags,
+    { name, client, access },
+    `Client ${client} ${verbs[access]} volume ${name}.`,
+  );
 }

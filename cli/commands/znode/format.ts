@@ -1,6 +1,6 @@
 /** Formats and parses znode stats, data and ACLs. */
 
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import {
   type Acl,
   digestId,
@@ -9,6 +9,7 @@ import {
 } from "../../../cluster/zookeeper/protocol/acl.ts";
 import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
 import { printableText } from "../../output/printable.ts";
+import { formatFields } from "../../output/table.ts";
 
 export function formatAcl({ perms, id }: Acl): string {
   return `${id.scheme}:${id.id}:${formatPerms(perms)}`;
@@ -23,8 +24,7 @@ export function parseAcl(text: string): Acl[] {
     const match = /^([^:,]+):(.*):([a-z]*)$/.exec(entry.trim());
     const perms = parsePerms(match?.[3] ?? "?");
     if (match === null || perms === undefined || perms === 0) {
-      throw new OperationError(
-        "INVALID",
+      throw usageError(
         `invalid ACL entry "${entry}"; expected scheme:id:cdrwa, e.g. world:anyone:r`,
       );
     }
@@ -56,8 +56,6 @@ function normalizeId(scheme: string, id: string): string {
   return /^[A-Za-z0-9+/]{27}=$/.test(secret) ? id : digestId(id);
 }
 
-const NAME_WIDTH = 16;
-
 /** Zxids and session IDs are hex strings, as in ZooKeeper; times are Unix milliseconds. */
 export function statJson(stat: Stat): Record<string, number | string> {
   return {
@@ -79,7 +77,7 @@ export function dataJson(data: Uint8Array): { data: string; text?: string } {
 /** Formats one line per field, using ZooKeeper's field names. */
 export function formatStat(stat: Stat): string[] {
   const owner = stat.ephemeralOwner === 0n ? "none" : `session ${hex(stat.ephemeralOwner)}`;
-  const fields: [string, string][] = [
+  return formatFields([
     ["czxid", hex(stat.czxid)],
     ["ctime", formatZnodeTime(stat.ctime)],
     ["mzxid", hex(stat.mzxid)],
@@ -91,8 +89,7 @@ export function formatStat(stat: Stat): string[] {
     ["ephemeralOwner", owner],
     ["dataLength", String(stat.dataLength)],
     ["numChildren", String(stat.numChildren)],
-  ];
-  return fields.map(([name, value]) => `${name.padEnd(NAME_WIDTH)}${value}\n`);
+  ]);
 }
 
 /** Formats one line of `ls --long`. */

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { ClientStatus } from "../../../cluster/zookeeper/client/status-feed.ts";
 import type { CreateMode, CreateOptions } from "../../../cluster/zookeeper/client/transaction.ts";
@@ -94,10 +94,9 @@ function formatEvent({ type, path }: WatchEvent, { isJson, wallMs }: WatchOption
 const STAT_WINDOW = 200;
 
 export function registerZnode(program: Command): void {
-  const znode = program
-    .command("znode")
-    .summary("read and write ZooKeeper znodes")
-    .description("Read and write znodes on Kelp's monitors or on any ZooKeeper.");
+  const znode = subcommand(program, "znode", "read and write ZooKeeper znodes").description(
+    "Read and write znodes on Kelp's monitors or on any ZooKeeper.",
+  );
   registerReading(znode);
   registerWriting(znode);
   registerDeleting(znode);
@@ -155,7 +154,7 @@ function registerReading(znode: Command): void {
           for (const each of await listSubtree(client, path)) print(formatJsonLine({ path: each }));
       }),
     );
-  declareWatch(znode).action(watch);
+  registerWatch(znode);
 }
 
 function declareList(znode: Command) {
@@ -165,12 +164,38 @@ function declareList(znode: Command) {
     .option("--limit <n>", "maximum number of names", parseUnsigned);
 }
 
-type WatchFlags = FlagsOf<typeof declareWatch>;
-
-function declareWatch(znode: Command) {
-  return addPathCommand(znode, "watch", "print changes to a znode until Ctrl-C")
+function registerWatch(znode: Command): void {
+  addPathCommand(znode, "watch", "print changes to a znode until Ctrl-C")
     .option("-r, --recursive", "also watch all descendants")
-    .option("--count <n>", "exit after this many events", parseUnsigned);
+    .option("--count <n>", "exit after this many events", parseUnsigned)
+    .action(async (path, flags) => {
+      const abort = new AbortController();
+      const interrupted = (): void => abort.abort();
+      process.once("SIGINT", interrupted);
+      try {
+        await withClient(
+          flags,
+          (client) =>
+            watchZnode({
+              client,
+              path,
+              isRecursive: flags.recursive ?? false,
+              isJson: flags.json ?? false,
+              maxEvents: flags.count ?? Number.POSITIVE_INFINITY,
+              print,
+              wallMs: Date.now,
+              signal: abort.signal,
+            }),
+          ({ status, reason }) => {
+            if (status === "disconnected")
+              process.stderr.write(`kelp: connection lost: ${reason}\n`);
+          },
+        );
+      } finally {
+        process.off("SIGINT", interrupted);
+      }
+      if (abort.signal.aborted) process.exitCode = EXIT_CODE.interrupted;
+    });
 }
 
 type ListFlags = FlagsOf<typeof declareList>;
@@ -201,34 +226,6 @@ async function* formatListing(
   }
 }
 
-async function watch(path: string, flags: WatchFlags): Promise<void> {
-  const abort = new AbortController();
-  const interrupted = (): void => abort.abort();
-  process.once("SIGINT", interrupted);
-  try {
-    await withClient(
-      flags,
-      (client) =>
-        watchZnode({
-          client,
-          path,
-          isRecursive: flags.recursive ?? false,
-          isJson: flags.json ?? false,
-          maxEvents: flags.count ?? Number.POSITIVE_INFINITY,
-          print,
-          wallMs: Date.now,
-          signal: abort.signal,
-        }),
-      ({ status, reason }) => {
-        if (status === "disconnected") process.stderr.write(`kelp: connection lost: ${reason}\n`);
-      },
-    );
-  } finally {
-    process.off("SIGINT", interrupted);
-  }
-  if (abort.signal.aborted) process.exitCode = EXIT_CODE.interrupted;
-}
-
 function registerWriting(znode: Command): void {
   addPathCommand(znode, "set", "set a znode's data")
     .argument("[data]", "new data; - for standard input")
@@ -237,8 +234,7 @@ function registerWriting(znode: Command): void {
     .action(async (path, text, flags) => {
       const data = readData(text, flags.file);
       if (data === undefined) {
-        throw new OperationError(
-          "INVALID",
+        throw usageError(
           "no data given; pass it as an argument, with --file, or - for standard input",
         );
       }
@@ -293,7 +289,7 @@ async function create(path: string, text: string | undefined, flags: CreateFlags
 function createModeOf({ sequential, container, ttl }: CreateFlags): CreateMode {
   if (container) {
     if (!sequential && ttl === undefined) return "CONTAINER";
-    throw new OperationError("INVALID", "container znodes cannot be sequential or have a TTL");
+    throw usageError("container znodes cannot be sequential or have a TTL");
   }
   if (ttl !== undefined) {
     return sequential ? "PERSISTENT_SEQUENTIAL_WITH_TTL" : "PERSISTENT_WITH_TTL";
@@ -314,7 +310,7 @@ function registerDeleting(znode: Command): void {
     .option("--dry-run", "print the paths without deleting them")
     .action(async (path, flags) => {
       if (path === ROOT_PATH || path === "/zookeeper") {
-        throw new OperationError("INVALID", `${path} cannot be deleted; specify a path below it`);
+        throw usageError(`${path} cannot be deleted; specify a path below it`);
       }
       await withClient(flags, async (client) => {
         if (flags.dryRun) {
@@ -378,7 +374,7 @@ function registerMigration(znode: Command): void {
 /** Returns undefined if neither an argument nor a file was given. */
 function readData(text: string | undefined, file: string | undefined): Uint8Array | undefined {
   if (text !== undefined && file !== undefined) {
-    throw new OperationError("INVALID", "the data argument cannot be used with --file");
+    throw usageError("the data argument cannot be used with --file");
   }
   if (text === "-" || file === "-") return withFile("standard input", () => readFileSync(0));
   if (file !== undefined) return withFile(file, () => readFileSync(file));

@@ -1,5 +1,6 @@
 /** ZooKeeper connect strings: `host:port,host:port/chroot`. Ports and chroot are optional. */
-import { ClusterError } from "../../base/error.ts";
+
+import { configError } from "../../base/error.ts";
 import { ROOT_PATH, validatePath } from "../protocol/path.ts";
 
 const DEFAULT_PORT = 2181;
@@ -19,12 +20,12 @@ export function parseConnectString(text: string): Ensemble {
   const hosts = slash < 0 ? text : text.slice(0, slash);
   const servers = [...new Set(hosts.split(",").map((host) => parseServer(host.trim(), text)))];
   if (servers.length > MAX_SERVERS) {
-    throw new ClusterError("CONFIG_INVALID", `too many servers: ${servers.length}`);
+    throw configError(`too many servers: ${servers.length}`);
   }
   const chroot = slash < 0 ? ROOT_PATH : text.slice(slash);
   const problem = validatePath(chroot);
   if (problem === undefined) return { servers, chroot };
-  throw new ClusterError("CONFIG_INVALID", `"${text}": invalid chroot: ${problem}`);
+  throw configError(`"${text}": invalid chroot: ${problem}`);
 }
 
 function parseServer(server: string, text: string): string {
@@ -32,10 +33,7 @@ function parseServer(server: string, text: string): string {
   const port = Number(match?.[2] ?? DEFAULT_PORT);
   if (match === null || port === 0 || port > MAX_PORT) {
     const problem = server === "" ? "empty server address" : `invalid server address "${server}"`;
-    throw new ClusterError(
-      "CONFIG_INVALID",
-      `"${text}": ${problem}; expected host:port,host:port/chroot`,
-    );
+    throw configError(`"${text}": ${problem}; expected host:port,host:port/chroot`);
   }
   return `${match[1]}:${port}`;
 }

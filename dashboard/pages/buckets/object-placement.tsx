@@ -1,7 +1,7 @@
 /** Shows which PGs and OSDs hold an object's index entry and stripes. */
 import { HardDrive } from "lucide";
 import { useState } from "preact/hooks";
-import type { ObjectLocation, ObjectPiece } from "../../../admin/view/object-location.ts";
+import type { ObjectLocation, ObjectPiece } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { path, request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import type { ObjectLocation } from "../../../../admin/view/object-location.ts";
+import type { ObjectLocation } from "../../../../admin/view/schemas.ts";
 import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
