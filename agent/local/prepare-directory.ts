@@ -22,7 +22,14 @@ import {
   writeLayout,
 } from "../layout/data-directory.ts";
 import { openKeyring } from "../layout/keyring.ts";
-import { findEntry, keyPath, type Layout, osdDirectory, osdsOf } from "../layout/layout.ts";
+import {
+  findEntry,
+  keyPath,
+  type Layout,
+  osdDirectory,
+  osdsOf,
+  RESTORE_ADVICE,
+} from "../layout/layout.ts";
 import { isDirectoryLocked } from "../layout/lock.ts";
 import { assignPorts, isPortFree } from "../layout/preflight.ts";
 import { findLayoutConflict, type LayoutOptions, newLayout, updateLayout } from "./local-layout.ts";
@@ -67,6 +74,7 @@ export async function prepareDirectory(
   requireMemory(layout);
   if (existing !== undefined) {
     requireMonitorStores(directory);
+    requireListedMonitor(directory, existing);
     await refuseOutdatedOsds(osdsOf(existing).map(({ id }) => osdDirectory(directory, id)));
   }
   // Validation is complete; the steps below modify the directory.
@@ -97,6 +105,14 @@ function requireMonitorStores(directory: string): void {
     `the monitors in ${directory} have lost their stores`,
     `Rebuild them from the OSDs with kelp cluster recover --dir ${directory}`,
   );
+}
+
+/** A layout that was restored by hand may name only monitors that would start empty. */
+function requireListedMonitor(directory: string, layout: Layout): void {
+  const stores = listStores(directory, "mon");
+  if (stores.length === 0 || stores.some((name) => findEntry(layout, name))) return;
+  const problem = `${directory} holds the data of ${stores.join(", ")}, which host.json does not list`;
+  throw errorWithHint("REJECTED", problem, RESTORE_ADVICE);
 }
 
 function requireMemory(layout: Layout): void {
@@ -141,6 +157,6 @@ function directoryBusyError(directory: string): OperationError {
     "is not responding";
   const hint =
     "If it is starting or stopping, try again shortly. If it was suspended with " +
-    "Ctrl-Z, resume it with fg.";
+    "Ctrl-Z, resume it with fg. If an older build started it, send SIGTERM to its kelp up process.";
   return errorWithHint("TIMEOUT", problem, hint);
 }

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import { openLevelStore } from "../../cluster/kv/level-store.ts";
+import { openLevelStore, storeError } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import { outdatedDataError, predatesBaseline } from "../../cluster/map/features.ts";
 import { headRecord } from "../store/head-record.ts";
@@ -19,7 +19,9 @@ import { loadMap } from "./map-store.ts";
 export async function requireBaseline(directory: string): Promise<void> {
   const store = storeDirectory(directory);
   if (existsSync(join(store, "witness")) || !existsSync(join(store, "meta"))) return;
-  const copy = await createScratchCopy(join(store, "meta"));
+  const copy = await createScratchCopy(join(store, "meta")).catch((error: unknown) => {
+    throw storeError(error, "make a temporary copy of", store);
+  });
   try {
     const database = await openLevelStore({ directory: copy.directory });
     if (await isOutdated(database).finally(() => database.close()))

@@ -8,6 +8,7 @@ import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { findRunningAgent, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { requireBaseline } from "../../../osd/daemon/baseline.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { OLD_CLUSTER_JSON, OLD_HOST_JSON } from "../layout/format-1.ts";
@@ -29,6 +30,15 @@ test("an unreadable OSD store does not keep the other daemons down", async () =>
   for (const path of ["mon.1/kelp", "osd.0/store/meta/CURRENT"])
     await mkdir(join(directory, path), { recursive: true });
   expect(await prepareDirectory(directory, {}, notify)).toEqual(layout);
+  await expect(requireBaseline(join(directory, "osd.0"))).rejects.toMatchObject({
+    code: "STORE_FAILED",
+  });
+});
+
+test("refuses a layout that lists none of the monitors with a store", async () => {
+  await prepareDirectory(directory, { port: 0, monitors: 1 }, notify);
+  await mkdir(join(directory, "mon.2/kelp"), { recursive: true });
+  await expect(prepareDirectory(directory, {}, notify)).rejects.toThrow(RESTORE_ADVICE);
 });
 
 test("regenerates an existing zoo.cfg, allowing ruok", async () => {
