@@ -256,5 +256,5 @@ function addHelpHints(command: CommandUnknownOpts, path: string): void {
 }
 
 function helpWidth(): number {
-  return Math.min(process.stdout.columns ?? MAX_HELP_WIDTH, MAX_HELP_WIDTH);
+  return Math.min(process.stdout.columns || MAX_HELP_WIDTH, MAX_HELP_WIDTH);
 }

@@ -67,12 +67,12 @@ export interface Failure {
   readonly exitCode: ExitCode;
 }
 
-/** Line width when stderr is not a terminal. */
+/** Line width when stderr is not a terminal, or reports a width of 0 as a serial console does. */
 const DEFAULT_COLUMNS = 80;
 
-export function describeFailure(error: unknown, columns = DEFAULT_COLUMNS): Failure {
+export function describeFailure(error: unknown, columns?: number): Failure {
   const format = (lines: readonly string[]): string =>
-    lines.map((line) => `${wrapHanging(line, columns)}\n`).join("");
+    lines.map((line) => `${wrapHanging(line, columns || DEFAULT_COLUMNS)}\n`).join("");
   // Thrown by an action, so commander has not printed it.
   if (error instanceof InvalidArgumentError) {
     return { text: format(prefixedLines(error.message)), exitCode: EXIT_CODE.usage };

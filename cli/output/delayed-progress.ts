@@ -44,7 +44,7 @@ export class DelayedProgress {
 
   printLine(text: string): void {
     this.clear();
-    process.stderr.write(`${wrapHanging(sanitize(text), process.stderr.columns ?? 80)}\n`);
+    process.stderr.write(`${wrapHanging(sanitize(text), process.stderr.columns || 80)}\n`);
   }
 
   clear(): void {

@@ -113,7 +113,7 @@ export interface OutputFlags {
 export function terminalOptions(): TableOptions & { readonly paint: Paint } {
   const { stdout, env } = process;
   const paint = paintFor(stdout, env);
-  return stdout.isTTY === true ? { paint, maxWidth: stdout.columns } : { paint };
+  return stdout.isTTY && stdout.columns > 0 ? { paint, maxWidth: stdout.columns } : { paint };
 }
 
 /** Serializes a value as one line. Bigints become decimal strings. */

@@ -60,7 +60,7 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
     };
     const printer = flags.json
       ? createJsonPrinter(write)
-      : createTextPrinter(write, process.stdout.columns ?? 80);
+      : createTextPrinter(write, process.stdout.columns || 80);
     const onProgress = (activity: string, count: number): void =>
       progress.showAmount(
         truncate(sanitize(activity), MAX_ACTIVITY_LENGTH),

@@ -88,7 +88,7 @@ function registerCreate(fs: Command): void {
         `Created file system ${name}.\n`,
         entry.servers.length > 0
           ? `To see how to mount it, run kelp fs mount-command ${name}\n`
-          : `It has no NFS server yet. Start one with kelp nfs run --group ${entry.group}\n`,
+          : `It has no NFS server yet.\n${adviseOnServer(entry.group)}\n`,
       ]);
     });
 }
@@ -263,7 +263,7 @@ function registerMountCommand(fs: Command): void {
 function findServer({ servers, group }: FileSystemEntry) {
   const server = splitServerAddress(servers[0]?.address ?? "");
   if (server !== undefined) return server;
-  const hint = `Start one with kelp nfs run --group ${group}, or name one with --server.`;
+  const hint = `${adviseOnServer(group)}, or name one with --server.`;
   throw errorWithHint("REJECTED", `no NFS server of group ${group} is running`, hint);
 }
 
@@ -271,4 +271,11 @@ function parseServer(text: string) {
   const server = splitServerAddress(text) ?? splitServerAddress(`${text}:${DEFAULT_NFS_PORT}`);
   if (server !== undefined) return server;
   throw new InvalidArgumentError("Expected HOST or HOST:PORT, with an IPv6 address in brackets.");
+}
+
+/** Agents run only servers of the default group. */
+function adviseOnServer(group: string): string {
+  return group === DEFAULT_SETTINGS.group
+    ? "Start one with kelp host set HOST --nfs or kelp nfs run"
+    : `Start one with kelp nfs run --group ${group}`;
 }

@@ -69,7 +69,7 @@ export function chooseServer(
   throw errorWithHint(
     "REJECTED",
     "no running NBD server can be reached from this host",
-    "Start one with kelp nbd run, or name one with --server.",
+    "Start one with kelp host set HOST --nbd or kelp nbd run, or name one with --server.",
   );
 }
 

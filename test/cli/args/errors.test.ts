@@ -21,6 +21,11 @@ describe("describeFailure", () => {
     expect(describeFailure(error).exitCode).toBe(exitCode);
   });
 
+  test("uses the default width on a terminal that reports none", () => {
+    const error = new OperationError("FAILED", "one two");
+    expect(describeFailure(error, 0)).toEqual(describeFailure(error));
+  });
+
   test("prints a ZooKeeper error on one line", () => {
     const error = new ZooKeeperError("NOAUTH", { operation: "getData", path: "/a" });
     const { text } = describeFailure(error, 200);
