@@ -317,6 +317,7 @@ test("enforces clock skew and presigned URL expiry", async () => {
 
 /** Connects in batches smaller than the listen backlog, to avoid one-second SYN retries. */
 const IDLE_CLIENTS_SCRIPT = `
+import { once } from "node:events";
 import { connect } from "node:net";
 const [port, count] = process.argv.slice(1).map(Number);
 const clients = [];
