@@ -44,7 +44,7 @@ test("splits files and stdin into chunks of one operation's size", async () => {
 
 test("rejects endless input once it exceeds the maximum object size", async () => {
   const endless = input(Number.POSITIVE_INFINITY, 32 << 20);
-  await expect(sizes("-", endless)).rejects.toMatchObject({ exitCode: 2 });
+  await expect(sizes("-", endless)).rejects.toMatchObject({ code: "INVALID" });
   expect((await endless.next()).done).toBe(true);
   expect(MAX_OBJECT_SIZE % (32 << 20)).toBe(0);
 });
@@ -70,7 +70,7 @@ test("does not truncate the output file before the first chunk", async () => {
   for (const text of ["one ", "two"]) await target.write(chunk(text));
   await target.close();
   expect(await readFile(path, "utf8")).toBe("one two");
-  await expect(fileTarget(directory).write(chunk("x"))).rejects.toMatchObject({ exitCode: 1 });
+  await expect(fileTarget(directory).write(chunk("x"))).rejects.toMatchObject({ code: "FAILED" });
 });
 
 describe("stream output", () => {
@@ -98,5 +98,5 @@ test("terminal output escapes binary data and rejects large objects", async () =
   await target.write(chunk("text"));
   await target.write(chunk("\u001b[2J"));
   expect(String(output.read())).toBe(`text\n00000000  1b 5b 32 4a${" ".repeat(39)}|.[2J|\n`);
-  await expect(target.write(chunk("x", 2 << 20))).rejects.toMatchObject({ exitCode: 2 });
+  await expect(target.write(chunk("x", 2 << 20))).rejects.toMatchObject({ code: "INVALID" });
 });

@@ -146,7 +146,7 @@ test.each([
   "reports %s %j as a rejection without repeating the detail",
   async (code, detail, message) => {
     const outcome = failingClient(code, detail).execute("a", [{ type: "stat" }]);
-    await expect(outcome).rejects.toMatchObject({ message, exitCode: 3 });
+    await expect(outcome).rejects.toMatchObject({ message, code: "REJECTED" });
     expect(seenOptions.at(-1)).toEqual({ timeoutMs: 5_000 });
   },
 );

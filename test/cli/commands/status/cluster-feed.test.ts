@@ -28,5 +28,5 @@ test("fails if no controller responds to the first request", async () => {
   const withoutController = await KelpCluster.start({ withController: false });
   onTestFinished(() => withoutController.stop());
   const following = followCluster({ timeout: 300 }, new AbortController().signal, () => {});
-  await expect(following).rejects.toMatchObject({ exitCode: 75 });
+  await expect(following).rejects.toMatchObject({ code: "TIMEOUT" });
 });
