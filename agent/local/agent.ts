@@ -40,7 +40,7 @@ const STILL_STARTING = "the cluster is still starting; try again shortly";
 /** Loaded on demand, because it needs LevelDB and the cluster client. */
 const loadCorruption = () => import("./replica-corruption.ts");
 
-export class Agent extends DaemonAgent<Layout> {
+export class LocalAgent extends DaemonAgent<Layout> {
   readonly #registrations = new Map<string, Registration>();
   readonly #closing = new AbortController();
   readonly #renewal = new Shutdown(SILENT_LOG);

@@ -31,7 +31,7 @@ import {
 import { saveCredential, withDirectoryErrors } from "../layout/data-directory.ts";
 import { caPath, daemonsOf, type Layout, osdsOf } from "../layout/layout.ts";
 import type { Supervisor } from "../supervisor/supervisor.ts";
-import type { Agent } from "./agent.ts";
+import type { LocalAgent } from "./agent.ts";
 import { bootstrapCluster, reconcileCredentials } from "./bootstrap.ts";
 import { hostCount } from "./local-layout.ts";
 
@@ -117,7 +117,7 @@ export interface LocalClusterOptions {
   readonly keyring: Keyring;
   readonly supervisor: Pick<Supervisor, "run" | "waitUntilReady">;
   readonly notify: (text: string) => void;
-  readonly agent: Pick<Agent, "register">;
+  readonly agent: Pick<LocalAgent, "register">;
 }
 
 export class LocalCluster {

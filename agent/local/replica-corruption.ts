@@ -56,11 +56,6 @@ interface ScrubStatus {
   readonly inconsistent: readonly { readonly object: string }[];
 }
 
-export interface ChosenReplica {
-  readonly replica: Replica;
-  readonly key: ObjectKey;
-}
-
 export function describeReplica({ osd, pg, object }: Replica): string {
   return `the replica of ${JSON.stringify(object)} in PG ${formatPgId(pg)} on osd.${osd}`;
 }
@@ -69,7 +64,7 @@ export function describeReplica({ osd, pg, object }: Replica): string {
  * Chooses an object on the OSD, and verifies all of its replicas with a deep scrub. Throws
  * OperationError if no replica can be corrupted safely.
  */
-export function chooseReplica(access: ControllerAccess, osd: OsdId): Promise<ChosenReplica> {
+export function chooseReplica(access: ControllerAccess, osd: OsdId) {
   return withClients(access, async ({ controller, osds }) => {
     await requireClean(controller);
     const map = await osds.ready();

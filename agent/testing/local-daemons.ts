@@ -13,7 +13,6 @@ import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { runGateway } from "../../gateway/daemon/gateway-process.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
-import type { UserKey } from "../../gateway/users/user.ts";
 import { runController } from "../../monitor/controller/daemon/controller-process.ts";
 import { runMonitor } from "../../monitor/daemon/monitor-process.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
@@ -79,12 +78,6 @@ interface LocalOsd {
   daemon: Osd | undefined;
 }
 
-export interface Endpoints {
-  readonly address: string;
-  readonly user: UserKey;
-  readonly zookeeper: string;
-}
-
 export class LocalDaemons {
   readonly #storage: ClusterStorage;
   readonly #disks = new Map<OsdId, OsdDisk>();
@@ -104,7 +97,7 @@ export class LocalDaemons {
   }
 
   /** Starts the daemons in dependency order and resolves when the gateway is listening. */
-  async start(region: string): Promise<Endpoints> {
+  async start(region: string) {
     const { layout, keyring, monitors, listen } = this.#storage;
     const running = await Promise.all(
       monitors.map((monitor) => runMonitor({ ...monitor, ...this.#daemonOptions(), keyring })),

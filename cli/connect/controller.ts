@@ -35,9 +35,9 @@ import {
   optionGroup,
   requireConfirmation,
 } from "../args/subcommand.ts";
-import { DelayedProgress } from "../output/delayed-progress.ts";
 import { type DryRunReport, printDryRun } from "../output/impact.ts";
 import { printLine } from "../output/output.ts";
+import { DelayedProgress } from "../output/progress.ts";
 import { addQueryOptions, type ClusterSession, type MapFlags, withCluster } from "./coordinator.ts";
 
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
@@ -78,7 +78,8 @@ export type CommandContext<S = ClusterSession> = OperationContext<
   OperationCaller & { readonly progress: DelayedProgress }
 >;
 
-export function withController<T>(
+/** Connects to the cluster. The controller and the OSDs are contacted only if `body` needs them. */
+export function withContext<T>(
   flags: ControllerFlags,
   body: (context: CommandContext) => Promise<T>,
 ): Promise<T> {
@@ -126,7 +127,7 @@ export async function withInterrupt<T>(
   flags: ControllerFlags,
   body: (context: CommandContext, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  return await withController(flags, async ({ session, caller }) => {
+  return await withContext(flags, async ({ session, caller }) => {
     const controller = new AbortController();
     const stopListening = (): void => {
       for (const name of SIGNALS) process.off(name, interrupt);
@@ -153,7 +154,7 @@ export function perform<F extends Fields, Output, Io extends unknown[]>(
   input: NoInfer<Shape<F>>,
   ...io: NoInfer<Io>
 ): Promise<Output> {
-  return withController(flags, (context) => runOperation(context, operation, input, ...io));
+  return withContext(flags, (context) => runOperation(context, operation, input, ...io));
 }
 
 export function performDryRun<F extends Fields, Output, Preview>(
@@ -161,7 +162,7 @@ export function performDryRun<F extends Fields, Output, Preview>(
   operation: Operation<F, Output, Preview>,
   input: NoInfer<Shape<F>>,
 ): Promise<Preview> {
-  return withController(flags, (context) => previewOperation(context, operation, input));
+  return withContext(flags, (context) => previewOperation(context, operation, input));
 }
 
 /** Runs one controller command, or previews it with --dry-run, and prints the result. */
@@ -169,20 +170,20 @@ export async function runControllerCommand(
   flags: ControllerFlags,
   command: ControllerCommand,
 ): Promise<void> {
-  await withController(flags, (controller) => executeOrPreview(controller, flags, command));
+  await withContext(flags, (context) => executeOrPreview(context, flags, command));
 }
 
 /** Like `runControllerCommand`, on an open session. */
 export async function executeOrPreview(
-  controller: CommandContext,
+  context: CommandContext,
   flags: ControllerFlags,
   command: ControllerCommand,
 ): Promise<void> {
   if (flags.dryRun === true) {
-    await printDryRun(flags, await previewCommand(controller, command, flags));
+    await printDryRun(flags, await previewCommand(context, command, flags));
     return;
   }
-  const result = await runOperation(controller, changeMap, { command, force: flags.force });
+  const result = await runOperation(context, changeMap, { command, force: flags.force });
   await printMapChange(flags, result);
 }
 
@@ -225,7 +226,7 @@ export function withOsds<T>(
   flags: ControllerFlags,
   body: (access: OsdAccess) => Promise<T>,
 ): Promise<T> {
-  return withController(flags, async (context) => {
+  return withContext(flags, async (context) => {
     const { client: zookeeper, timeoutMs = OSD_TIMEOUT_MS } = context.session;
     return await body({
       zookeeper,

@@ -1,9 +1,20 @@
-/** Opens a ZooKeeper session for the duration of one command. */
+/** Opens a session with any ZooKeeper server, optionally over TLS, for one command. */
 
 import { randomBytes } from "node:crypto";
+import { access, constants } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
+import { Option } from "@commander-js/extra-typings";
 import { DIRECTORY_HELP, findLocalCluster } from "../../agent/layout/data-directory.ts";
-import { OperationError, toUsageError, usageError } from "../../cluster/base/operation-error.ts";
+import { openKeyring, readAuthorities } from "../../agent/layout/keyring.ts";
+import { CertificateFiles } from "../../cluster/auth/certificate-files.ts";
+import { describeVerifyError } from "../../cluster/auth/tls-policy.ts";
+import {
+  OperationError,
+  toUsageError,
+  usageError,
+  withUsageErrors,
+} from "../../cluster/base/operation-error.ts";
+import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import {
   describeQuorumLoss,
   describeTlsFailure,
@@ -14,13 +25,14 @@ import {
   probeMember,
 } from "../../cluster/coordination/monitor-probe.ts";
 import type { StreamNetwork } from "../../cluster/net/stream.ts";
+import { withTls } from "../../cluster/net/stream.ts";
+import type { TlsPolicy } from "../../cluster/net/tls.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import type { StatusListener } from "../../cluster/zookeeper/client/status-feed.ts";
 import { parseDuration } from "../args/parsers.ts";
 import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
-import { addTlsOptions, openServerNetwork } from "./server-tls.ts";
 
 const DEFAULT_SERVER = "127.0.0.1:2181";
 const SERVER_HELP =
@@ -32,9 +44,20 @@ export type ServerFlags = Omit<FlagsOf<typeof addServerOptions>, "dir"> & {
 };
 
 export const addServerOptions = optionGroup((command) =>
-  addTlsOptions(
-    command.option("-s, --server <list>", SERVER_HELP).option("--dir <path>", DIRECTORY_HELP),
-  ),
+  command
+    .option("-s, --server <list>", SERVER_HELP)
+    .option("--dir <path>", DIRECTORY_HELP)
+    .option(
+      "--key-file <path>",
+      "credential or cluster key, for TLS only (default: $KELP_KEY_FILE)",
+    )
+    .addOption(
+      new Option("--tls-ca <file>", "use TLS, and trust the CAs in this PEM file").conflicts(
+        "keyFile",
+      ),
+    )
+    .option("--tls-cert <file>", "with --tls-ca: PEM client certificate")
+    .option("--tls-key <file>", "its private key (default: in the --tls-cert file)"),
 );
 
 export interface ServerLocation {
@@ -106,17 +129,16 @@ function createClient(
   { maxRequestSize }: ConnectionFlags,
   onStatus: StatusListener | undefined,
 ): ZooKeeperClient {
-  try {
-    return new ZooKeeperClient({
-      ...target,
-      clock: DEFAULT_MACHINE.clock,
-      seed: randomBytes(6).readUIntBE(0, 6),
-      ...(maxRequestSize === undefined ? {} : { maxRequestSize }),
-      ...(onStatus === undefined ? {} : { onStatus }),
-    });
-  } catch (error) {
-    throw toUsageError(error);
-  }
+  return withUsageErrors(
+    () =>
+      new ZooKeeperClient({
+        ...target,
+        clock: DEFAULT_MACHINE.clock,
+        seed: randomBytes(6).readUIntBE(0, 6),
+        ...(maxRequestSize === undefined ? {} : { maxRequestSize }),
+        ...(onStatus === undefined ? {} : { onStatus }),
+      }),
+  );
 }
 
 export interface WaitOptions {
@@ -183,4 +205,55 @@ async function authenticate(client: ZooKeeperClient, auth: string): Promise<void
     throw usageError("--auth expects scheme:credentials, e.g. digest:user:password");
   }
   await client.addAuth(auth.slice(0, colon), auth.slice(colon + 1));
+}
+
+/**
+ * Returns the network on which to reach the servers. A key file supplies only certificates: the
+ * session does not sign in to the cluster's accounts. `defaultKeyFile` is skipped if it cannot be
+ * read, since a plaintext port needs no key.
+ */
+export async function openServerNetwork(
+  flags: ServerFlags,
+  defaultKeyFile: string | undefined,
+): Promise<StreamNetwork> {
+  const { network } = DEFAULT_MACHINE;
+  const { tlsCa, tlsCert, tlsKey } = flags;
+  if (tlsKey !== undefined && tlsCert === undefined) throw usageError("--tls-key needs --tls-cert");
+  if (tlsCa !== undefined) return withTls(network, await createPolicy(tlsCa, flags));
+  if (tlsCert !== undefined) throw usageError("--tls-cert needs --tls-ca");
+  const keyFile = flags.keyFile ?? (await ifReadable(defaultKeyFile));
+  return keyFile === undefined ? network : coordinatorNetwork(network, await openKeyring(keyFile));
+}
+
+async function ifReadable(path: string | undefined): Promise<string | undefined> {
+  if (path === undefined) return undefined;
+  return await access(path, constants.R_OK).then(
+    () => path,
+    () => undefined,
+  );
+}
+
+async function createPolicy(caFile: string, { tlsCert, tlsKey }: ServerFlags): Promise<TlsPolicy> {
+  const ca = await readAuthorities(caFile, "--tls-ca must be the path of a PEM certificate");
+  const own =
+    tlsCert === undefined ? { cert: "", key: "" } : await readCertificate(tlsCert, tlsKey);
+  const identity = { ...own, ca: [ca] };
+  return {
+    checksHostName: true,
+    allowsPlaintext: () => false,
+    identity: () => Promise.resolve(identity),
+    admit: ({ certificate, error }) =>
+      error === undefined
+        ? { certificate, principal: undefined }
+        : `the certificate ${describeVerifyError(error)}; check --tls-ca and --server`,
+    watch: () => () => {},
+  };
+}
+
+async function readCertificate(certFile: string, keyFile = certFile) {
+  try {
+    return await (await CertificateFiles.open({ certFile, keyFile })).current();
+  } catch (error) {
+    throw toUsageError(error);
+  }
 }

@@ -88,7 +88,8 @@ export async function writeOutAsync(
   }
 }
 
-async function writeChunk(output: Writable, chunk: string | Uint8Array): Promise<boolean> {
+/** Writes with backpressure. Returns false if the reader has closed the stream. */
+export async function writeChunk(output: Writable, chunk: string | Uint8Array): Promise<boolean> {
   if (output.destroyed || output.errored) return false;
   if (output.write(chunk)) return true;
   const waiting = new AbortController();

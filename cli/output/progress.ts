@@ -2,7 +2,8 @@
  * Progress indicator on stderr. On a terminal it redraws one line; otherwise it prints a line for
  * every 10%, to keep logs short.
  */
-import { formatBar } from "../../cluster/base/format.ts";
+import { formatBar, formatBytes, sanitize } from "../../cluster/base/format.ts";
+import { wrapHanging } from "./text.ts";
 
 export interface ProgressOutput {
   readonly isTTY?: boolean;
@@ -42,5 +43,68 @@ export class Progress {
   /** Erases the progress line. */
   clear(): void {
     if (this.#output.isTTY) this.#output.write("\r\x1b[2K");
+  }
+}
+
+const DELAY_MS = 500;
+const REDRAW_MS = 100;
+/** The interval between lines if the total is unknown and stderr is not a terminal. */
+const LOG_INTERVAL_MS = 10_000;
+
+/** Progress that appears only once a command has run for a while. It uses no timers. */
+export class DelayedProgress {
+  #nextDrawMs = performance.now() + DELAY_MS;
+  #bar: { readonly title: string; readonly progress: Progress } | undefined;
+
+  showFraction(title: string, fraction: number, label = ""): void {
+    if (this.#isDue(REDRAW_MS)) this.#barFor(title).show({ done: fraction, total: 1, label });
+  }
+
+  /** Returns the `onProgress` callback for a transfer. Its rate excludes a resumed part. */
+  trackBytes(title: string): (done: number, total: number | undefined) => void {
+    let first: { readonly done: number; readonly atMs: number } | undefined;
+    return (done, total) => {
+      const nowMs = performance.now();
+      if (first === undefined && done > 0) this.printLine(`Resuming at ${formatBytes(done)}.`);
+      first ??= { done, atMs: nowMs };
+      if (nowMs < this.#nextDrawMs) return;
+      const rate = `${formatBytes((1_000 * (done - first.done)) / Math.max(nowMs - first.atMs, 1))}/s`;
+      if (total !== undefined) {
+        const label = `${formatBytes(done)} of ${formatBytes(total)}, ${rate}`;
+        this.showFraction(title, done / total, label);
+        return;
+      }
+      this.showAmount(title, `${formatBytes(done)}, ${rate}`);
+    };
+  }
+
+  /** Shows progress towards an unknown total. */
+  showAmount(title: string, amount: string): void {
+    const { isTTY } = process.stderr;
+    if (!this.#isDue(isTTY ? REDRAW_MS : LOG_INTERVAL_MS)) return;
+    this.#barFor(title).clear();
+    process.stderr.write(`${title} ${amount}${isTTY ? "" : "\n"}`);
+  }
+
+  printLine(text: string): void {
+    this.clear();
+    process.stderr.write(`${wrapHanging(sanitize(text), process.stderr.columns || 80)}\n`);
+  }
+
+  clear(): void {
+    this.#bar?.progress.clear();
+  }
+
+  #isDue(intervalMs: number): boolean {
+    const nowMs = performance.now();
+    if (nowMs < this.#nextDrawMs) return false;
+    this.#nextDrawMs = nowMs + intervalMs;
+    return true;
+  }
+
+  #barFor(title: string): Progress {
+    if (this.#bar?.title !== title)
+      this.#bar = { title, progress: new Progress(title, process.stderr) };
+    return this.#bar.progress;
   }
 }

@@ -79,6 +79,14 @@ export function toUsageError(error: unknown): unknown {
   return new OperationError("INVALID", error.message, { cause: error });
 }
 
+export function withUsageErrors<T>(parse: () => T): T {
+  try {
+    return parse();
+  } catch (error) {
+    throw toUsageError(error);
+  }
+}
+
 export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
   return error instanceof Error && "syscall" in error;
 }

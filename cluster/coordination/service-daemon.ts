@@ -1,4 +1,4 @@
-/** The startup steps of the stateless daemons that serve clients: gateways, NBD and NFS servers. */
+/** Startup steps of gateways, NBD and NFS servers. OSDs and controllers share the first one. */
 import { randomInt } from "node:crypto";
 import { toCertificateHosts } from "../auth/https-certificate.ts";
 import type { Keyring } from "../auth/keyring.ts";
@@ -43,26 +43,34 @@ export interface ServiceAddresses extends Pick<RegisteredDaemon, "group"> {
 }
 
 /** Resolves once the cluster exists and the keyring has the revocation list. */
-export async function joinCluster(
-  kind: ServiceKind,
-  options: ServiceOptions,
-): Promise<ZooKeeperClient> {
+export async function openDaemonSession(
+  options: Pick<
+    ServiceOptions,
+    "coordinator" | "keyring" | "sessionTimeoutMs" | "log" | "shutdown" | "fail"
+  >,
+  { clock, network } = DEFAULT_MACHINE,
+) {
   const { coordinator, keyring, sessionTimeoutMs, log, shutdown } = options;
-  keyring.requireRole(kind);
-  const zookeeper = openCoordinator({
+  const client = openCoordinator({
     coordinator,
     keyring,
-    clock: realClock,
-    network: options.network ?? DEFAULT_MACHINE.network,
+    clock,
+    network,
     sessionTimeoutMs,
     log,
     onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
   });
-  zookeeper.followEnsemble();
-  shutdown.register({ name: "session", phase: "close stores", close: () => zookeeper.close() });
-  await waitForCluster(zookeeper, { log, shutdown, clock: realClock });
-  await startCredentialRenewal(zookeeper, options);
-  return zookeeper;
+  client.followEnsemble();
+  shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
+  const cluster = await waitForCluster(client, { log, shutdown, clock });
+  await startCredentialRenewal(client, options);
+  return { client, cluster };
+}
+
+export async function joinCluster(kind: ServiceKind, options: ServiceOptions) {
+  const { keyring, network = DEFAULT_MACHINE.network } = options;
+  keyring.requireRole(kind);
+  return (await openDaemonSession(options, { clock: realClock, network })).client;
 }
 
 /** The URL names `publicHost`, or else the bound host unless it is a wildcard, or else `host`. */

@@ -11,13 +11,11 @@ import type { Log } from "../../cluster/base/log.ts";
 import { describePrincipal, mayUseName, pinnedOsd } from "../../cluster/base/principal.ts";
 import type { Config } from "../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
-import { waitForCluster } from "../../cluster/coordination/cluster-node.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
-import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { advertiseMetrics } from "../../cluster/coordination/metrics-targets.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readRecoveries } from "../../cluster/coordination/recoveries.ts";
+import { openDaemonSession } from "../../cluster/coordination/service-daemon.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
@@ -76,24 +74,11 @@ export interface RunningOsd {
 
 /** Starts an OSD and resolves when the map shows it up. There is no timeout. */
 export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
-  const { disk, coordinator, keyring, sessionTimeoutMs, log, shutdown, advertise } = options;
+  const { disk, keyring, log, shutdown, advertise } = options;
   keyring.requireRole("osd");
-  const { clock, network } = options.machine ?? DEFAULT_MACHINE;
   for (const address of [options.listen, options.heartbeatListen])
     advertisedAddress(address, advertise);
-  const client = openCoordinator({
-    coordinator,
-    keyring,
-    clock,
-    network,
-    sessionTimeoutMs,
-    log,
-    onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
-  });
-  client.followEnsemble();
-  shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
-  const cluster = await waitForCluster(client, { log, shutdown, clock });
-  await startCredentialRenewal(client, options);
+  const { client, cluster } = await openDaemonSession(options, options.machine);
   const recoveries = await readRecoveries(client);
   const claimed = await disk.claim(cluster.id);
   const store = await disk.open(claimed, log);

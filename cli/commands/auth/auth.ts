@@ -27,7 +27,7 @@ import { renameDurably } from "../../../cluster/kv/durable-file.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { perform, withController } from "../../connect/controller.ts";
+import { perform, withContext } from "../../connect/controller.ts";
 import {
   addQueryOptions,
   type ClusterSession,
@@ -96,7 +96,7 @@ export function registerAuth(program: Command): void {
     .option("--grace <duration>", "how long the old key stays valid (default: 1h)", parseDuration)
     .action(async (name, flags) => {
       const { out, grace: graceMs = DEFAULT_GRACE_MS } = flags;
-      const { entry, hasWrappedKey } = await withController(flags, async (context) => {
+      const { entry, hasWrappedKey } = await withContext(flags, async (context) => {
         await requireReplaceable(name, out, context.session);
         return await runOperation(context, rotateCredential, { name, graceMs }, saveTo(out));
       });
@@ -147,7 +147,7 @@ function registerIdempotentCommands(auth: Command): void {
     .requiredOption("--out <file>", "credential file to create or replace")
     .option("--host <name>", HOST_HELP, collectHost)
     .action((name, { role, host: hosts, ...flags }) =>
-      withController(flags, async (context) => {
+      withContext(flags, async (context) => {
         await requireReplaceable(name, flags.out, context.session);
         const { text, entry } = await runOperation(context, shareCredential, { name, role, hosts });
         await writeOutputFile(flags.out, [utf8(text)]);

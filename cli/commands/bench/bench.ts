@@ -157,23 +157,12 @@ function loadCluster(flags: PlacementFlags): { cluster: Cluster; name: string } 
   );
   const cluster = clusters.find((each) => !(each instanceof CrushError));
   if (cluster === undefined || cluster instanceof CrushError) {
-    throw unsupportedMapError(
-      file,
-      map,
-      clusters.find((each) => each instanceof CrushError),
-    );
+    const cause = clusters.find((each) => each instanceof CrushError);
+    const reason = cause?.message ?? "the map has no rules";
+    const advice = map.ruleNames.size > 1 ? `; the map's rules are ${ruleNames(map)}` : "";
+    throw new OperationError("FAILED", `${file}: ${reason}${advice}`, { cause });
   }
   return { cluster, name: `${file}, rule ${map.ruleNames.get(cluster.ruleId) ?? cluster.ruleId}` };
-}
-
-function unsupportedMapError(
-  file: string,
-  map: CrushMap,
-  cause: CrushError | undefined,
-): OperationError {
-  const reason = cause?.message ?? "the map has no rules";
-  const advice = map.ruleNames.size > 1 ? `; the map's rules are ${ruleNames(map)}` : "";
-  return new OperationError("FAILED", `${file}: ${reason}${advice}`, { cause });
 }
 
 function listRuleIds({ rules }: CrushMap): number[] {

@@ -25,16 +25,16 @@ const WIDTH = 80;
 /** Fixed widths keep rows aligned when they are printed one at a time. */
 const BALANCE_COLUMNS: readonly Column[] = [
   { title: "scheme", minWidth: "  + upmap".length },
-  numberColumn("mappings/s", 11),
-  numberColumn("with SIMD", 11),
-  numberColumn("stddev", 7),
-  numberColumn("min load", 8),
-  numberColumn("max load", 8),
+  fixedColumn("mappings/s", 11),
+  fixedColumn("with SIMD", 11),
+  fixedColumn("stddev", 7),
+  fixedColumn("min load", 8),
+  fixedColumn("max load", 8),
 ];
 
 const PEER_COLUMNS: readonly Column[] = [
   { title: "mapper" },
-  ...["ns", "range", "speedup", "range"].map((title) => numberColumn(title)),
+  ...["ns", "range", "speedup", "range"].map((title) => fixedColumn(title)),
 ];
 
 /** Returns the lines of the final report. They begin with those of `formatPartialReport`. */
@@ -90,7 +90,7 @@ function movementSection(report: PlacementReport): string[] {
     'Data movement. "optimal" is the smallest share of replicas that a change must move. ' +
     "Each scheme shows its movement as a multiple of that (1.00 is ideal). " +
     `Sampling noise is about ${percent(movementNoise(report))} for the smallest change.`;
-  const numbers = [numberColumn("optimal", 8), ...schemes.map(({ name }) => numberColumn(name, 4))];
+  const numbers = [fixedColumn("optimal", 8), ...schemes.map(({ name }) => fixedColumn(name, 4))];
   const numbersWidth = numbers.reduce((sum, { minWidth }) => sum + 1 + minWidth, 0);
   const longestName = Math.max(...changes.map(({ name }) => name.length));
   const nameWidth = Math.min(longestName, WIDTH - numbersWidth);
@@ -144,7 +144,7 @@ export function describeScheme(scheme: SchemeResult): string {
   return sentences.join(" ");
 }
 
-function numberColumn(title: string, width = 0) {
+function fixedColumn(title: string, width = 0) {
   return { title, align: "right", minWidth: Math.max(width, title.length) } as const;
 }
 

@@ -10,7 +10,7 @@ import { CONFIG_TABLES } from "../../../admin/view/settings.ts";
 import { openKeyring, readTlsSettings } from "../../../agent/layout/keyring.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
-import { OperationError, toUsageError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, withUsageErrors } from "../../../cluster/base/operation-error.ts";
 import { checkEntry, setCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { type InitResult, initCluster } from "../../../cluster/coordination/cluster-node.ts";
 import type { CentralEntry } from "../../../cluster/coordination/config-scopes.ts";
@@ -128,11 +128,7 @@ function registerRecovery(cluster: Command): void {
 function collectSetting(argument: string, previous: readonly CentralEntry[] = []): CentralEntry[] {
   const [, who, name = "", text = ""] = /^([^/=]+)\/([^=]+)=(.*)$/.exec(argument) ?? [];
   if (who === undefined) throw new InvalidArgumentError("Expected WHO/NAME=VALUE.");
-  try {
-    checkEntry(CONFIG_TABLES, { who, name, text });
-  } catch (error) {
-    throw toUsageError(error);
-  }
+  withUsageErrors(() => checkEntry(CONFIG_TABLES, { who, name, text }));
   return [...previous, { who, name, text }];
 }
 

@@ -136,11 +136,9 @@ function registerViews(config: Command): void {
       const helps = describeSettings(CONFIG_TABLES);
       const selected = helps.filter((help) => name === undefined || help.name === name);
       if (selected.length === 0) throw unknownSettingError(name ?? "");
-      const lines = (): string[] =>
-        name === undefined
-          ? formatSettingList(selected)
-          : selected.flatMap((help) => formatSettingHelp(help));
-      await print(flags, selected, lines);
+      await print(flags, selected, () =>
+        name === undefined ? formatSettingList(selected) : selected.flatMap(formatSettingHelp),
+      );
     });
 }
 

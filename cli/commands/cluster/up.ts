@@ -23,7 +23,7 @@ import {
   osdsOf,
 } from "../../../agent/layout/layout.ts";
 import { lockDirectory } from "../../../agent/layout/lock.ts";
-import { Agent } from "../../../agent/local/agent.ts";
+import { LocalAgent } from "../../../agent/local/agent.ts";
 import { type ConnectionInfo, LocalCluster } from "../../../agent/local/local-cluster.ts";
 import { hostCount } from "../../../agent/local/local-layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
@@ -128,7 +128,7 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
   const supervisor = createSupervisor(directory, { notify });
   shutdown.register({ name: "daemons", phase: "drain", close: () => supervisor.close() });
   const context = { directory, layout, keyring, supervisor, notify };
-  const agent = new Agent({ ...context, shutdown: requestShutdown, fail });
+  const agent = new LocalAgent({ ...context, shutdown: requestShutdown, fail });
   await agent.listen();
   const cluster = new LocalCluster({ ...context, agent });
   let isStopping = false;

@@ -25,7 +25,7 @@ import {
   addControllerOptions,
   type ControllerFlags,
   executeOrPreview,
-  withController,
+  withContext,
 } from "../../connect/controller.ts";
 import type { ClusterSession } from "../../connect/coordinator.ts";
 import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
@@ -127,9 +127,9 @@ function formatWireVersions({ minWireVersion: min, maxWireVersion: max }: Build)
 }
 
 async function enable(feature: Feature, flags: ControllerFlags & ConfirmFlags): Promise<void> {
-  await withController(flags, async (controller) => {
+  await withContext(flags, async (context) => {
     // The controller checks this too, but an older controller cannot decode the command.
-    const { features } = await readVersions(controller.session, await controller.map());
+    const { features } = await readVersions(context.session, await context.map());
     const { blockers = [] } = features.find(({ name }) => name === feature) ?? {};
     if (blockers.length > 0) {
       const problem = `not every daemon is known to support ${feature}`;
@@ -140,6 +140,6 @@ async function enable(feature: Feature, flags: ControllerFlags & ConfirmFlags): 
       flags,
       `once ${feature} is enabled, builds without it cannot run in this cluster`,
     );
-    await executeOrPreview(controller, flags, { type: "featureEnable", feature });
+    await executeOrPreview(context, flags, { type: "featureEnable", feature });
   });
 }

@@ -19,7 +19,7 @@ import { parentsOf } from "../../../monitor/controller/edit/crush-ancestry.ts";
 import { DEFAULT_ROOT } from "../../../monitor/controller/edit/crush-location.ts";
 import { readInput, readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
-import { addForceOptions, withController } from "../../connect/controller.ts";
+import { addForceOptions, withContext } from "../../connect/controller.ts";
 import { readNodeLabel } from "../../connect/kubernetes.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print, writeOut } from "../../output/output.ts";
@@ -226,15 +226,15 @@ function registerAddHost(crush: Command): void {
     .action(async (host, flags) => {
       const { zoneLabel, force } = flags;
       const zone = zoneLabel === undefined ? flags.zone : await readNodeLabel(host, zoneLabel);
-      await withController(flags, async (controller) => {
-        const commands = planHost((await controller.map()).crush, host, zone);
+      await withContext(flags, async (context) => {
+        const commands = planHost((await context.map()).crush, host, zone);
         if (flags.dryRun === true) {
-          await printDryRun(flags, await controller.preview({ commands, force }));
+          await printDryRun(flags, await context.preview({ commands, force }));
           return;
         }
         const results: { readonly epoch: number; readonly text: string }[] = [];
         for (const command of commands) {
-          const { epoch, text } = await runOperation(controller, changeMap, { command, force });
+          const { epoch, text } = await runOperation(context, changeMap, { command, force });
           results.push({ epoch, text });
         }
         const lines = results.map(({ epoch, text }) => `epoch ${epoch}: ${sanitize(text)}\n`);

@@ -34,7 +34,7 @@ import {
   optionGroup,
   subcommand,
 } from "../../args/subcommand.ts";
-import { perform, withController, withInterrupt } from "../../connect/controller.ts";
+import { perform, withContext, withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/coordinator.ts";
 import { shellQuote } from "../../output/banner.ts";
 import { print, printLine } from "../../output/output.ts";
@@ -237,7 +237,7 @@ function registerMountCommand(fs: Command): void {
     .option("--server <address>", "HOST or HOST:PORT (default: the active server)", parseServer)
     .action(async (name, directory, flags) => {
       const { os = process.platform === "darwin" ? "macos" : "linux" } = flags;
-      const server = await withController(flags, async (context) => {
+      const server = await withContext(flags, async (context) => {
         const { fileSystems } = await openFileSystems(context);
         const record = await fileSystems.require(name);
         checkNotRemoving(record);

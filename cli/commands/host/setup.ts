@@ -29,11 +29,11 @@ import {
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { integerParser } from "../../args/parsers.ts";
 import { type FlagsOf, optionGroup } from "../../args/subcommand.ts";
-import { withController } from "../../connect/controller.ts";
+import { withContext } from "../../connect/controller.ts";
 import { withSession } from "../../connect/coordinator.ts";
 import { startService } from "../../connect/detached.ts";
-import { DelayedProgress } from "../../output/delayed-progress.ts";
 import { print, printJson, terminalOptions, writeOut } from "../../output/output.ts";
+import { DelayedProgress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
 
 const START_TIMEOUT_MS = 120_000;
@@ -155,7 +155,7 @@ async function startHost(flags: SetupFlags, setUp: (directory: string) => Promis
 }
 
 async function printSummary(directory: string, layout: JoinedLayout, flags: SetupFlags) {
-  const summary = await withController({ dir: directory }, async (context) => {
+  const summary = await withContext({ dir: directory }, async (context) => {
     const { session } = context;
     const { client, keyring } = session;
     const key = await bootstrapCluster(client, { id: layout.cluster, keyring });

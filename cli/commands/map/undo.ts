@@ -11,7 +11,7 @@ import { isReversible, parseUndoneEpoch } from "../../../cluster/map/undo.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { parsePositive } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { addForceOptions, type ControllerFlags, withController } from "../../connect/controller.ts";
+import { addForceOptions, type ControllerFlags, withContext } from "../../connect/controller.ts";
 import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { wrapHanging } from "../../output/text.ts";
@@ -35,8 +35,8 @@ export function registerUndo(program: Command): void {
 }
 
 async function undo(given: number | undefined, flags: ControllerFlags): Promise<void> {
-  await withController(flags, async (controller) => {
-    const { client } = controller.session;
+  await withContext(flags, async (context) => {
+    const { client } = context.session;
     const newest = await newestEpoch(client);
     const target = given === undefined ? await findLastChange(client, newest) : epoch(given);
     const causes = (await readEpoch(client, target))?.causes ?? [];
@@ -45,11 +45,11 @@ async function undo(given: number | undefined, flags: ControllerFlags): Promise<
       parseUndoneEpoch(text) === undefined || changes === "" ? text : `${text} (${changes})`;
     const input = { command: { type: "undo", epoch: target }, force: flags.force } as const;
     if (flags.dryRun === true) {
-      const impact = await previewOperation(controller, changeMap, input);
+      const impact = await previewOperation(context, changeMap, input);
       await printDryRun(flags, { ...impact, text: explain(impact.text) });
       return;
     }
-    const { epoch: published, text } = await runOperation(controller, changeMap, input);
+    const { epoch: published, text } = await runOperation(context, changeMap, input);
     await print(flags, { epoch: published, text, target, causes }, () => [
       `${wrapHanging(`epoch ${published}: ${sanitize(explain(text))}`, LINE_WIDTH)}\n`,
     ]);

@@ -1,7 +1,11 @@
 /** `kelp quorum status`: probes each member of an ensemble and checks for a leader and a quorum. */
 import type { Command } from "@commander-js/extra-typings";
 import { truncate } from "../../../cluster/base/format.ts";
-import { OperationError, toUsageError, usageError } from "../../../cluster/base/operation-error.ts";
+import {
+  OperationError,
+  usageError,
+  withUsageErrors,
+} from "../../../cluster/base/operation-error.ts";
 import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
 import {
   describeQuorumLoss,
@@ -21,8 +25,12 @@ import {
 import { defaultClientAddress, listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { openServerNetwork } from "../../connect/server-tls.ts";
-import { addServerOptions, resolveServer, type ServerFlags } from "../../connect/zookeeper.ts";
+import {
+  addServerOptions,
+  openServerNetwork,
+  resolveServer,
+  type ServerFlags,
+} from "../../connect/zookeeper.ts";
 import { writeOut } from "../../output/output.ts";
 import { type Column, formatTable } from "../../output/table.ts";
 
@@ -152,11 +160,7 @@ async function openConfigNetwork(cfg: ZooCfg, flags: ServerFlags): Promise<Strea
 
 function parseMember(text: string): MemberAddress {
   const address = text.trim();
-  try {
-    parseAddress(address);
-  } catch (error) {
-    throw toUsageError(error);
-  }
+  withUsageErrors(() => parseAddress(address));
   return { name: address, address };
 }
 

@@ -23,7 +23,7 @@ import {
   unpackBytes,
   type ZnodeId,
 } from "../../../monitor/tree/znode.ts";
-import { findMinCounter } from "../znode/export.ts";
+import { nextUnusedSequence } from "../znode/export.ts";
 import { type ExportedZnode, encodeExport, verifyExport } from "../znode/export-file.ts";
 import { type ImportCounts, importTree } from "../znode/import.ts";
 import {
@@ -99,7 +99,7 @@ function* exportSubtree(tree: Tree, root: ZnodeId): Generator<ExportedZnode[]> {
     const childPaths = children.map((child) => znodes.pathOf(child));
     const data = unpackBytes(znodes.data(id));
     const acl = acls.get(znodes.int(id, ACL)).list;
-    yield [{ path, data, acl, counter, minCounter: findMinCounter(childPaths, counter) }];
+    yield [{ path, data, acl, counter, minCounter: nextUnusedSequence(childPaths, counter) }];
     for (const child of children) pending.push(child);
   }
 }

@@ -3,7 +3,6 @@
  * before anything is sent, so an oversized object is rejected without a partial write.
  */
 
-import { once } from "node:events";
 import { type FileHandle, open } from "node:fs/promises";
 import type { Writable } from "node:stream";
 import type { ObjectChunk } from "../../../client/whole-object.ts";
@@ -12,7 +11,7 @@ import { formatBytes } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { MAX_OBJECT_SIZE, MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
 import { toFileError } from "../../args/map-file.ts";
-import { writeOut } from "../../output/output.ts";
+import { writeChunk, writeOut } from "../../output/output.ts";
 import { formatBytesForTerminal } from "../../output/printable.ts";
 
 export interface ObjectSource {
@@ -109,14 +108,11 @@ export interface ObjectTarget {
 export function fileTarget(path: string): ObjectTarget {
   let file: FileHandle | undefined;
   return {
-    async write({ data }) {
-      try {
+    write: ({ data }) =>
+      withFileErrors(path, async () => {
         file ??= await open(path, "w");
         await file.writeFile(data);
-      } catch (error) {
-        throw toFileError(path, error);
-      }
-    },
+      }),
     close: async () => {
       await file?.close();
     },
@@ -127,12 +123,7 @@ export function fileTarget(path: string): ObjectTarget {
 export function streamTarget(output: Writable): ObjectTarget {
   return {
     async write({ data }) {
-      if (output.destroyed || output.write(data)) return;
-      try {
-        await once(output, "drain");
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== "EPIPE") throw error;
-      }
+      await writeChunk(output, data);
     },
     close: async () => {},
   };

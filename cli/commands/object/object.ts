@@ -159,11 +159,8 @@ async function put(
       try {
         const result = await withProgress("put", write);
         const { version } = objects.requireSuccess(name, result, WRITE_CONFLICT);
-        await print(
-          flags,
-          { pool, object: name, size, version: version && formatVersion(version) },
-          () => [],
-        );
+        const report = { pool, object: name, size, version: version && formatVersion(version) };
+        await print(flags, report, () => []);
       } catch (error) {
         if (writtenBytes > 0 && writtenBytes < size) {
           const part = `${formatBytes(writtenBytes)} of ${formatBytes(size)}`;

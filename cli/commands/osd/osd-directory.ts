@@ -26,7 +26,7 @@ import { subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type CommandContext,
-  withController,
+  withContext,
 } from "../../connect/controller.ts";
 import { print, printJson, printLine, writeOut } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
@@ -97,13 +97,13 @@ function registerExtract(osd: Command): void {
 
 async function runMkfs(flags: MkfsFlags): Promise<void> {
   const { dir } = flags;
-  await withController({ ...flags, dir: undefined }, async (controller) => {
+  await withContext({ ...flags, dir: undefined }, async (context) => {
     const isEmpty = (await readIdentity(dir)) === undefined;
-    const identity = await claimDirectory(dir, controller.session.cluster.id, flags.blobStore);
+    const identity = await claimDirectory(dir, context.session.cluster.id, flags.blobStore);
     if (identity.osd !== undefined) checkOsdId(identity, flags);
-    const osd = identity.osd ?? (await createOsd(controller, identity, { ...flags, isEmpty }));
+    const osd = identity.osd ?? (await createOsd(context, identity, { ...flags, isEmpty }));
     const outcome = identity.osd === undefined ? "created" : "already exists";
-    const host = (await controller.map()).osds.get(osd)?.host;
+    const host = (await context.map()).osds.get(osd)?.host;
     const run = `kelp osd run --dir ${dir}${host ? ` --host ${host}` : ""} --listen ADDRESS:PORT`;
     await printLine(
       flags,
@@ -120,12 +120,12 @@ function checkOsdId({ osd }: DataIdentity, { dir, osd: requestedId }: MkfsFlags)
 }
 
 async function createOsd(
-  controller: CommandContext,
+  context: CommandContext,
   identity: DataIdentity,
   { dir, osd, isEmpty }: MkfsFlags & { readonly isEmpty: boolean },
 ): Promise<OsdId> {
   try {
-    const { json = "{}" } = await runOperation(controller, changeMap, {
+    const { json = "{}" } = await runOperation(context, changeMap, {
       command: { type: "osdNew", uuid: identity.uuid, osd },
     });
     const id = osdId(JSON.parse(json).osd);

@@ -9,7 +9,7 @@ import {
   TLS_VARIABLE,
 } from "../../../agent/layout/keyring.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
-import { errorWithHint, toUsageError } from "../../../cluster/base/operation-error.ts";
+import { errorWithHint, withUsageErrors } from "../../../cluster/base/operation-error.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { keyToName } from "../../../cluster/config/config-reader.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
@@ -150,9 +150,7 @@ function loadSettings(flags: Flags) {
   const environment = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !cliVariables.includes(name)),
   );
-  try {
-    return loadConfig(osdConfig, { flags: Object.fromEntries(settingFlags), environment });
-  } catch (error) {
-    throw toUsageError(error);
-  }
+  return withUsageErrors(() =>
+    loadConfig(osdConfig, { flags: Object.fromEntries(settingFlags), environment }),
+  );
 }

@@ -31,7 +31,7 @@ import {
   perform,
   performDryRun,
   runControllerCommand,
-  withController,
+  withContext,
   withInterrupt,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/coordinator.ts";
@@ -94,8 +94,8 @@ function registerListings(osd: Command): void {
       }),
     );
   addControllerOptions(subcommand(osd, "df", "show disk usage per OSD")).action((flags) =>
-    withController(flags, async (controller) => {
-      const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
+    withContext(flags, async (context) => {
+      const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
       await print(flags, df, formatOsdDf);
     }),
   );
@@ -211,7 +211,7 @@ function registerOsdAgent(osd: Command): void {
       .argument("<osds...>", OSDS, parseOsdList)
       .addHelpText("after", PROCESS_HELP)
       .action((ids, flags) =>
-        withController(flags, async (context) => {
+        withContext(flags, async (context) => {
           const osds = [...new Set(ids)];
           // Resolve every ID first, so that a mistyped one changes nothing.
           for (const id of osds) await locateOsd(context, id);

@@ -31,7 +31,7 @@ import {
   type CommandContext,
   type ControllerFlags,
   runControllerCommand,
-  withController,
+  withContext,
 } from "../../connect/controller.ts";
 import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import {
@@ -105,17 +105,17 @@ function registerMap(pg: Command): void {
 
 function registerListings(pg: Command): void {
   declareList(pg).action((flags) =>
-    withController(flags, async (controller) => {
-      const filter = await buildPgFilter(flags, () => controller.map());
-      await streamOut(formatListing(controller, filter, flags), flags);
+    withContext(flags, async (context) => {
+      const filter = await buildPgFilter(flags, () => context.map());
+      await streamOut(formatListing(context, filter, flags), flags);
     }),
   );
   addControllerOptions(
     subcommand(pg, "dump", "list all PGs; with --json, add pool and OSD statistics"),
   ).action((flags) =>
-    withController(flags, (controller) =>
+    withContext(flags, (context) =>
       streamOut(
-        flags.json === true ? dump(controller) : formatListing(controller, ALL_PGS, flags),
+        flags.json === true ? dump(context) : formatListing(context, ALL_PGS, flags),
         flags,
       ),
     ),
@@ -139,49 +139,43 @@ async function streamOut(chunks: AsyncIterable<string>, { json }: ControllerFlag
   else await pageOut(chunks);
 }
 
-const ALL_PGS: PgFilter = {
-  pool: undefined,
-  osd: undefined,
-  states: 0,
-  unknown: false,
-  stuck: undefined,
-};
+const ALL_PGS: PgFilter = { states: 0, unknown: false };
 
 /** Streams the listing page by page, so memory use is bounded even for JSON. */
 async function* formatListing(
-  controller: CommandContext,
+  context: CommandContext,
   filter: PgFilter,
   { json, stuck }: { readonly json?: true; readonly stuck?: StuckState },
 ): AsyncGenerator<string> {
   if (json === true) {
-    yield* formatJsonArray(listPages(controller, filter), toPgJson);
+    yield* formatJsonArray(listPages(context, filter), toPgJson);
     yield "\n";
     return;
   }
   let isFirst = true;
-  for await (const rows of listPages(controller, filter)) {
+  for await (const rows of listPages(context, filter)) {
     yield formatPgs(rows, { ...terminalOptions(), stuck, omitHeader: !isFirst }).join("");
     isFirst = false;
   }
 }
 
-async function* dump(controller: CommandContext): AsyncGenerator<string> {
-  const { status } = await controller.request({ type: "queryStatus" }, "status");
-  const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
-  const { rows } = await controller.request({ type: "queryPoolDf" }, "poolDf");
+async function* dump(context: CommandContext): AsyncGenerator<string> {
+  const { status } = await context.request({ type: "queryStatus" }, "status");
+  const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
+  const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
   yield `{"epoch":${status.epoch},"pools":${JSON.stringify(rows)},"osds":${JSON.stringify(df)},"pgs":`;
-  yield* formatJsonArray(listPages(controller, ALL_PGS), toPgJson);
+  yield* formatJsonArray(listPages(context, ALL_PGS), toPgJson);
   yield "}\n";
 }
 
 async function* listPages(
-  controller: CommandContext,
+  context: CommandContext,
   filter: PgFilter,
 ): AsyncGenerator<readonly PgRow[]> {
   let after: PgId | undefined;
   do {
     const request = { type: "queryPgs", filter, after, limit: MAX_PG_PAGE_SIZE } as const;
-    const { rows, next } = await controller.request(request, "pgs");
+    const { rows, next } = await context.request(request, "pgs");
     yield rows;
     after = next;
   } while (after !== undefined);

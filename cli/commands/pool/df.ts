@@ -8,7 +8,7 @@ import { subcommand } from "../../args/subcommand.ts";
 import {
   addControllerOptions,
   type ControllerFlags,
-  withController,
+  withContext,
 } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import { formatTable, type TableOptions } from "../../output/table.ts";
@@ -35,18 +35,18 @@ export function registerDf(program: Command): void {
 }
 
 async function showSpace(flags: ControllerFlags): Promise<void> {
-  const [{ status }, { df }, { rows: pools }] = await withController(flags, (controller) =>
+  const [{ status }, { df }, { rows: pools }] = await withContext(flags, (context) =>
     Promise.all([
-      controller.request({ type: "queryStatus" }, "status"),
-      controller.request({ type: "queryOsdDf" }, "osdDf"),
-      controller.request({ type: "queryPoolDf" }, "poolDf"),
+      context.request({ type: "queryStatus" }, "status"),
+      context.request({ type: "queryOsdDf" }, "osdDf"),
+      context.request({ type: "queryPoolDf" }, "poolDf"),
     ]),
   );
   const osdFlags = { timeout: INDEX_TIMEOUT_MS, ...flags };
   const report: SpaceReport = {
     totalBytes: status.totalBytes,
     usedBytes: status.usedBytes,
-    ...(await withController(osdFlags, (context) => measureStored(context, pools))),
+    ...(await withContext(osdFlags, (context) => measureStored(context, pools))),
     rawUsedBytes: df.rows.reduce((sum, row) => sum + storeUsage(row), 0),
     pendingCompactionBytes: df.rows.reduce((sum, row) => sum + (row.garbageBytes ?? 0), 0),
     pools,

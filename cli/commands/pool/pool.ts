@@ -11,10 +11,10 @@ import {
   addControllerOptions,
   addForceOptions,
   runControllerCommand,
-  withController,
+  withContext,
 } from "../../connect/controller.ts";
 import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
-import { print, printList, terminalOptions } from "../../output/output.ts";
+import { print, printLine, printList, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
 
@@ -145,8 +145,8 @@ function registerListings(pool: Command): void {
     );
   addControllerOptions(subcommand(pool, "df", "show usage and available space per pool")).action(
     (flags) =>
-      withController(flags, async (controller) => {
-        const { rows } = await controller.request({ type: "queryPoolDf" }, "poolDf");
+      withContext(flags, async (context) => {
+        const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
         await print(flags, rows, formatPoolDf);
       }),
   );
@@ -249,8 +249,7 @@ function registerSettings(pool: Command): void {
       }
       return withMap(flags, async (map) => {
         const found = requirePool(map, name);
-        const lines = (): string[] => [`${found.application === "" ? "-" : found.application}\n`];
-        await print(flags, { application: found.application }, lines);
+        await printLine(flags, { application: found.application }, found.application || "-");
       });
     });
 }

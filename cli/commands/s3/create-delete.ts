@@ -120,12 +120,8 @@ async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Prom
   // DeleteObject succeeds for a missing key, so check first. It may still be possible to delete an
   // SSE-C object (400), an unreadable object (403) or a delete marker (405).
   const head = ignoreStatus(client.send({ method: "HEAD", ...request }), 400, 403, 405);
-  if (
-    !(await ignoreStatus(
-      head.then(() => true),
-      404,
-    ))
-  ) {
+  const exists = head.then(() => true);
+  if (!(await ignoreStatus(exists, 404))) {
     const hint = "To delete a directory, use -r.";
     throw errorWithHint("REJECTED", `${subject} does not exist`, hint);
   }

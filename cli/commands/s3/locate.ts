@@ -10,7 +10,7 @@ import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { parseCount } from "../../args/parsers.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
-import { addOsdOptions, withController } from "../../connect/controller.ts";
+import { addOsdOptions, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import { numberColumn, tabulate, textColumn } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
@@ -21,7 +21,7 @@ const DEFAULT_LIMIT = 16;
 
 export function registerLocate(s3: Command): void {
   declareLocate(s3).action((url, flags) =>
-    withController(flags, async (context) => {
+    withContext(flags, async (context) => {
       const location = await findLocation(context, url, flags).catch((cause: unknown) => {
         if (!(cause instanceof ServiceError)) throw cause;
         const message = `${formatS3Url(url)}: ${cause.message}`;

@@ -8,7 +8,7 @@ import {
 import {
   type CommandContext,
   type ControllerFlags,
-  withController,
+  withContext,
 } from "../../connect/controller.ts";
 import type { Snapshot } from "./status-screen.ts";
 
@@ -33,8 +33,8 @@ export async function followCluster(
   let hasSnapshot = false;
   while (!signal.aborted) {
     try {
-      await withController(flags, (controller) =>
-        poll(controller, signal, (cluster) => {
+      await withContext(flags, (context) =>
+        poll(context, signal, (cluster) => {
           hasSnapshot = true;
           onSnapshot(cluster);
         }),
@@ -47,11 +47,11 @@ export async function followCluster(
 }
 
 async function poll(
-  controller: CommandContext,
+  context: CommandContext,
   signal: AbortSignal,
   onSnapshot: (cluster: WatchedCluster) => void,
 ): Promise<void> {
-  const { client } = controller.session;
+  const { client } = context.session;
   let events: readonly NumberedEvent[] = await readClusterLog(client, MAX_EVENTS_KEPT);
   const follower = new ClusterLogFollower({
     client,
@@ -65,8 +65,8 @@ async function poll(
   let timeoutMs: number | undefined; // The first request uses the command's normal timeout.
   try {
     while (!signal.aborted) {
-      const { status } = await controller.request({ type: "queryStatus" }, "status", timeoutMs);
-      const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf", timeoutMs);
+      const { status } = await context.request({ type: "queryStatus" }, "status", timeoutMs);
+      const { df } = await context.request({ type: "queryOsdDf" }, "osdDf", timeoutMs);
       onSnapshot({ status, osds: df.rows, events });
       timeoutMs = POLL_TIMEOUT_MS;
       await pause(signal);

@@ -20,7 +20,13 @@ import type {
   EventLevel,
   NumberedEvent,
 } from "../../../cluster/coordination/cluster-log.ts";
-import { countPgKinds } from "../../../cluster/map/pg-state.ts";
+import {
+  countPgKinds,
+  isInState,
+  type PgKind,
+  type PgKinds,
+  type PgStateName,
+} from "../../../cluster/map/pg-state.ts";
 import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/message/query.ts";
 import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/health/health-codes.ts";
 import {
@@ -33,7 +39,6 @@ import {
 } from "../../output/table.ts";
 import { type Paint, plain, type Style } from "../../output/text.ts";
 import { formatHealthSummary, HEALTH_STYLE } from "./health.ts";
-import { countInStates, formatPgBar } from "./pg-bar.ts";
 
 const PROGRESS_BAR_WIDTH = 24;
 
@@ -324,4 +329,44 @@ function formatEvent({ wallMs, level, text }: ClusterEvent, columns: number, pai
   const time = formatTime(wallMs).slice(-"00:00:00".length);
   const shown = truncate(sanitize(text), columns - time.length - 2);
   return `${paint("faint", time)}  ${level === "info" ? shown : paint(LEVEL_STYLE[level], shown)}\n`;
+}
+
+/** The symbols distinguish the categories when color is off. */
+const PG_BAR_KINDS = [
+  { name: "clean", symbol: "#", style: "good" },
+  { name: "misplaced", symbol: "~", style: "moving" },
+  { name: "undersized", symbol: "u", style: "warning" },
+  { name: "degraded", symbol: "d", style: "warning" },
+  { name: "peering", symbol: "p", style: "bad" },
+  { name: "down", symbol: "X", style: "bad" },
+  { name: "unknown", symbol: "?", style: "faint" },
+] as const satisfies readonly { name: PgKind; symbol: string; style: Style }[];
+
+/** Counts the PGs that are in any of the given states. */
+export function countInStates(
+  states: ClusterStatus["pgStates"],
+  names: readonly PgStateName[],
+): number {
+  const matching = states.filter(({ state }) => names.some((name) => isInState(state, name)));
+  return matching.reduce((sum, { count }) => sum + count, 0);
+}
+
+/** Returns the PG state bar and its legend. Every non-empty category gets at least one cell. */
+export function formatPgBar(kinds: PgKinds, width: number, paint: Paint = plain): string[] {
+  const shown = PG_BAR_KINDS.filter(({ name }) => kinds[name] > 0);
+  if (shown.length === 0) return ["none"];
+  const total = shown.reduce((sum, { name }) => sum + kinds[name], 0);
+  const innerWidth = width - "[]".length;
+  const widths = shown.map(({ name }) =>
+    Math.max(1, Math.floor((kinds[name] * innerWidth) / total)),
+  );
+  // Give the rounding error to the largest segment, where it is least visible.
+  const largest = widths.indexOf(Math.max(...widths));
+  widths[largest] =
+    (widths[largest] ?? 0) + innerWidth - widths.reduce((sum, each) => sum + each, 0);
+  const bar = shown.map(({ symbol, style }, at) => paint(style, symbol.repeat(widths[at] ?? 0)));
+  const legend = shown.map(
+    ({ name, symbol, style }) => `${paint(style, symbol)} ${formatCount(kinds[name])} ${name}`,
+  );
+  return [`[${bar.join("")}]`, legend.join("  ")];
 }

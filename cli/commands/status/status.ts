@@ -23,7 +23,7 @@ import {
   type CommandContext,
   type ControllerFlags,
   perform,
-  withController,
+  withContext,
 } from "../../connect/controller.ts";
 import { addQueryOptions, withCluster } from "../../connect/coordinator.ts";
 import {
@@ -78,13 +78,13 @@ export function registerStatus(program: Command): void {
     subcommand(program, "status", "show cluster health, capacity and activity")
       .alias("-s")
       .summary("show cluster health, capacity and activity (also: kelp -s)"),
-  ).action((flags) => withController(flags, (controller) => status(controller, flags)));
+  ).action((flags) => withContext(flags, (context) => status(context, flags)));
   registerHealth(program);
   addControllerOptions(
     subcommand(program, "progress", "show the progress of recovery and rebalancing"),
   ).action((flags) =>
-    withController(flags, async (controller) => {
-      const { events } = await controller.request({ type: "queryProgress" }, "progress");
+    withContext(flags, async (context) => {
+      const { events } = await context.request({ type: "queryProgress" }, "progress");
       await print(flags, events, (_, { paint }) =>
         events.length === 0 ? ["nothing in progress\n"] : formatProgress(events, paint),
       );
@@ -129,18 +129,18 @@ function registerLog(program: Command): void {
 }
 
 /** If no controller responds, prints what the cluster map shows and then rethrows the timeout. */
-async function status(controller: CommandContext, flags: ControllerFlags): Promise<void> {
+async function status(context: CommandContext, flags: ControllerFlags): Promise<void> {
   try {
-    const { status: clusterStatus } = await controller.request({ type: "queryStatus" }, "status");
-    const servers = await readRegistrations(controller.session.client, "nbd");
+    const { status: clusterStatus } = await context.request({ type: "queryStatus" }, "status");
+    const servers = await readRegistrations(context.session.client, "nbd");
     const nbdServers = [...servers.values()].map((each) => each.publicUrl ?? each.address).sort();
-    const nfsServers = listNfsServers(await readRegistrations(controller.session.client, "nfs"));
+    const nfsServers = listNfsServers(await readRegistrations(context.session.client, "nfs"));
     if (flags.json === true) {
       await printJson({ ...clusterStatus, nbdServers, nfsServers });
       return;
     }
-    const { df } = await controller.request({ type: "queryOsdDf" }, "osdDf");
-    const events = await readClusterLog(controller.session.client, EVENTS_SHOWN);
+    const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
+    const events = await readClusterLog(context.session.client, EVENTS_SHOWN);
     const { columns, rows = 0 } = process.stdout;
     // Leave one line for the shell prompt.
     const size = { columns, ...(rows > 0 && { rows: rows - 1 }) };
@@ -150,7 +150,7 @@ async function status(controller: CommandContext, flags: ControllerFlags): Promi
     await writeOut(process.stdout, formatStatus(snapshot, { ...size, paint, topRight }));
   } catch (error) {
     if (!isOperationError(error, "TIMEOUT")) throw error;
-    const partial = buildPartialStatus(await controller.map(), controller.session.cluster.id);
+    const partial = buildPartialStatus(await context.map(), context.session.cluster.id);
     await print(flags, partial, () => formatPartialStatus(partial));
     throw error;
   }
@@ -160,8 +160,8 @@ type HealthFlags = FlagsOf<typeof declareHealth>;
 
 function registerHealth(program: Command): void {
   const health = declareHealth(program).action((flags) =>
-    withController(flags, async (controller) => {
-      const { health: report } = await controller.request({ type: "queryHealth" }, "health");
+    withContext(flags, async (context) => {
+      const { health: report } = await context.request({ type: "queryHealth" }, "health");
       await printHealth(flags, report);
       if (flags.check === true && report.status !== "HEALTH_OK") {
         process.exitCode = EXIT_CODE.failure;

@@ -10,7 +10,7 @@ import {
 import { formatSpec, type VolumeRecord } from "../../../block/volume/record.ts";
 import type { Usage } from "../../../block/volume/usage.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
-import { type CommandContext, withController } from "../../connect/controller.ts";
+import { type CommandContext, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import {
   formatFields,
@@ -65,7 +65,7 @@ export function registerReports(volume: Command): void {
     .argument("[volume]", "volume name (default: all)", parseVolumeName)
     .addHelpText("after", DU_HELP)
     .action(async (name, flags) => {
-      const usages = await withController(flags, (context) => measure(context, name));
+      const usages = await withContext(flags, (context) => measure(context, name));
       await print(flags, usages, formatUsage);
     });
 }

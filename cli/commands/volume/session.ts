@@ -16,7 +16,7 @@ import { optionGroup, subcommand } from "../../args/subcommand.ts";
 import {
   type CommandContext,
   type ControllerFlags,
-  withController,
+  withContext,
   withInterrupt,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/coordinator.ts";
@@ -29,7 +29,7 @@ export function withVolumes<T>(
   flags: MapFlags,
   body: (connection: VolumeConnection, context: CommandContext) => Promise<T>,
 ): Promise<T> {
-  return withController(flags, async (context) => await body(await openVolumes(context), context));
+  return withContext(flags, async (context) => await body(await openVolumes(context), context));
 }
 
 /**

@@ -182,10 +182,6 @@ async function exportTo(
 /** Adds advice to an expected failure. Its exit code no longer promises that nothing changed. */
 function withHint(error: unknown, hint: string): unknown {
   if (!isOperationError(error) && !isClusterError(error)) return error;
-  return errorWithHint(
-    isOperationError(error, "INTERRUPTED") ? "INTERRUPTED" : "FAILED",
-    error.message,
-    hint,
-    error,
-  );
+  const code = isOperationError(error, "INTERRUPTED") ? "INTERRUPTED" : "FAILED";
+  return errorWithHint(code, error.message, hint, error);
 }

@@ -151,7 +151,7 @@ function registerReading(znode: Command): void {
         const { depth } = flags;
         if (!flags.json) await pageOut(drawTree({ client, path, depth }));
         else
-          for (const each of await listSubtree(client, path)) print(formatJsonLine({ path: each }));
+          for (const each of await listSubtree(client, path)) write(formatJsonLine({ path: each }));
       }),
     );
   registerWatch(znode);
@@ -182,7 +182,7 @@ function registerWatch(znode: Command): void {
               isRecursive: flags.recursive ?? false,
               isJson: flags.json ?? false,
               maxEvents: flags.count ?? Number.POSITIVE_INFINITY,
-              print,
+              print: write,
               wallMs: Date.now,
               signal: abort.signal,
             }),
@@ -240,7 +240,7 @@ function registerWriting(znode: Command): void {
       }
       await withClient(flags, async (client) => {
         const stat = await client.setData(path, data, flags.ifVersion ?? ANY_VERSION);
-        print(
+        write(
           flags.json ? formatJsonLine({ path, ...statJson(stat) }) : `version ${stat.version}\n`,
         );
       });
@@ -276,13 +276,13 @@ async function create(path: string, text: string | undefined, flags: CreateFlags
     if (flags.parents) {
       await ensurePath(client, parentOf(path));
       if (!flags.sequential && (await client.exists(path)) !== undefined) {
-        print(flags.json ? formatJsonLine({ path }) : `${path}\n`);
+        write(flags.json ? formatJsonLine({ path }) : `${path}\n`);
         return;
       }
     }
     const created = await client.create(path, data, options);
     const json = formatJsonLine({ path: created.path, ...statJson(created.stat) });
-    print(flags.json ? json : `${created.path}\n`);
+    write(flags.json ? json : `${created.path}\n`);
   });
 }
 
@@ -303,7 +303,7 @@ function registerDeleting(znode: Command): void {
     .action((path, flags) =>
       withClient(flags, async (client) => {
         await client.delete(path, flags.ifVersion ?? ANY_VERSION);
-        if (flags.json) print(formatJsonLine({ deleted: 1 }));
+        if (flags.json) write(formatJsonLine({ deleted: 1 }));
       }),
     );
   addConfirmOption(addPathCommand(znode, "deleteall", "delete a znode and all its descendants"))
@@ -324,7 +324,7 @@ function registerDeleting(znode: Command): void {
         requireConfirmation(flags, `this deletes ${path} and all its descendants`);
         const deleted = await deleteAll(client, path);
         const text = `deleted ${formatQuantity(deleted, "node")}\n`;
-        print(flags.json ? formatJsonLine({ deleted }) : text);
+        write(flags.json ? formatJsonLine({ deleted }) : text);
       });
     });
 }
@@ -340,7 +340,7 @@ function registerAcl(znode: Command): void {
         }
         const { acl, stat } = await client.getAcl(path);
         const json = formatJsonLine({ path, acl: acl.map(formatAcl), aversion: stat.aversion });
-        print(flags.json ? json : acl.map((entry) => `${formatAcl(entry)}\n`).join(""));
+        write(flags.json ? json : acl.map((entry) => `${formatAcl(entry)}\n`).join(""));
       }),
     );
 }
@@ -406,7 +406,7 @@ function parseUnsigned(text: string): number {
   throw new InvalidArgumentError("Expected a non-negative integer.");
 }
 
-function print(text: string): void {
+function write(text: string): void {
   process.stdout.write(text);
 }
 

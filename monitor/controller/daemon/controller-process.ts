@@ -10,16 +10,13 @@ import type { Log } from "../../../cluster/base/log.ts";
 import { type Config, loadConfig } from "../../../cluster/config/config.ts";
 import { registerControllerBuild } from "../../../cluster/coordination/build-survey.ts";
 import { CentralConfigWatch } from "../../../cluster/coordination/central-config.ts";
-import {
-  type ClusterIdentity,
-  waitForCluster,
-} from "../../../cluster/coordination/cluster-node.ts";
-import { startCredentialRenewal } from "../../../cluster/coordination/credential-renewal.ts";
+import type { ClusterIdentity } from "../../../cluster/coordination/cluster-node.ts";
 import {
   type CredentialRecord,
   CredentialStore,
 } from "../../../cluster/coordination/credential-store.ts";
-import { coordinatorNetwork, openCoordinator } from "../../../cluster/coordination/identity.ts";
+import { coordinatorNetwork } from "../../../cluster/coordination/identity.ts";
+import { openDaemonSession } from "../../../cluster/coordination/service-daemon.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { createDeferredMessenger } from "../../../cluster/runtime/deferred-messenger.ts";
@@ -80,28 +77,8 @@ export interface RunningController {
 }
 
 export async function runController(options: RunControllerOptions): Promise<RunningController> {
-  const {
-    machine = DEFAULT_MACHINE,
-    coordinator,
-    keyring,
-    sessionTimeoutMs,
-    log,
-    shutdown,
-  } = options;
-  keyring.requireRole("monitor");
-  const client = openCoordinator({
-    coordinator,
-    keyring,
-    clock: machine.clock,
-    network: machine.network,
-    sessionTimeoutMs,
-    log,
-    onStatus: ({ status, reason }) => log.info(`session: ${status}`, { reason }),
-  });
-  client.followEnsemble();
-  shutdown.register({ name: "session", phase: "close stores", close: () => client.close() });
-  const cluster = await waitForCluster(client, { log, shutdown, clock: machine.clock });
-  await startCredentialRenewal(client, options);
+  options.keyring.requireRole("monitor");
+  const { client, cluster } = await openDaemonSession(options, options.machine);
   return await start(client, cluster, options);
 }
 

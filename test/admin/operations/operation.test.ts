@@ -3,7 +3,7 @@ import { changeMap } from "../../../admin/operations/cluster.ts";
 import { type CallerRole, OperationContext } from "../../../admin/operations/context.ts";
 import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
 import { createUser } from "../../../admin/operations/users.ts";
-import { withController } from "../../../cli/connect/controller.ts";
+import { withContext } from "../../../cli/connect/controller.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ROLES } from "../../../cluster/base/principal.ts";
 import { readClusterLog } from "../../../cluster/coordination/cluster-log.ts";
@@ -30,7 +30,7 @@ const PERMITTED: Record<CallerRole, RegExp> = {
 test.each([...ROLES, "apiAdmin", "apiUser"] as const)(
   "authorizes and validates every operation for the role %s",
   (role) =>
-    withController({}, async ({ session }) => {
+    withContext({}, async ({ session }) => {
       const context = new OperationContext(session, { role, author: "eve" });
       const run = vi.fn();
       for (const operation of ALL_OPERATIONS) {
@@ -64,7 +64,7 @@ test("only queries and map changes write no audit record themselves", () => {
 
 test("records a change, but not a rejected one", async () => {
   const records: string[] = [];
-  await withController({}, async ({ session }) => {
+  await withContext({}, async ({ session }) => {
     const context = new OperationContext(session, {
       role: "admin",
       author: "eve",
@@ -80,7 +80,7 @@ test("records a change, but not a rejected one", async () => {
 });
 
 test("retries a deferred map change for an API caller, with the same request ID", () =>
-  withController({}, async ({ session }) => {
+  withContext({}, async ({ session }) => {
     const context = new OperationContext(session, { role: "apiAdmin", author: "eve" });
     const request = vi
       .spyOn(context, "request")

@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { Agent } from "../../../agent/local/agent.ts";
+import { LocalAgent } from "../../../agent/local/agent.ts";
 import type { DaemonAgentOptions } from "../../../agent/supervisor/daemon-agent.ts";
 
 /** Starts an agent whose supervisor runs no processes. The caller must close it. */
@@ -7,8 +7,8 @@ export async function startStubAgent(
   options: Pick<DaemonAgentOptions, "directory" | "layout" | "keyring"> &
     Partial<DaemonAgentOptions>,
   supervisor: Partial<DaemonAgentOptions["supervisor"]> = {},
-): Promise<Agent> {
-  const agent = new Agent({
+): Promise<LocalAgent> {
+  const agent = new LocalAgent({
     supervisor: {
       run: () => {},
       isRunning: () => false,

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
-import { withController } from "../../../cli/connect/controller.ts";
+import { withContext } from "../../../cli/connect/controller.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { readHistory } from "../../../cluster/coordination/map-reader.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
@@ -50,9 +50,7 @@ describe("a controller command", () => {
 
   test("reports an unexpected response type", async () => {
     cluster = await KelpCluster.start();
-    const result = withController({}, (session) =>
-      session.request({ type: "queryHealth" }, "status"),
-    );
+    const result = withContext({}, (session) => session.request({ type: "queryHealth" }, "status"));
     await expect(result).rejects.toThrow(
       /unexpected response health to queryHealth; .* different Kelp version/,
     );

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { readHosts, whyMonitorsCannotStop } from "../../../../admin/operations/hosts.ts";
-import { withController } from "../../../../cli/connect/controller.ts";
+import { withContext } from "../../../../cli/connect/controller.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import { withOsd } from "../../../monitor/controller/stats/stats-fixture.ts";
@@ -104,7 +104,7 @@ describe("maintenance", () => {
     );
     const moved = ips.reduce((map, ip, osd) => withOsd(map, osd, { address: `${ip}:1` }), kelp.map);
     const map = { ...moved, maintenance: new Set(maintenance) };
-    const risk = await withController({}, async (controller) => {
+    const risk = await withContext({}, async (controller) => {
       const session = { ...controller.session, coordinator: addresses.join(",") };
       const [h0] = await readHosts(session, map);
       return await whyMonitorsCannotStop(session, map, assertDefined(h0, "h0"));

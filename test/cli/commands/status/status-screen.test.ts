@@ -1,10 +1,11 @@
 import { EventEmitter } from "node:events";
 import { beforeEach, describe, expect, test } from "vitest";
 import { formatHealth, formatHealthSummary } from "../../../../cli/commands/status/health.ts";
-import { countInStates, formatPgBar } from "../../../../cli/commands/status/pg-bar.ts";
 import {
+  countInStates,
   formatLog,
   formatOsdOverview,
+  formatPgBar,
   formatProgress,
   formatStatus,
   type ScreenOptions,
