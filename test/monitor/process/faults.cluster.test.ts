@@ -20,6 +20,7 @@ import {
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
 import { flipBit, largestFile } from "../../support/corrupt-file.ts";
 import { canMountTmpfs, SmallDisk } from "./small-disk.ts";
@@ -58,7 +59,8 @@ async function write(client: ZooKeeperClient, count: number): Promise<string> {
 async function writeMegabytes(client: ZooKeeperClient, count: number): Promise<string> {
   const path = await write(client, 1);
   for (let index = 0; index < count; index++) {
-    await client.setData(path, randomBytes(MEGABYTE - 1_000));
+    // If this write stops the leader, a slow election closes the connection.
+    await withRetries(client, () => client.setData(path, randomBytes(MEGABYTE - 1_000)));
   }
   return path;
 }

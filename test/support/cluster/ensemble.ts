@@ -33,8 +33,8 @@ const MODE_POLL_MS = 25;
 const CLOSE_TIMEOUT_MS = 2_000;
 /** A monitor must serve within this time of its start, on an idle machine. */
 const MAX_STARTUP_MS = 5_000;
-/** Duration of `kelp --version` on an idle machine. */
-const IDLE_VERSION_MS = 500;
+/** Duration of `kelp --help --all`, which loads every command, on an idle machine. */
+const IDLE_HELP_MS = 500;
 
 export interface EnsembleOptions {
   readonly size: 1 | 3 | 5;
@@ -256,6 +256,6 @@ export function createZooKeeperClient(
 /** The time within which a monitor must serve, scaled by the current machine load. */
 export async function servingDeadlineMs(): Promise<number> {
   const startMs = performance.now();
-  await spawnKelp(["--version"]).waitForExit();
-  return MAX_STARTUP_MS * Math.max(1, (performance.now() - startMs) / IDLE_VERSION_MS);
+  await spawnKelp(["--help", "--all"]).waitForExit();
+  return MAX_STARTUP_MS * Math.max(1, (performance.now() - startMs) / IDLE_HELP_MS);
 }
