@@ -31,7 +31,7 @@ export class Progress {
       const bar = formatBar(Math.floor(fraction * BAR_WIDTH), BAR_WIDTH);
       const line = `${this.#title} ${bar} ${percent}  ${label}`;
       // Stay short of the last column: a wrapped line could not be overwritten.
-      this.#output.write(`\r\x1b[2K${line.slice(0, (this.#output.columns ?? 80) - 1)}`);
+      this.#output.write(`\r\x1b[2K${line.slice(0, (this.#output.columns || 80) - 1)}`);
       return;
     }
     const tenth = Math.floor(fraction * TENTHS);

@@ -1,10 +1,12 @@
 /** Polls cluster status continuously, across controller failovers and cluster restarts. */
 import { setTimeout as delay } from "node:timers/promises";
+import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import {
   ClusterLogFollower,
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
+import { RegistrationWatch } from "../../../cluster/coordination/registration.ts";
 import {
   type CommandContext,
   type ControllerFlags,
@@ -51,7 +53,7 @@ async function poll(
   signal: AbortSignal,
   onSnapshot: (cluster: WatchedCluster) => void,
 ): Promise<void> {
-  const { client } = context.session;
+  const { client, log } = context.session;
   let events: readonly NumberedEvent[] = await readClusterLog(client, MAX_EVENTS_KEPT);
   const follower = new ClusterLogFollower({
     client,
@@ -62,18 +64,29 @@ async function poll(
     // The session has ended; the next request fails too and triggers a reconnect.
     onFailure: () => {},
   });
+  const watch = (kind: "nbd" | "nfs") =>
+    new RegistrationWatch({ client, kind, log, onChange: () => {}, onFailure: () => {} });
+  const [nbd, nfs] = [watch("nbd"), watch("nfs")];
   let timeoutMs: number | undefined; // The first request uses the command's normal timeout.
   try {
     while (!signal.aborted) {
       const { status } = await context.request({ type: "queryStatus" }, "status", timeoutMs);
       const { df } = await context.request({ type: "queryOsdDf" }, "osdDf", timeoutMs);
-      onSnapshot({ status, osds: df.rows, events });
+      const servers = describeServers(nbd.daemons, nfs.daemons);
+      onSnapshot({ status, osds: df.rows, events, ...servers });
       timeoutMs = POLL_TIMEOUT_MS;
       await pause(signal);
     }
   } finally {
-    await follower.stop();
+    await Promise.all([follower.stop(), nbd.stop(), nfs.stop()]);
   }
+}
+
+type Registrations = RegistrationWatch["daemons"];
+
+export function describeServers(nbd: Registrations, nfs: Registrations) {
+  const nbdServers = [...nbd.values()].map((each) => each.publicUrl ?? each.address).sort();
+  return { nbdServers, nfsServers: listNfsServers(nfs) };
 }
 
 async function pause(signal: AbortSignal): Promise<void> {

@@ -2,7 +2,6 @@
 import type { Command } from "@commander-js/extra-typings";
 import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
-import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { isOperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import {
@@ -34,6 +33,7 @@ import {
   writeOut,
 } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
+import { describeServers } from "./cluster-feed.ts";
 import { formatHealth } from "./health.ts";
 import { formatLog, formatProgress, formatStatus } from "./status-screen.ts";
 
@@ -132,20 +132,22 @@ function registerLog(program: Command): void {
 async function status(context: CommandContext, flags: ControllerFlags): Promise<void> {
   try {
     const { status: clusterStatus } = await context.request({ type: "queryStatus" }, "status");
-    const servers = await readRegistrations(context.session.client, "nbd");
-    const nbdServers = [...servers.values()].map((each) => each.publicUrl ?? each.address).sort();
-    const nfsServers = listNfsServers(await readRegistrations(context.session.client, "nfs"));
+    const { client } = context.session;
+    const servers = describeServers(
+      await readRegistrations(client, "nbd"),
+      await readRegistrations(client, "nfs"),
+    );
     if (flags.json === true) {
-      await printJson({ ...clusterStatus, nbdServers, nfsServers });
+      await printJson({ ...clusterStatus, ...servers });
       return;
     }
     const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
-    const events = await readClusterLog(context.session.client, EVENTS_SHOWN);
+    const events = await readClusterLog(client, EVENTS_SHOWN);
     const { columns, rows = 0 } = process.stdout;
     // Leave one line for the shell prompt.
     const size = { columns, ...(rows > 0 && { rows: rows - 1 }) };
     const topRight = `cluster ${clusterStatus.clusterId}, epoch ${clusterStatus.epoch}`;
-    const snapshot = { status: clusterStatus, osds: df.rows, events, nbdServers, nfsServers };
+    const snapshot = { status: clusterStatus, osds: df.rows, events, ...servers };
     const { paint } = terminalOptions();
     await writeOut(process.stdout, formatStatus(snapshot, { ...size, paint, topRight }));
   } catch (error) {

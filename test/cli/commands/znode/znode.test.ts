@@ -92,6 +92,13 @@ describe("delete and deleteall", () => {
     expect((await znode("deleteall", "/a", "--yes")).err).toContain("NONODE");
   });
 
+  test("deleteall reaches every level of a deep subtree", async () => {
+    for (const path of ["/a/c/d/e", "/a/c/d/e/f"]) await znode("create", path);
+    expect((await znode("deleteall", "/a", "--dry-run")).out).toContain("/a/c/d/e/f");
+    expect((await znode("deleteall", "/a", "--yes")).exitCode).toBe(0);
+    expect(coordinator.server.nodes.size).toBe(1);
+  });
+
   test.each(["/", "/zookeeper"])("deleteall %s is rejected", async (path) => {
     expect(await znode("deleteall", path)).toMatchObject({ exitCode: 2 });
     expect(coordinator.server.log).toEqual([]);
