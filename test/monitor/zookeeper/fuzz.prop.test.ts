@@ -90,8 +90,8 @@ function checkOther(fixture: ServerFixture, other: TestClient): void {
   other.request("setData", { path: "/other", data, version: -1 });
   other.request("getData", { path: "/other", watch: false });
   fixture.commit();
-  const received = other.take().map((one) => one.replace(/^\d+:/, ":"));
-  expect(received).toEqual([":0", "/other nodeDataChanged", ":0", ":0"]);
+  const received = other.take().map((one) => one.replace(/^xid=\d+ /, ""));
+  expect(received).toEqual(["error=0", "/other nodeDataChanged", "error=0", "error=0"]);
 }
 
 test("mutated packets never throw or affect other clients", () => {
