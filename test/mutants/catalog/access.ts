@@ -78,8 +78,8 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     find: "return key.startsWith(prefix) && ",
     replace: "return ",
     killedBy: {
-      test: "test/gateway/s3/handlers/list-objects.test.ts",
-      title: "does not reveal a key",
+      test: "test/osd/class/bucket-index/listings.test.ts",
+      title: "outside the prefix",
     },
   },
 ];

@@ -4,6 +4,7 @@ import { indexClass } from "../../../../client/class/bucket-index/index-class.ts
 import {
   noncurrentSuffix,
   omapKey,
+  positionAfterVersion,
   positionOfKey,
 } from "../../../../client/class/bucket-index/index-keys.ts";
 import { versionSummary } from "../../../../client/class/bucket-index/index-values.ts";
@@ -104,6 +105,14 @@ test("deleting each page before requesting the next deletes all versions", async
     }
     expect(await listAll(fixture, "listVersions")).toEqual([]);
   }
+});
+
+test("resuming within a key outside the prefix does not reveal its versions", async () => {
+  const fixture = await IndexFixture.start({ versioning: "enabled" });
+  for (const etag of ["1", "2"]) await fixture.put("a", etag);
+  const query = { bucket: BUCKET, from: positionAfterVersion("a", 2), delimiter: "", limit: 10 };
+  expect((await LISTERS.listVersions(fixture, { ...query, prefix: "" })).items).toHaveLength(1);
+  expect((await LISTERS.listVersions(fixture, { ...query, prefix: "b" })).items).toEqual([]);
 });
 
 test("the uploads of a key are listed in ID order", async () => {
