@@ -23,6 +23,7 @@ import type { KeyValue } from "../../cluster/kv/store.ts";
 import { diffMaps, EMPTY_MAP, toIncremental } from "../../cluster/map/incremental.ts";
 import { xxh64 } from "../../cluster/wire/checksum.ts";
 import { encode, record, u32, u64 } from "../../cluster/wire/codec.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { OPEN_ACL, READ_ACL } from "../../cluster/zookeeper/protocol/acl.ts";
 import { PacketDecoder, PacketEncoder } from "../../cluster/zookeeper/protocol/packets.ts";
 import { CREATE_FLAGS } from "../../cluster/zookeeper/protocol/records.ts";
@@ -177,7 +178,7 @@ function catalogBackupFormat(): FileFormat {
       const stored = { path: "/", header: key, version: 0, partitions: new Map([["0", data]]) };
       for (const { value } of decodeBackup(stored)?.entries ?? []) hasAllVersions(key, value);
     },
-    isRejection: (error) => isClusterError(error),
+    isRejection: (error) => error instanceof CodecError,
   };
 }
 
