@@ -23,7 +23,7 @@ const LAYERS: Layers = {
   crush: [],
   "cluster/base": [],
   "cluster/wire": cluster("base"),
-  "cluster/config": cluster("base"),
+  "cluster/config": cluster("base net"),
   "cluster/kv": cluster("base wire"),
   "cluster/net": cluster("base wire"),
   "cluster/auth": cluster("base wire kv net"),

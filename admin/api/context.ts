@@ -4,8 +4,11 @@ import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { loadConfig } from "../../cluster/config/config.ts";
+import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { type DaemonKind, RegistrationWatch } from "../../cluster/coordination/registration.ts";
@@ -13,6 +16,7 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { OperationContext } from "../operations/context.ts";
@@ -49,6 +53,8 @@ export class AdminContext extends OperationContext {
   readonly gateways: RegistrationWatch;
   readonly dashboards: RegistrationWatch;
   readonly agents: RegistrationWatch;
+  /** The admin API shares the gateways' `trusted-proxies`. */
+  readonly config = loadConfig(gatewayConfig, { environment: process.env });
   readonly #firstReads: Promise<void>[] = [];
   readonly volumes: VolumeService;
 
@@ -75,6 +81,7 @@ export class AdminContext extends OperationContext {
     this.gateways = this.#watch("gateway");
     this.dashboards = this.#watch("dashboard");
     this.agents = this.#watch("agent");
+    this.#firstReads.push(this.#watchConfig());
   }
 
   async loaded(): Promise<void> {
@@ -86,6 +93,15 @@ export class AdminContext extends OperationContext {
     if (this.zookeeper.status === "connected") return;
     const message = "The monitors are unreachable or have no quorum. Run kelp quorum status.";
     throw new OperationError("FAILED", message, { reason: "NoQuorum" });
+  }
+
+  #watchConfig(): Promise<void> {
+    const { log, fail: onFailure } = this.options;
+    const source = { client: this.zookeeper, daemon: peerName("gateway.admin"), log, onFailure };
+    return new Promise((resolve) => {
+      const onUpdate = () => resolve();
+      new CentralConfigWatch({ ...source, table: gatewayConfig, config: this.config, onUpdate });
+    });
   }
 
   #watch(kind: DaemonKind): RegistrationWatch {

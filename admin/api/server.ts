@@ -14,6 +14,7 @@ import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { resolveClient } from "../../gateway/http/client-address.ts";
 import { requireHttps, tcpSocketOf } from "../../gateway/http/https.ts";
 import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
 import { type CallerRole, OperationContext } from "../operations/context.ts";
@@ -45,14 +46,18 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     http: { headersTimeout: REQUEST_TIMEOUT_MS, connectionsCheckingInterval: TIMEOUT_POLL_MS },
     requestTimeout: REQUEST_TIMEOUT_MS,
     handlerTimeout: HANDLER_TIMEOUT_MS,
-    // Any other client could forge X-Forwarded-For to escape the sign-in rate limit.
-    trustProxy: context.options.publicUrl !== undefined && "loopback",
     routerOptions: { maxParamLength: 512 },
   });
   const { certificate, log } = context.options;
   if (certificate !== undefined) {
     requireHttps(app.server, { certificate, handshakeMs: REQUEST_TIMEOUT_MS, log });
   }
+  // Fastify's trustProxy would also accept X-Forwarded-Host, and entries that are not addresses.
+  app.addHook("onRequest", (request, _reply, done) => {
+    const { remoteAddress } = resolveClient(request.raw, context.config.values.trustedProxies);
+    Object.defineProperty(request, "ip", { value: remoteAddress });
+    done();
+  });
   const access = new Access(context);
   const routes: RouteContext = {
     app,

@@ -5,6 +5,7 @@
 import { inspect } from "node:util";
 import { assert } from "../base/assert.ts";
 import { DURATION_UNITS, parseBoolean, parseDuration, parseSize } from "../base/units.ts";
+import { type IpRange, parseIpRange } from "../net/ip-range.ts";
 
 /** A string that is masked in logs, JSON and errors. Use `reveal` to read it. */
 export class Secret {
@@ -154,6 +155,26 @@ export function identifier<const O extends SettingOptions<string>>(
     expects: "a name",
     parse: (text) => (/^[\w.-]{1,128}$/.test(text) ? text : undefined),
     format: (text) => text,
+  };
+  return setting(type, options);
+}
+
+const MAX_IP_RANGES = 64;
+
+/** Parses "10.0.0.0/8,::1". */
+export function ipRanges<const O extends SettingOptions<string>>(options: O) {
+  const type: SettingType<readonly (IpRange & { readonly text: string })[]> = {
+    expects: `up to ${MAX_IP_RANGES} IP addresses and CIDR ranges, separated by commas`,
+    parse(list) {
+      const ranges = [];
+      for (const text of list.split(",").map((each) => each.trim())) {
+        const range = parseIpRange(text);
+        if (range === undefined || ranges.length === MAX_IP_RANGES) return undefined;
+        ranges.push({ text, ...range });
+      }
+      return ranges;
+    },
+    format: (ranges) => ranges.map(({ text }) => text).join(),
   };
   return setting(type, options);
 }

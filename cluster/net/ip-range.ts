@@ -28,6 +28,10 @@ export function isInRange(address: string, { start, bits }: IpRange): boolean {
   return parseIp(address)?.match(start, bits) ?? false;
 }
 
+export function isInRanges(address: string, ranges: readonly IpRange[] = []): boolean {
+  return ranges.some((range) => isInRange(address, range));
+}
+
 /** AWS considers a range public if it is wider than /8 for IPv4 or /32 for IPv6. */
 export function isBroad({ start, bits }: IpRange): boolean {
   const isV4 = bits >= IPV4_PREFIX_BITS && start.isIPv4MappedAddress();

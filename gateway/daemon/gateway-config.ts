@@ -3,6 +3,7 @@ import { type Config, defineConfig } from "../../cluster/config/config.ts";
 import {
   boolean,
   identifier,
+  ipRanges,
   type SettingType,
   setting,
 } from "../../cluster/config/config-value.ts";
@@ -37,6 +38,11 @@ export const gatewayConfig = defineConfig({
   }),
   storageClasses: setting(classPools, {
     about: "The data pool of each storage class. Change it with kelp gateway class.",
+    runtime: true,
+  }),
+  trustedProxies: ipRanges({
+    about:
+      "Reverse proxies whose X-Forwarded-For and X-Forwarded-Proto the gateways and the admin API accept.",
     runtime: true,
   }),
   websiteDomain: identifier({

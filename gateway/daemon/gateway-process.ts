@@ -116,7 +116,13 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
   addCertificateMetric(metrics, certificate);
   const accessLog = await openAccessLog(options, { config, metrics });
-  const server = new S3Server({ gateway, listen: options.listen, certificate, accessLog });
+  const server = new S3Server({
+    gateway,
+    listen: options.listen,
+    certificate,
+    accessLog,
+    trustedProxies: () => config.values.trustedProxies,
+  });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
   const whyNotReady = () => (users.isUsable ? undefined : "user cache is stale");

@@ -24,7 +24,8 @@ export function watchConfig(
   { accessLog, log, shutdown, fail }: WatchConfigOptions,
   source: { readonly client: ZooKeeperClient; readonly daemon: PeerName },
 ): Promise<GatewayConfig> {
-  const config = loadConfig(gatewayConfig, { flags: accessLog ? { "access-log": "true" } : {} });
+  const flags = accessLog ? { "access-log": "true" } : {};
+  const config = loadConfig(gatewayConfig, { flags, environment: process.env });
   return new Promise((resolve) => {
     const options = { ...source, table: gatewayConfig, config, log, onFailure: fail };
     const watch = new CentralConfigWatch({ ...options, onUpdate: () => resolve(config) });

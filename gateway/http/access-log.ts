@@ -63,13 +63,14 @@ export class AccessEntry implements RequestTrace {
   response: S3Response | undefined;
   /** Body bytes that were passed to the socket. */
   bytesOut = 0;
+  /** The peer's address, until the server has resolved the client's. */
+  remoteAddress: string | undefined;
   readonly #clock: Clock;
   readonly #writeLine: (line: string) => void;
   readonly #requestId: string;
   readonly #startMs: number;
   readonly #startWallMs: number;
-  /** Read in advance, because a closed socket has neither an address nor a protocol. */
-  readonly #remoteAddress: string | undefined;
+  /** Read in advance, because a closed socket has no protocol. */
   readonly #tls: string | null;
   #request: IncomingMessage | undefined;
   #bytesIn = 0;
@@ -83,7 +84,7 @@ export class AccessEntry implements RequestTrace {
     this.#requestId = requestId;
     this.#startMs = clock.nowMs();
     this.#startWallMs = clock.wallMs();
-    this.#remoteAddress = socket.remoteAddress;
+    this.remoteAddress = socket.remoteAddress;
     this.#tls = socket instanceof TLSSocket ? socket.getProtocol() : null;
   }
 
@@ -123,7 +124,7 @@ export class AccessEntry implements RequestTrace {
     const line = JSON.stringify({
       time: new Date(this.#startWallMs).toISOString(),
       requestId: this.#requestId,
-      remoteAddress: toField(this.#remoteAddress),
+      remoteAddress: toField(this.remoteAddress),
       forwardedFor: toField(headers?.["x-forwarded-for"]?.toString()),
       user: toField(this.user?.name),
       accessKey: toField(this.signer?.holder.accessKey),

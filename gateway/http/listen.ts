@@ -3,8 +3,10 @@ import type { IncomingMessage } from "node:http";
 import type { FastifyInstance } from "fastify";
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import type { IpRange } from "../../cluster/net/ip-range.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
+import { resolveClient } from "./client-address.ts";
 import { isEncrypted } from "./https.ts";
 
 type Listenable = Pick<FastifyInstance, "server"> & {
@@ -30,9 +32,12 @@ const ORIGIN = /^https?:\/\/[^/?]*/i;
 
 /** Keeps the path and query exactly as sent, because signatures cover them. */
 export function toHttpRequest(
-  { method = "", headers, socket }: IncomingMessage,
+  message: IncomingMessage,
   target: string,
+  trustedProxies?: readonly IpRange[],
 ): HttpRequest {
+  const { method = "", headers, socket } = message;
+  const { remoteAddress, proxy } = resolveClient(message, trustedProxies);
   const url = target.startsWith("/") ? target : target.replace(ORIGIN, "") || "/";
   const queryStart = url.indexOf("?");
   // Node joins the values of every repeated header except Set-Cookie.
@@ -43,7 +48,8 @@ export function toHttpRequest(
     rawPath: queryStart < 0 ? url : url.slice(0, queryStart),
     rawQuery: queryStart < 0 ? "" : url.slice(queryStart + 1),
     headers: joined as HttpRequest["headers"],
-    remoteAddress: socket.remoteAddress ?? "",
+    remoteAddress,
+    proxy,
     isEncrypted: isEncrypted(socket),
   };
 }

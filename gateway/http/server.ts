@@ -15,6 +15,7 @@ import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { writeXml } from "../../client/s3/protocol/xml-writer.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import type { IpRange } from "../../cluster/net/ip-range.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { formatRequest } from "../s3/protocol/request.ts";
@@ -69,6 +70,7 @@ export interface S3ServerOptions {
   /** Serves HTTPS instead of HTTP. */
   readonly certificate?: CertificateSource | undefined;
   readonly accessLog?: AccessLog;
+  readonly trustedProxies?: () => readonly IpRange[] | undefined;
   readonly timeouts?: Partial<Timeouts>;
 }
 
@@ -194,7 +196,8 @@ export class S3Server {
     const isPipelined = out.socket === null;
     if (isPipelined) await this.#waitForEarlierRequests(socket, out);
     const isQueuedAfter503 = this.#socketsAfter503.delete(socket) && isPipelined;
-    const request = toHttpRequest(raw, target);
+    const request = toHttpRequest(raw, target, this.#options.trustedProxies?.());
+    if (entry !== undefined) entry.remoteAddress = request.remoteAddress;
     const response = await respond(this.#options.gateway, {
       request,
       body: raw,

@@ -11,7 +11,12 @@ import type { RequestContext } from "../s3/access/condition-keys.ts";
 import { accessDenied, authorizeIdentity } from "../s3/access/identity-policy.ts";
 import { readDocument } from "../s3/body/upload-body.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
-import { findPublicUrl, type HttpRequest, type Query } from "../s3/protocol/request.ts";
+import {
+  findPublicUrl,
+  type HttpRequest,
+  isSecureRequest,
+  type Query,
+} from "../s3/protocol/request.ts";
 import type { CommitGuard } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { RequestDetails } from "../store/notification-rules.ts";
@@ -211,12 +216,12 @@ export class SwiftCall {
   /** Omits headers that have no effect in Swift: they must not satisfy a policy's conditions. */
   #context({ query = NO_QUERY, isExclusive }: AccessDetails): RequestContext {
     const { referer, "user-agent": userAgent, host = "" } = this.headers;
-    const { remoteAddress, isEncrypted = false } = this.request;
+    const { remoteAddress } = this.request;
     return {
       headers: { referer, "user-agent": userAgent, "if-none-match": isExclusive ? "*" : undefined },
       query,
       remoteAddress,
-      isSecure: findPublicUrl(this.gateway.publicUrls, host)?.isSecure ?? isEncrypted,
+      isSecure: isSecureRequest(this.request, findPublicUrl(this.gateway.publicUrls, host)),
       nowMs: this.nowMs,
       signature: NO_SIGNATURE,
     };

@@ -5,7 +5,12 @@ import { RELEASE } from "../../cluster/map/build.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { MAX_KEY_BYTES } from "../s3/protocol/names.ts";
-import { findPublicUrl, formatPublicUrl, type HttpRequest } from "../s3/protocol/request.ts";
+import {
+  findPublicUrl,
+  formatPublicUrl,
+  type HttpRequest,
+  isSecureRequest,
+} from "../s3/protocol/request.ts";
 import { STORAGE_POLICY } from "./account.ts";
 import { MAX_FAILURES } from "./bulk-report.ts";
 import { MAX_DELETES } from "./delete-object.ts";
@@ -58,7 +63,7 @@ function authenticate(
     headers["x-auth-key"] ?? headers["x-storage-pass"] ?? "",
     clock.wallMs(),
   );
-  const direct = { isSecure: request.isEncrypted === true, host, pathPrefix: "" };
+  const direct = { isSecure: isSecureRequest(request, undefined), host, pathPrefix: "" };
   const base = formatPublicUrl(findPublicUrl(publicUrls, host) ?? direct);
   return {
     status: 200,

@@ -37,7 +37,12 @@ import {
 import type { Identity } from "../auth/authenticator.ts";
 import { SESSION_TOKEN, type Signer } from "../auth/signers.ts";
 import { readDocument } from "../body/upload-body.ts";
-import { findPublicUrl, type HttpRequest, type PublicUrl } from "../protocol/request.ts";
+import {
+  findPublicUrl,
+  type HttpRequest,
+  isSecureRequest,
+  type PublicUrl,
+} from "../protocol/request.ts";
 import type { Route } from "../protocol/route.ts";
 import type { Gateway } from "./gateway.ts";
 import { getAccessSettings } from "./stored-settings.ts";
@@ -258,13 +263,14 @@ export class ApiCall implements CommitGuard {
 
   /** Whether the request came over HTTPS or directly over loopback, and may carry an SSE-C key. */
   get isConfidential(): boolean {
-    const isDirect = this.#publicUrl() === undefined;
-    return this.isSecure || (isDirect && isLoopbackHost(this.options.request.remoteAddress));
+    const { proxy, remoteAddress } = this.options.request;
+    const isDirect = proxy === undefined && this.#publicUrl() === undefined;
+    return this.isSecure || (isDirect && isLoopbackHost(remoteAddress));
   }
 
   /** Whether the client uses HTTPS, to this gateway or to a proxy in front of it. */
   get isSecure(): boolean {
-    return this.#publicUrl()?.isSecure ?? this.options.request.isEncrypted === true;
+    return isSecureRequest(this.options.request, this.#publicUrl());
   }
 
   #publicUrl(): PublicUrl | undefined {

@@ -2,6 +2,7 @@
 
 import { decodeForm } from "../../../client/s3/protocol/uri.ts";
 import { trimTrailing } from "../../../cluster/base/bytes.ts";
+import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 
 /** A request as received, before it is decoded or authenticated. */
 export interface HttpRequest {
@@ -12,7 +13,10 @@ export interface HttpRequest {
   readonly rawQuery: string;
   /** Names are lowercase. The values of a repeated header are joined with ", ". */
   readonly headers: Readonly<Record<string, string | undefined>>;
+  /** The client's IP address, also if the request came through a trusted proxy. */
   readonly remoteAddress: string;
+  /** Set if the peer is a trusted proxy. `isSecure` is undefined without X-Forwarded-Proto. */
+  readonly proxy?: { readonly isSecure: boolean | undefined } | undefined;
   /** True if the connection to this gateway uses TLS. */
   readonly isEncrypted?: boolean;
 }
@@ -79,4 +83,17 @@ export function findPublicUrl(urls: readonly PublicUrl[], sentHost: string): Pub
   const host = sentHost.toLowerCase().replace(/:(?:80|443)$/, "");
   const matching = urls.filter((url) => url.host === host);
   return matching.find(({ isSecure }) => !isSecure) ?? matching[0];
+}
+
+/**
+ * Whether the client uses HTTPS, to this gateway or to a proxy. Any client can send the Host header
+ * of an https URL, so that counts only from a trusted proxy or over loopback (invariant S10).
+ */
+export function isSecureRequest(
+  { remoteAddress, proxy, isEncrypted = false }: HttpRequest,
+  url: PublicUrl | undefined,
+): boolean {
+  if (proxy !== undefined) return proxy.isSecure ?? url?.isSecure ?? isEncrypted;
+  if (url === undefined) return isEncrypted;
+  return url.isSecure && (isEncrypted || isLoopbackHost(remoteAddress));
 }

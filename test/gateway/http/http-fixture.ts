@@ -6,6 +6,7 @@ import { connect, type Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { onTestFinished } from "vitest";
 import type { CertificateSource } from "../../../cluster/auth/https-certificate.ts";
+import type { IpRange } from "../../../cluster/net/ip-range.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { AccessLog } from "../../../gateway/http/access-log.ts";
 import { S3Server, type Timeouts } from "../../../gateway/http/server.ts";
@@ -16,6 +17,7 @@ import { type RawResponse, S3Caller } from "../s3/handlers/s3-caller.ts";
 export class HttpFixture extends GatewayFixture<typeof realClock> {
   readonly accessLines: string[] = [];
   isLogging = false;
+  trustedProxies: readonly IpRange[] | undefined;
   readonly accessLog = new AccessLog(
     realClock,
     (line) => this.accessLines.push(line),
@@ -34,6 +36,7 @@ export class HttpFixture extends GatewayFixture<typeof realClock> {
       timeouts,
       certificate,
       accessLog: this.accessLog,
+      trustedProxies: () => this.trustedProxies,
     });
   }
 

@@ -148,7 +148,8 @@ test.each([
   { remoteAddress: "10.0.0.1", isEncrypted: false, proxy: undefined, status: 400 },
   { remoteAddress: "10.0.0.1", isEncrypted: true, proxy: undefined, status: 200 },
   { remoteAddress: "127.0.0.1", isEncrypted: false, proxy: "http://s3.test", status: 400 },
-  { remoteAddress: "10.0.0.1", isEncrypted: false, proxy: "https://s3.test", status: 200 },
+  { remoteAddress: "10.0.0.1", isEncrypted: false, proxy: "https://s3.test", status: 400 },
+  { remoteAddress: "127.0.0.1", isEncrypted: false, proxy: "https://s3.test", status: 200 },
 ])("accepts SSE-C only over HTTPS or loopback: %j", async ({ proxy, status, ...connection }) => {
   const { fixture } = await start();
   const url = proxy === undefined ? undefined : parsePublicUrl(proxy);
