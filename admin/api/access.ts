@@ -12,10 +12,12 @@ import { hostname } from "node:os";
 import type { FastifyRequest } from "fastify";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import type { UserRole } from "../../cluster/base/principal.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
+import { isScopedKey } from "../../gateway/users/user.ts";
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import type { AdminContext } from "./context.ts";
 
@@ -28,6 +30,7 @@ import type { AdminContext } from "./context.ts";
 export type Audience = "admin" | "user" | "signedOut" | "public" | "prometheus";
 
 export interface Caller extends KeyHolder {
+  readonly role: UserRole;
   /** The session token. Undefined for a signed request. */
   readonly session?: string;
   /** How the caller appears in the cluster log and the map history. */
@@ -84,7 +87,7 @@ export class Access {
     if (caller === undefined) {
       throw accessDenied("Sign in, or sign the request with AWS Signature Version 4.");
     }
-    if (audience === "admin" && !caller.user.isAdmin) {
+    if (audience === "admin" && caller.role !== "admin") {
       throw accessDenied(
         `User ${caller.user.name} is not an admin. To change that, run kelp user set --admin.`,
       );
@@ -133,8 +136,8 @@ export class Access {
    */
   identify({ ip }: FastifyRequest, accessKey: string): Caller | undefined {
     const holder = this.#context.users.byAccessKey(accessKey);
-    if (holder?.policy !== undefined || holder?.user.policy !== undefined) return undefined;
-    return holder && { ...holder, author: `${holder.user.name}@${ip}` };
+    if ((holder && isScopedKey(holder)) || holder?.user.policy !== undefined) return undefined;
+    return holder && { ...holder, role: holder.user.role, author: `${holder.user.name}@${ip}` };
   }
 
   #checkPrometheusToken({ headers }: FastifyRequest): void {

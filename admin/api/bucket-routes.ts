@@ -232,7 +232,8 @@ function selectCredentials(
 ) {
   const caller = access.callerOf(request);
   const isOther = userId !== undefined && userId !== caller.user.id;
-  if (isOther && !caller.user.isAdmin) throw accessDenied("Only an admin can act as another user.");
+  if (isOther && caller.role !== "admin")
+    throw accessDenied("Only an admin can act as another user.");
   const key = isOther ? findUnscopedKey(context.users.byId(userId)) : caller;
   if (key === undefined) {
     const message = `User ${userId} does not exist or has no access key without a policy.`;
@@ -245,11 +246,11 @@ async function openOwnBucket(
   { context, access }: RouteContext,
   request: FastifyRequest & { params: { bucket: string }; query: { tenant?: string | undefined } },
 ) {
-  const { user } = access.callerOf(request);
+  const { user, role } = access.callerOf(request);
   const { params, query } = request;
   const storage = await openIndex(context);
   const bucket = await storage.buckets.get({ tenant: query.tenant ?? "", name: params.bucket });
-  if (user.isAdmin || bucket.owner === user.id) return { ...storage, bucket };
+  if (role !== "user" || bucket.owner === user.id) return { ...storage, bucket };
   throw accessDenied(`Bucket ${bucket.name} belongs to another user.`);
 }
 

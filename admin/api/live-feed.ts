@@ -28,8 +28,8 @@ type Topic = keyof LiveTopics;
 
 interface Stream {
   readonly userId: string;
-  /** Users who are not admins receive only heartbeats. */
-  readonly isAdmin: boolean;
+  /** The role user receives only heartbeats. */
+  readonly seesCluster: boolean;
   readonly response: ServerResponse;
   readonly sent: Map<Topic, string>;
 }
@@ -51,22 +51,22 @@ class LiveFeed {
 
   add(stream: Stream): void {
     this.streams.add(stream);
-    if (stream.isAdmin && !this.#isPolling) void this.#run();
+    if (stream.seesCluster && !this.#isPolling) void this.#run();
     this.sendHeartbeat(stream);
     this.#flush(stream);
   }
 
-  sendHeartbeat({ response, isAdmin }: Stream): void {
+  sendHeartbeat({ response, seesCluster }: Stream): void {
     const isLate = performance.now() - this.#polledAtMs > POLL_TIMEOUT_MS;
     const late = isLate ? "The controller is not responding." : undefined;
-    const problem = isAdmin ? (this.#problem ?? late) : undefined;
+    const problem = seesCluster ? (this.#problem ?? late) : undefined;
     if (!response.writableNeedDrain) response.write(formatEvent("heartbeat", { problem }));
   }
 
   async #run(): Promise<void> {
     this.#isPolling = true;
     this.#polledAtMs = performance.now();
-    while ([...this.streams].some(({ isAdmin }) => isAdmin)) {
+    while ([...this.streams].some(({ seesCluster }) => seesCluster)) {
       try {
         await this.#poll();
         this.#polledAtMs = performance.now();
@@ -111,8 +111,8 @@ class LiveFeed {
     this.#events.set(topic, formatEvent(topic, value));
   }
 
-  #flush({ response, isAdmin, sent }: Stream): void {
-    if (!isAdmin || response.writableNeedDrain) return;
+  #flush({ response, seesCluster, sent }: Stream): void {
+    if (!seesCluster || response.writableNeedDrain) return;
     for (const [topic, event] of this.#events) {
       if (sent.get(topic) !== event) response.write(event);
       sent.set(topic, event);
@@ -125,7 +125,7 @@ function formatEvent<Name extends Topic>(topic: Name, value: LiveTopics[Name]): 
 }
 
 const DESCRIPTION =
-  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), pgs, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. Users who are not admins receive only heartbeats.";
+  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), pgs, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
 
 export function addLiveFeed({ app, context, access }: RouteContext): void {
   const feed = new LiveFeed(context);
@@ -137,7 +137,8 @@ export function addLiveFeed({ app, context, access }: RouteContext): void {
   };
   const options = { config: { audience: "user" }, exposeHeadRoute: false, schema } as const;
   app.get("/v1/events", options, async (request, reply) => {
-    const { id: userId, isAdmin } = access.callerOf(request).user;
+    const { user, role } = access.callerOf(request);
+    const userId = user.id;
     if ([...feed.streams].filter((each) => each.userId === userId).length >= MAX_STREAMS_PER_USER) {
       const message = `User ${userId} already has ${MAX_STREAMS_PER_USER} event streams open.`;
       throw new OperationError("OVERLOADED", message);
@@ -149,13 +150,13 @@ export function addLiveFeed({ app, context, access }: RouteContext): void {
       "x-accel-buffering": "no",
     });
     response.setTimeout(SEND_TIMEOUT_MS);
-    const stream = { userId, isAdmin, response, sent: new Map() };
+    const stream = { userId, seesCluster: role !== "user", response, sent: new Map() };
     feed.add(stream);
     // Heartbeats have their own timer, because `authorize` can wait for a stalled coordinator.
     const timer = setInterval(() => feed.sendHeartbeat(stream), HEARTBEAT_INTERVAL_MS);
     try {
       // The stream ends when the caller's permissions change. The client then reconnects.
-      while (!request.socket.destroyed && access.callerOf(request).user.isAdmin === isAdmin) {
+      while (!request.socket.destroyed && access.callerOf(request).role === role) {
         await delay(HEARTBEAT_INTERVAL_MS);
         await access.authorize(request);
       }

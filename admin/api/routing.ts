@@ -89,6 +89,7 @@ export function addRoute<F extends Fields, Output>(
   app.route({
     method,
     url,
+    config: { audience: operation.allow.includes("apiUser") ? "user" : "admin" },
     schema: schema as FastifySchema,
     async handler(request, reply) {
       const input = { ...Object(request.body), ...Object(request.params) };

@@ -17,7 +17,7 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { resolveClient } from "../../gateway/http/client-address.ts";
 import { requireHttps, tcpSocketOf } from "../../gateway/http/https.ts";
 import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
-import { type CallerRole, OperationContext } from "../operations/context.ts";
+import { API_ROLES, OperationContext } from "../operations/context.ts";
 import { findProblem, json, type Schema } from "../view/json-schema.ts";
 import { SHARED_SCHEMAS } from "../view/schemas.ts";
 import { Access, isRead } from "./access.ts";
@@ -64,10 +64,10 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     context,
     access,
     contextOf(request) {
-      const { user, author } = access.callerOf(request);
-      const role: CallerRole = user.isAdmin ? "apiAdmin" : "apiUser";
+      const { user, role, author } = access.callerOf(request);
       const onAudit = (text: string) => log.info(text, { author });
-      return new OperationContext(context.session, { role, author, onAudit });
+      const caller = { role: API_ROLES[role], userId: user.id, author, onAudit };
+      return new OperationContext(context.session, caller);
     },
   };
   limitConnections(routes);
@@ -263,7 +263,7 @@ function limitConnections({ app, access }: RouteContext): void {
     forget(oldest.destroy());
   });
   app.addHook("preParsing", async (request) => {
-    if (access.findCaller(request)?.user.isAdmin !== true) return;
+    if (access.findCaller(request)?.role !== "admin") return;
     evictable.delete(tcpSocketOf(request.socket));
   });
 }

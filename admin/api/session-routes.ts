@@ -101,10 +101,10 @@ function describeSession(
   caller: Caller | undefined,
 ): SessionView {
   if (caller === undefined) return { dashboards: [], canManageOsds: false };
-  const { name, id, tenant, displayName, isAdmin } = caller.user;
+  const { name, id, tenant, displayName } = caller.user;
   const { host } = reply.request;
   return {
-    user: { name, id, tenant, displayName, isAdmin },
+    user: { name, id, tenant, displayName, role: caller.role },
     csrfToken:
       caller.session &&
       reply.generateCsrf({ userInfo: caller.session, secure: access.isSecure(reply.request) }),

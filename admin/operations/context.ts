@@ -56,11 +56,19 @@ export interface Session {
   readonly onClose: (close: () => Promise<void>) => void;
 }
 
-/** The role of a credential, or an S3 user of the admin API with or without the admin flag. */
-export type CallerRole = Role | "apiAdmin" | "apiUser";
+/** The roles of the admin API's callers, by the role of their sign-in. */
+export const API_ROLES = {
+  admin: "apiAdmin",
+  "read-only": "apiReadOnly",
+  user: "apiUser",
+} as const;
+
+export type CallerRole = Role | (typeof API_ROLES)[keyof typeof API_ROLES];
 
 export interface OperationCaller {
   readonly role: CallerRole;
+  /** The ID of the user who called the admin API. Undefined in the CLI. */
+  readonly userId?: string;
   /** How the caller appears in the cluster log and the map history. */
   readonly author: string;
   /** Stops a long operation at the next point from which it can be repeated. */

@@ -20,7 +20,7 @@ export interface Operation<F extends Fields, Output, Preview = unknown, Io exten
   readonly name: string;
   readonly summary: string;
   /** The roles that may run it, in addition to the cluster key and admin credentials. */
-  readonly allow: readonly CallerRole[];
+  readonly allow: readonly Exclude<CallerRole, "apiReadOnly">[];
   readonly input: F;
   /** Needed if the admin API returns the result as it is. */
   readonly output?: Schema;
@@ -75,10 +75,15 @@ export async function previewOperation<F extends Fields, Output, Preview>(
 
 function admit(
   { caller: { role, author }, session: { keyring } }: OperationContext,
-  { name, allow, input: fields }: Pick<Operation<Fields, unknown>, "name" | "allow" | "input">,
+  operation: Pick<Operation<Fields, unknown>, "name" | "allow" | "input"> & { audit: unknown },
   input: unknown,
 ): void {
-  if (role !== "admin" && role !== "monitor" && !allow.includes(role)) {
+  const { name, allow, audit, input: fields } = operation;
+  const isAllowed =
+    role === "apiReadOnly"
+      ? allow.includes("apiAdmin") && audit === "read-only"
+      : allow.includes(role);
+  if (role !== "admin" && role !== "monitor" && !isAllowed) {
     const who = keyring.credential ? describePrincipal(keyring.credential.principal) : author;
     const problem = `cannot run ${name}: ${who} does not have administrator access`;
     throw errorWithHint("DENIED", problem, "Use the cluster key or an admin credential.");

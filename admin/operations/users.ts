@@ -31,6 +31,7 @@ import {
   newKeyFields,
   newUserFields,
   policyText,
+  type UserChange,
   type UserView,
   userView,
 } from "../view/schemas.ts";
@@ -71,8 +72,9 @@ export const revealUser = defineOperation({
   allow: ["gateway"],
   input: { user },
   async run(context, input) {
-    const { keys, ...found } = await readUser(context, input.user);
-    return { ...found, keys: keys.map((key) => ({ ...key, secretKey: key.secretKey.reveal() })) };
+    const found = await readUser(context, input.user);
+    const keys = found.keys.map((key) => ({ ...key, secretKey: key.secretKey.reveal() }));
+    return { ...toUserView(found), keys };
   },
   audit: "read-only",
 });
@@ -86,12 +88,12 @@ export const createUser = defineOperation({
   async run(context, input) {
     const key = createKey(input);
     const policy = checkPolicy(input.policy, MAX_USER_POLICY_BYTES);
-    const quota = mergeQuota({}, input.quota);
-    const draft = newUser({ ...input, policy, quota, createdMs: key.createdMs, keys: [key] });
+    const limits = mergeLimits({ quota: {} }, input);
+    const draft = newUser({ ...input, ...limits, policy, createdMs: key.createdMs, keys: [key] });
     const created = await openUsers(context).create(draft, { reuseId: input.reuseId === true });
     return { ...toUserView(created), accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
   },
-  audit: ({ name, isAdmin }) => `created ${isAdmin ? "admin " : ""}user ${name}`,
+  audit: (_, { name, role }) => `created ${role === "user" ? "" : `${role} `}user ${name}`,
 });
 
 export const updateUser = defineOperation({
@@ -100,15 +102,15 @@ export const updateUser = defineOperation({
   allow: ["apiAdmin"],
   input: { user, ...editableUserFields },
   output: userView,
-  run: (context, { user, quota, ...changes }) =>
+  run: (context, { user, ...changes }) =>
     editUser(context, user, (current) => ({
       ...current,
       ...Object.fromEntries(Object.entries(changes).filter(([, value]) => value !== undefined)),
-      quota: mergeQuota(current.quota, quota),
+      ...mergeLimits(current, changes),
     })),
-  audit: ({ user: _, displayName, email, ...access }, { name }) =>
+  audit: ({ user: _, displayName, email, groups, ...access }, { name }) =>
     // Free text comes last, so that it cannot push a change of access out of a truncated record.
-    `changed user ${name}: ${JSON.stringify({ ...access, email, displayName })}`,
+    `changed user ${name}: ${JSON.stringify({ ...access, groups, email, displayName })}`,
 });
 
 export const removeUser = defineOperation({
@@ -212,10 +214,18 @@ function checkPolicy(document: string | undefined, maxBytes: number): string | u
 }
 
 /** In `change`, 0 removes a limit, as it does for pools and file systems. A stored 0 allows nothing. */
-function mergeQuota(current: User["quota"], change: User["quota"] = {}): User["quota"] {
-  const merge = (limit: keyof User["quota"]) =>
-    change[limit] === 0 ? undefined : (change[limit] ?? current[limit]);
-  return { bytesMax: merge("bytesMax"), objectsMax: merge("objectsMax") };
+function mergeLimits(current: Pick<User, "quota" | "rateLimit">, change: UserChange) {
+  const merge = (old: number | undefined, next: number | undefined) =>
+    next === 0 ? undefined : (next ?? old);
+  const quota = (name: keyof User["quota"]) => merge(current.quota[name], change.quota?.[name]);
+  const [requestsPerSecond, bytesPerSecond] = (
+    ["requestsPerSecond", "bytesPerSecond"] as const
+  ).map((name) => merge(current.rateLimit?.[name], change.rateLimit?.[name]));
+  return {
+    quota: { bytesMax: quota("bytesMax"), objectsMax: quota("objectsMax") },
+    rateLimit:
+      requestsPerSecond || bytesPerSecond ? { requestsPerSecond, bytesPerSecond } : undefined,
+  };
 }
 
 export function throwNoSuchKey({ name, keys }: UserView, accessKey: string | undefined): never {
@@ -232,8 +242,12 @@ function createKey({ accessKey, secretKey }: Shape<typeof newKeyFields>) {
 }
 
 /** Omits the secret keys. */
-export function toUserView({ keys, ...user }: User): UserView {
-  return { ...user, keys: keys.map(({ secretKey: _, ...key }) => key) };
+export function toUserView({ keys, apiKeys, ...user }: User): UserView {
+  return {
+    ...user,
+    keys: keys.map(({ secretKey: _, ...key }) => key),
+    apiKeys: apiKeys.map(({ secretHash: _, ...key }) => key),
+  };
 }
 
 export const createSignInLink = defineOperation({
@@ -259,7 +273,7 @@ export const createSignInLink = defineOperation({
 function selectUser(users: readonly User[], name: string | undefined) {
   for (const user of users.toSorted((left, right) => left.createdMs - right.createdMs)) {
     const credentials = user.policy === undefined ? findUnscopedKey(user) : undefined;
-    const isMatch = name === undefined ? user.isAdmin : user.name === name;
+    const isMatch = name === undefined ? user.role === "admin" : user.name === name;
     if (isMatch && credentials !== undefined && !user.isSuspended) return { user, credentials };
   }
   const [problem, hint] =

@@ -4,6 +4,7 @@
  * the CLI's `--json` does, so their schemas come from the wire codecs.
  */
 
+import { USER_ROLES } from "../../cluster/base/principal.ts";
 import { poolSettings } from "../../cluster/map/pool-info.ts";
 import { commandCodec, impactCodec } from "../../cluster/message/command.ts";
 import {
@@ -67,6 +68,16 @@ const quota = json.object(
   },
 );
 
+const rateLimit = json.object(json.partial({ requestsPerSecond: count, bytesPerSecond: count }), {
+  ...noExtraProperties,
+  description:
+    "Limits on each gateway. In a request, 0 removes a limit and an omitted limit is unchanged.",
+});
+
+const role = json.enum(USER_ROLES, {
+  description: "The role in the admin API and the dashboard. An S3 key always has the role user.",
+});
+
 export const policyText = json.string({
   description: "An identity policy, as JSON text. It can only restrict access.",
 });
@@ -78,13 +89,17 @@ const user = json.object({
   displayName: text,
   email: text,
   tenant: text,
-  isAdmin: json.boolean(),
+  role,
+  groups: json.array(text),
+  oidc: json.optional(json.object({ issuer: text, subject: text })),
   isSuspended: json.boolean(),
   keys: json.array(
     json.object({ accessKey: text, createdMs: timeMs, policy: json.optional(policyText) }),
   ),
+  apiKeys: json.array(json.object({ accessKey: text, createdMs: timeMs })),
   bucketsMax: count,
   quota,
+  rateLimit: json.optional(rateLimit),
   policy: json.optional(policyText),
   createdMs: timeMs,
 });
@@ -105,10 +120,12 @@ export const newKeyFields = {
 export const editableUserFields = {
   displayName: optionalText,
   email: optionalText,
-  isAdmin: optionalFlag,
+  role: json.optional(role),
+  groups: json.optional(json.array(text, { description: "Replaces the user's groups." })),
   isSuspended: optionalFlag,
   bucketsMax: json.optional(count),
   quota: json.optional(quota),
+  rateLimit: json.optional(rateLimit),
 };
 export const newUserFields = {
   name: text,
@@ -252,7 +269,7 @@ export const sessionView = share(
   json.object({
     user: json.optional(
       json.object(
-        { name: text, id: text, tenant: text, displayName: text, isAdmin: json.boolean() },
+        { name: text, id: text, tenant: text, displayName: text, role },
         {
           description: "Omitted if the caller is not signed in.",
         },

@@ -106,7 +106,7 @@ async function ensureKey(users: UserStore, found: User | undefined): Promise<Use
     await users.update(USER, (user) => ({ ...user, keys: [...user.keys, key] }));
   else
     await users.create(
-      newUser({ name: USER, isAdmin: true, keys: [key], createdMs: key.createdMs }),
+      newUser({ name: USER, role: "admin", keys: [key], createdMs: key.createdMs }),
       // If the default user was removed, the new one inherits its buckets.
       { reuseId: true },
     );

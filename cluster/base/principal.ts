@@ -50,3 +50,7 @@ export function pinnedOsd({ role, name }: Principal): number | undefined {
 export function describePrincipal({ role, name }: Pick<Principal, "role" | "name">): string {
   return `${role} credential "${name}"`;
 }
+
+/** The roles of users in the admin API and the dashboard. They are stored by position. */
+export const USER_ROLES = ["user", "read-only", "admin"] as const;
+export type UserRole = (typeof USER_ROLES)[number];

@@ -5,6 +5,12 @@ import { Store } from "./store.ts";
 /** Undefined until the server has responded once. */
 export const session = new Store<SessionView | undefined>(undefined);
 
+export const ROLE_LABELS = { user: "User", "read-only": "Read-only", admin: "Admin" } as const;
+
+export function isReadOnly(): boolean {
+  return session.value?.user?.role === "read-only";
+}
+
 /** A failed request to the admin API or a gateway. The message is meant for the user. */
 export class RequestError extends Error {
   override readonly name = "RequestError";

@@ -3,7 +3,14 @@ import { LogOut, Menu as MenuIcon, SearchX, SunMoon } from "lucide";
 import { type ComponentChildren, Fragment } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { SessionView } from "../../admin/view/schemas.ts";
-import { describeError, refreshSession, session, signIn, signOut } from "../client/api.ts";
+import {
+  describeError,
+  ROLE_LABELS,
+  refreshSession,
+  session,
+  signIn,
+  signOut,
+} from "../client/api.ts";
 import { followCluster, live, staleness } from "../client/live.ts";
 import { linkTo, route } from "../client/route.ts";
 import { useStore } from "../client/store.ts";
@@ -67,7 +74,7 @@ function Frame({ user, isSignedIn }: { user: User; isSignedIn: boolean }) {
   const { page } = useStore(route);
   const pages = Object.values(PAGE_GROUPS)
     .flat()
-    .filter(({ isForAllUsers }) => user.isAdmin || isForAllUsers);
+    .filter(({ isForAllUsers }) => user.role !== "user" || isForAllUsers);
   const entry = page === "" ? pages[0] : pages.find(({ id }) => id === page);
   const main = useRef<HTMLElement>(null);
   useEffect(() => (isSignedIn ? followCluster() : undefined), [isSignedIn]);
@@ -118,7 +125,7 @@ function Sidebar(props: {
       <nav aria-label="Pages">
         {Object.entries(PAGE_GROUPS).map(([heading, entries]) => (
           <Fragment key={heading}>
-            {user.isAdmin && <small>{heading}</small>}
+            {user.role !== "user" && <small>{heading}</small>}
             {entries
               .filter((entry) => pages.includes(entry))
               .map((entry) => (
@@ -138,7 +145,7 @@ function Sidebar(props: {
       <div class="account">
         <span>
           <strong>{user.displayName}</strong>
-          <small>{user.isAdmin ? "Admin" : "User"}</small>
+          <small>{ROLE_LABELS[user.role]}</small>
         </span>
         <Button kind="quiet" icon={SunMoon} label="Switch theme" onClick={switchTheme} />
         <Button

@@ -2,6 +2,7 @@
 import { Check, Copy, Ellipsis, type IconNode, LoaderCircle } from "lucide";
 import { type ButtonHTMLAttributes, type ComponentChildren, h } from "preact";
 import { useId, useRef, useState } from "preact/hooks";
+import { isReadOnly } from "../client/api.ts";
 
 /** `of` is an icon from lucide. Icons are decorative: the text beside them carries the meaning. */
 export function Icon({ of, class: name = "" }: { of: IconNode; class?: string }) {
@@ -38,6 +39,11 @@ export function Button({ kind = "default", icon, label, isBusy, children, ...res
       {children}
     </button>
   );
+}
+
+/** A button that starts a change. The role read-only does not see it. */
+export function ChangeButton(props: ButtonProps) {
+  return isReadOnly() ? null : <Button {...props} />;
 }
 
 export interface MenuItem {

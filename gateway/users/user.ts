@@ -5,11 +5,14 @@
  * to the name but can be set, for example to match a system being migrated. The ID of a tenant's
  * user is `tenant$id`, as in RGW.
  */
+
+import { USER_ROLES } from "../../cluster/base/principal.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 import {
   bool,
   type Codec,
   list,
+  oneOf,
   optional,
   record,
   str,
@@ -19,6 +22,7 @@ import {
 import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
 export const MAX_KEYS_PER_USER = 16;
+export const MAX_GROUPS_PER_USER = 256;
 export const MAX_USER_POLICY_BYTES = 6_144;
 /** Also limits session policies. */
 export const MAX_KEY_POLICY_BYTES = 2_048;
@@ -33,18 +37,26 @@ export const secret: Codec<Secret> = {
 const keyFields = { accessKey: str, secretKey: secret, createdMs: u53 };
 /** The JSON text of an identity policy. See s3/access/identity-policy.ts. */
 const policy = optional(str);
-const userKey = record({ ...keyFields, policy });
+const userKey = record({ ...keyFields, policy, readsAllBuckets: optional(bool) });
 export type UserKey = TypeOf<typeof userKey>;
 
-const userFields = {
+/** A key for the admin API. Gateways read user records, so only its secret's hash is stored. */
+const apiKey = record({ accessKey: str, secretHash: str, createdMs: u53 });
+export type ApiKey = TypeOf<typeof apiKey>;
+
+const oidcIdentity = record({ issuer: str, subject: str });
+export type OidcIdentity = TypeOf<typeof oidcIdentity>;
+
+const profileFields = {
   name: str,
   id: str,
   displayName: str,
   /** `email` and `tenant` are empty if not set. */
   email: str,
   tenant: str,
-  /** May use the admin API. */
-  isAdmin: bool,
+};
+
+const accessFields = {
   /** All keys of a suspended user are rejected. */
   isSuspended: bool,
   keys: list(record(keyFields), { max: MAX_KEYS_PER_USER }),
@@ -54,11 +66,36 @@ const userFields = {
   createdMs: u53,
 };
 
-/** A record with any policy is written as version 2. */
-export const userRecord = extended(
-  versioned(1, record(userFields)),
-  record({ ...userFields, keys: list(userKey, { max: MAX_KEYS_PER_USER }), policy }),
+const fieldsV1 = { ...profileFields, isAdmin: bool, ...accessFields };
+const keysV2 = list(record({ ...keyFields, policy }), { max: MAX_KEYS_PER_USER });
+
+export const userRecordV2 = extended(
+  versioned(1, record(fieldsV1)),
+  record({ ...fieldsV1, keys: keysV2, policy }),
   (user) => [user, ...user.keys].some((holder) => holder.policy !== undefined),
+);
+
+export const userRecord = versioned(
+  3,
+  record({
+    ...profileFields,
+    ...accessFields,
+    keys: list(userKey, { max: MAX_KEYS_PER_USER }),
+    policy,
+    /** The role in the admin API. The user's S3 keys do not have it (invariant A3). */
+    role: oneOf(...USER_ROLES),
+    apiKeys: list(apiKey, { max: MAX_KEYS_PER_USER }),
+    groups: list(str, { max: MAX_GROUPS_PER_USER }),
+    oidc: optional(oidcIdentity),
+    rateLimit: optional(
+      record({ requestsPerSecond: optional(u53), bytesPerSecond: optional(u53) }),
+    ),
+  }),
+  {
+    previous: userRecordV2,
+    migrate: ({ isAdmin, ...old }) =>
+      ({ ...old, role: isAdmin ? "admin" : "user", apiKeys: [], groups: [] }) as const,
+  },
 );
 export type User = TypeOf<typeof userRecord>;
 
@@ -75,13 +112,17 @@ export function newUser(fields: NewUser): User {
     displayName: fields.displayName ?? name,
     email: fields.email ?? "",
     tenant: tenant === "" ? tenantOf(id) : tenant,
-    isAdmin: fields.isAdmin ?? false,
+    role: fields.role ?? "user",
+    groups: fields.groups ?? [],
     isSuspended: fields.isSuspended ?? false,
     keys: fields.keys ?? [],
+    apiKeys: fields.apiKeys ?? [],
     bucketsMax: fields.bucketsMax ?? DEFAULT_MAX_BUCKETS,
     quota: fields.quota ?? {},
     createdMs: fields.createdMs,
     ...(fields.policy !== undefined && { policy: fields.policy }),
+    ...(fields.oidc && { oidc: fields.oidc }),
+    ...(fields.rateLimit && { rateLimit: fields.rateLimit }),
   };
 }
 
@@ -108,7 +149,12 @@ export function withPolicy(
 
 /** Returns the oldest key that has all of the user's rights, for tools that act as the user. */
 export function findUnscopedKey(user: User | undefined): UserKey | undefined {
-  return user?.keys.find((key) => key.policy === undefined);
+  return user?.keys.find((key) => !isScopedKey(key));
+}
+
+/** Whether the key's rights differ from its user's. */
+export function isScopedKey({ policy, readsAllBuckets }: UserKey): boolean {
+  return policy !== undefined || readsAllBuckets === true;
 }
 
 /** Returns the tenant of a user ID, or "" if it has none. */
@@ -150,18 +196,34 @@ const SECRET_KEY: Rule = {
   pattern: /^[!-~]{8,128}$/,
   description: "8 to 128 printable ASCII characters without spaces",
 };
+const GROUP: Rule = {
+  pattern: /^\w[\w .@+=/-]{0,127}(?<! )$/,
+  description:
+    "at most 128 letters, digits, inner spaces or _.@+=/- characters, starting with a letter, digit or underscore",
+};
+/** OpenID Connect Core, section 2. */
+const SUBJECT: Rule = {
+  pattern: /^[ -~]{1,255}$/,
+  description: "1 to 255 printable ASCII characters",
+};
+
+export function isGroupName(text: string): boolean {
+  return GROUP.pattern.test(text);
+}
 
 /** Returns a message that describes the first invalid field, or undefined if the user is valid. */
 export function validateUser(user: User): string | undefined {
-  const { name, id, displayName, email, tenant, keys } = user;
-  const accessKeys = keys.map(({ accessKey }) => accessKey);
+  const { name, id, displayName, email, tenant, keys, apiKeys, groups, oidc } = user;
+  const accessKeys = [...keys, ...apiKeys].map(({ accessKey }) => accessKey);
   if (tenantOf(id) !== tenant) {
     return `user ID ${id} does not belong to tenant "${tenant}"; omit the tenant or use an ID without $`;
   }
-  if (keys.length > MAX_KEYS_PER_USER)
+  if (Math.max(keys.length, apiKeys.length) > MAX_KEYS_PER_USER)
     return `a user can have at most ${MAX_KEYS_PER_USER} keys; remove one first`;
-  if (user.isAdmin && user.policy !== undefined) {
-    return "an admin cannot have a user policy; remove the admin flag, or put the policy on a key";
+  if (groups.length > MAX_GROUPS_PER_USER)
+    return `a user can be in at most ${MAX_GROUPS_PER_USER} groups, not ${groups.length}`;
+  if (user.role !== "user" && user.policy !== undefined) {
+    return `a user with the role ${user.role} cannot have a user policy; change the role, or put the policy on a key`;
   }
   const duplicate = accessKeys.find((key, index) => accessKeys.indexOf(key) !== index);
   if (duplicate !== undefined) return `the user already has access key ${duplicate}`;
@@ -171,6 +233,8 @@ export function validateUser(user: User): string | undefined {
     validateField("user ID", NAME, id) ??
     validateField("display name", DISPLAY_NAME, displayName) ??
     validateField("email address", EMAIL, email) ??
+    validateField("group name", GROUP, ...groups) ??
+    (oidc && validateField("OIDC subject", SUBJECT, oidc.subject)) ??
     validateField("access key", ACCESS_KEY, ...accessKeys) ??
     // The message must not contain the secret.
     validateField("secret key", SECRET_KEY, ...keys.map(({ secretKey }) => secretKey.reveal()))
@@ -227,7 +291,7 @@ function randomText(randomBytes: RandomBytes, length: number): string {
  * Kinds of values that must be unique. Names and IDs share one namespace, so that either identifies
  * a user on the command line.
  */
-const CLAIM_KINDS = ["name", "accessKey", "email"] as const;
+const CLAIM_KINDS = ["name", "accessKey", "email", "oidc"] as const;
 
 /** A value that only one user may hold. Each claim has a znode; see user-journal.ts. */
 export interface Claim {
@@ -239,14 +303,20 @@ export function claimOf(kind: Claim["kind"], text: string): Claim {
   return { kind, text: kind === "email" ? emailKey(text) : text };
 }
 
+/** An issuer is a URL and contains no space, so the text is unambiguous. */
+export function formatIdentity({ issuer, subject }: OidcIdentity): string {
+  return `${subject} at ${issuer}`;
+}
+
 export function claimsOf(user: User | undefined): Claim[] {
   if (user === undefined) return [];
-  const { name, id, email, keys } = user;
+  const { name, id, email, keys, apiKeys, oidc } = user;
   return [
     claimOf("name", name),
     ...(id === name ? [] : [claimOf("name", id)]),
     ...(email === "" ? [] : [claimOf("email", email)]),
-    ...keys.map(({ accessKey }) => claimOf("accessKey", accessKey)),
+    ...(oidc === undefined ? [] : [claimOf("oidc", formatIdentity(oidc))]),
+    ...[...keys, ...apiKeys].map(({ accessKey }) => claimOf("accessKey", accessKey)),
   ];
 }
 
@@ -261,6 +331,6 @@ export function claimsWithout(user: User | undefined, other: User | undefined): 
 
 /** Formats a claim for an error message. */
 export function describeClaim({ kind, text }: Claim): string {
-  const noun = { name: "name", accessKey: "access key", email: "email address" }[kind];
-  return `${noun} ${text}`;
+  const nouns = { name: "name", accessKey: "access key", email: "email address", oidc: "subject" };
+  return `${nouns[kind]} ${text}`;
 }

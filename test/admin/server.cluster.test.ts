@@ -173,7 +173,7 @@ test("docs/reference/admin-api.yaml matches the routes", async () => {
 
 test("creates, updates and deletes a user, and returns its secret key only once", async () => {
   const created = await request("POST", "/v1/users", { name: "alice", email: "a@example.com" });
-  expect([created.status, json(created)]).toMatchObject([201, { name: "alice", isAdmin: false }]);
+  expect([created.status, json(created)]).toMatchObject([201, { name: "alice", role: "user" }]);
   const { secretKey } = json(created);
   expect(secretKey).toMatch(/^\w{40}$/);
   const quota = { bytesMax: 1_000 };
@@ -209,7 +209,7 @@ test.each([
   ["POST", "/v1/users", { name: "bob" }, 409, "EXISTS"],
   ["POST", "/v1/users", { name: "carol", is_admin: true }, 400, "INVALID"],
   ["POST", "/v1/users", [], 400, "INVALID"],
-  ["PATCH", "/v1/users/bob", { isAdmin: "true" }, 400, "INVALID"],
+  ["PATCH", "/v1/users/bob", { role: "root" }, 400, "INVALID"],
   ["PATCH", "/v1/users/bob", { quota: { bytesMax: -1 } }, 400, "INVALID"],
   ["PUT", "/v1/users/bob/policy", { policy: "{}" }, 400, "MalformedPolicy"],
   ["POST", "/v1/users/bob/keys", { policy: "" }, 400, "MalformedPolicy"],

@@ -109,7 +109,7 @@ test("losing the admin flag ends an event stream and stops a request whose body 
   const events = text(await stream.response);
   const held = carol.open("POST", "/v1/users", { "content-type": "application/json" });
   held.request.write('{"name":');
-  await cluster.kelp("user", "modify", "carol", "--no-admin");
+  await cluster.kelp("user", "modify", "carol", "--role", "user");
   expect(await events).toContain("event: status");
   held.request.end('"mallory"}');
   expect((await held.response).statusCode).toBe(403);
@@ -152,7 +152,7 @@ test("presigned URLs allow only the dashboard's origin, and only the user's own 
 
 test("a policy ends an admin key's access, and applies when an admin acts as its user", async () => {
   const policy = identityPolicyJson({ Action: "s3:GetObject" });
-  await admin.send("POST", "/v1/users", { name: "erin", isAdmin: true, ...keyPairOf("erin") });
+  await admin.send("POST", "/v1/users", { name: "erin", role: "admin", ...keyPairOf("erin") });
   const erin = await signIn("erin");
   const statusOf = async () => (await erin.send("GET", "/v1/users")).status;
   expect(await statusOf()).toBe(200);
@@ -171,7 +171,7 @@ test("a policy ends an admin key's access, and applies when an admin acts as its
   await expect.poll(async () => (await presign()).status, POLL).toBe(200);
   const { url } = (await presign()).json;
   await expect.poll(async () => (await fetch(url)).status, POLL).toBe(200);
-  await admin.send("PATCH", "/v1/users/erin", { isAdmin: false });
+  await admin.send("PATCH", "/v1/users/erin", { role: "user" });
   await admin.send("PUT", "/v1/users/erin/policy", { policy });
   await expect.poll(async () => (await fetch(url)).status, POLL).toBe(403);
   const second = signingClient(cluster.info.dashboard, "erin2");

@@ -53,7 +53,7 @@ describeInBrowser("the administration pages", () => {
     const page = await open("#/users", { expectedErrors: /status of (?:400|409).*\/v1\/users\)/ });
     const dialog = dialogOf(page);
     await chooseAction(page, "default", "Edit profile");
-    await dialog.getByRole("checkbox", { name: "Admin" }).uncheck();
+    await dialog.getByLabel("Role").selectOption("user");
     await dialog.getByText("This is your own account.").waitFor();
     await submit(page, "Cancel");
 
@@ -91,7 +91,7 @@ describeInBrowser("the administration pages", () => {
     const alice = await json("user", "info", "alice");
     expect(alice).toMatchObject({
       displayName: HOSTILE,
-      isAdmin: false,
+      role: "user",
       quota: { bytesMax: 1536 },
     });
 

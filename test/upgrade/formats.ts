@@ -21,7 +21,7 @@ import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
 import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
 import { masterKeyRecord } from "../../gateway/store/key-store.ts";
-import { userRecord } from "../../gateway/users/user.ts";
+import { userRecord, userRecordV2 } from "../../gateway/users/user.ts";
 import { webhookRecord } from "../../gateway/webhooks/webhook.ts";
 import { batch } from "../../monitor/tree/batch.ts";
 import { metaRecord } from "../../monitor/tree/snapshot.ts";
@@ -74,7 +74,8 @@ const RECORDS: Record<string, Codec<unknown>> = {
   undoRecord,
   uploadMetadata,
   uploadCodec,
-  userRecord,
+  userRecord: userRecordV2,
+  userRecordV3: userRecord,
   volumeRecord,
   webhookRecord,
 };

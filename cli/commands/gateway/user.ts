@@ -1,7 +1,7 @@
 /** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
 
 import { readFileSync } from "node:fs";
-import type { Command } from "@commander-js/extra-typings";
+import { type Command, Option } from "@commander-js/extra-typings";
 import {
   createAccessKey,
   createUser,
@@ -17,8 +17,9 @@ import {
 } from "../../../admin/operations/users.ts";
 import type { KeyView, UserChange, UserView } from "../../../admin/view/schemas.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
-import { formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
+import { formatBytes, formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import { USER_ROLES } from "../../../cluster/base/principal.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
@@ -52,8 +53,11 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
       ["display name", user.displayName],
       ["e-mail", user.email || "-"],
       ["tenant", user.tenant || "-"],
+      ["role", user.role],
+      ...optionalField("groups", user.groups.join(", ")),
       ["state", stateCell(user)],
       ["quota", formatUserQuota(user)],
+      ...optionalField("rate limit", formatRateLimit(user)),
       ["buckets", `at most ${formatCount(user.bucketsMax)}`],
       ["created", formatTime(user.createdMs)],
       ...formatPolicyField("user policy", user.policy),
@@ -61,6 +65,19 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
     ],
     options,
   );
+}
+
+function optionalField(title: string, text: string | undefined): [string, Cell][] {
+  return text ? [[title, text]] : [];
+}
+
+function formatRateLimit({ rateLimit }: UserView): string {
+  const { requestsPerSecond: requests, bytesPerSecond: bytes } = rateLimit ?? {};
+  const limits = [
+    requests && `${formatCount(requests)} requests/s`,
+    bytes && `${formatBytes(bytes)}/s`,
+  ];
+  return limits.filter(Boolean).join(", ");
 }
 
 function formatPolicyField(title: string, policy: string | undefined): [string, Cell][] {
@@ -71,6 +88,7 @@ export function formatUsers(users: readonly UserView[], options: TableOptions = 
   return tabulate(users, options, [
     textColumn("NAME", (user) => user.name),
     numberColumn("KEYS", (user) => user.keys.length),
+    textColumn("ROLE", (user) => user.role),
     textColumn("STATE", stateCell),
     textColumn("QUOTA", formatUserQuota),
     textColumn("E-MAIL", (user) => user.email || "-"),
@@ -78,10 +96,9 @@ export function formatUsers(users: readonly UserView[], options: TableOptions = 
   ]);
 }
 
-function stateCell({ isSuspended, isAdmin, policy }: UserView): Cell {
+function stateCell({ isSuspended, policy }: UserView): Cell {
   if (isSuspended) return { text: "suspended", style: "warning" };
-  if (policy !== undefined) return "restricted";
-  return isAdmin ? "admin" : "active";
+  return policy === undefined ? "active" : "restricted";
 }
 
 /** An earlier build may have stored a limit of 0, which allows nothing. */
@@ -139,24 +156,41 @@ function readKey({
   };
 }
 
+const addAccessOptions = optionGroup((command) =>
+  command
+    .addOption(
+      new Option("--role <role>", "role in the dashboard and the admin API").choices(USER_ROLES),
+    )
+    .addOption(new Option("--admin", "short for --role admin").conflicts("role"))
+    .option("--groups <names>", 'groups, separated by commas; "" for none')
+    .option("--request-rate <n>", "requests per second and gateway; 0 for no limit", parseCount)
+    .option("--bandwidth <size>", "bytes per second and gateway; 0 for no limit", parseSize),
+);
+
+function readAccess(flags: FlagsOf<typeof addAccessOptions>): UserChange {
+  const { requestRate: requestsPerSecond, bandwidth: bytesPerSecond } = flags;
+  const hasLimit = (requestsPerSecond ?? bytesPerSecond) !== undefined;
+  return {
+    role: flags.admin ? "admin" : flags.role,
+    groups: flags.groups?.split(",").filter(Boolean),
+    rateLimit: hasLimit ? { requestsPerSecond, bytesPerSecond } : undefined,
+  };
+}
+
 function registerCreate(user: Command): void {
-  addKeyOptions(
-    addQueryOptions(
-      subcommand(user, "create", "create a user and print its access and secret key"),
-    ),
-  )
+  const create = subcommand(user, "create", "create a user and print its access and secret key");
+  addAccessOptions(addKeyOptions(addQueryOptions(create)))
     .argument("<name>", "user name: letters, digits and _.@+=,-")
     .option("--id <id>", "canonical user ID shown as the S3 owner (default: the name)")
     .option("--reuse-id", "reuse the ID of a removed user and inherit its buckets")
     .option("--display-name <text>", "display name (default: the name)")
     .option("--email <address>", "email address, usable in ACL grants")
     .option("--tenant <name>", "tenant; each tenant has its own bucket namespace")
-    .option("--admin", "allow access to the admin API")
     .option("--policy <file>", "restrict the user with this JSON policy")
     .action(async (name, flags) => {
-      const { id, reuseId, displayName, email, tenant, admin: isAdmin } = flags;
-      const input = { name, id, reuseId, displayName, email, tenant, isAdmin, ...readKey(flags) };
-      await printKey(flags, await perform(flags, createUser, input));
+      const { id, reuseId, displayName, email, tenant } = flags;
+      const input = { name, id, reuseId, displayName, email, tenant, ...readKey(flags) };
+      await printKey(flags, await perform(flags, createUser, { ...readAccess(flags), ...input }));
     });
 }
 
@@ -237,14 +271,12 @@ function registerChanges(user: Command): void {
   addUserCommand(user, "resume", "re-enable a suspended user").action((name, flags) =>
     change(flags, name, { isSuspended: false }),
   );
-  addUserCommand(user, "set", "change a user's attributes")
+  addAccessOptions(addUserCommand(user, "set", "change a user's attributes"))
     .option("--display-name <text>", "display name")
     .option("--email <address>", 'email address, usable in ACL grants; "" removes it')
-    .option("--admin", "allow access to the admin API")
-    .option("--no-admin", "deny access to the admin API")
     .option("--max-buckets <n>", "maximum number of buckets", parseCount)
-    .action((name, { displayName, email, admin: isAdmin, maxBuckets: bucketsMax, ...flags }) =>
-      change(flags, name, { displayName, email, isAdmin, bucketsMax }),
+    .action((name, { displayName, email, maxBuckets: bucketsMax, ...flags }) =>
+      change(flags, name, { displayName, email, bucketsMax, ...readAccess(flags) }),
     );
   addUserCommand(user, "quota", "set the quota for all of a user's buckets combined")
     .option("--bytes <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)

@@ -26,9 +26,9 @@ export function BucketsPage() {
   // Capture the user once: the page is remounted for a new user, but not when the session ends.
   const self = useRef(session.value?.user).current;
   const users = useQuery("users", async () =>
-    self?.isAdmin ? await request<readonly UserView[]>("GET", "/users") : [],
+    self?.role === "admin" ? await request<readonly UserView[]>("GET", "/users") : [],
   );
-  const ownerId = (self?.isAdmin && query.get("user")) || self?.id;
+  const ownerId = (self?.role === "admin" && query.get("user")) || self?.id;
   const owner = ownerId === self?.id ? self : users.data?.find(({ id }) => id === ownerId);
   if (useStore(isGatewayBlocked)) return <ReloadPrompt />;
   if (owner === undefined) {

@@ -1,7 +1,14 @@
 /** The dialogs that create, change and delete users and their keys. */
 import { useState } from "preact/hooks";
 import type { KeyView, NewUser, UserChange, UserView } from "../../../admin/view/schemas.ts";
-import { path, RequestError, refreshSession, request, session } from "../../client/api.ts";
+import {
+  path,
+  RequestError,
+  ROLE_LABELS,
+  refreshSession,
+  request,
+  session,
+} from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { Button, Checkbox, Copyable, Field, useInput } from "../../ui/controls.tsx";
 import { Notice } from "../../ui/layout.tsx";
@@ -26,10 +33,18 @@ export async function changeUser({ user, onChange }: UserProps, change: UserChan
   if (isSelf(user)) refreshSession().catch(showError);
 }
 
+const ROLE_HINTS = {
+  user: "Can use its own buckets and those that are shared with it.",
+  "read-only": "Can see the cluster and all users, but cannot change anything.",
+  admin: "Can manage the cluster and all users, and open every bucket.",
+};
+
 function useProfileFields(user?: UserView) {
   const displayName = useInput(user?.displayName);
   const email = useInput(user?.email);
-  const [isAdmin, setAdmin] = useState(user?.isAdmin ?? false);
+  const groups = useInput(user?.groups.join(", "));
+  const roleInput = useInput(user?.role ?? "user");
+  const role = roleInput.value as UserView["role"];
   const fields = (
     <>
       <Field label="Display name" hint="Optional. Shown as the owner in S3 responses.">
@@ -38,20 +53,33 @@ function useProfileFields(user?: UserView) {
       <Field label="Email" hint="Optional. ACL grants can refer to it.">
         <input inputMode="email" {...email} />
       </Field>
-      <Checkbox
-        label="Admin"
-        hint="Can manage the cluster and all users, and open every bucket."
-        checked={isAdmin}
-        onChange={setAdmin}
-      />
+      <Field
+        label="Groups"
+        hint="Optional, separated by commas. Buckets can be shared with a group."
+      >
+        <input autocapitalize="off" spellcheck={false} {...groups} />
+      </Field>
+      <Field label="Role" hint={ROLE_HINTS[role]}>
+        <select {...roleInput}>
+          {Object.entries(ROLE_LABELS).map(([value, label]) => (
+            <option key={value} value={value}>
+              {label}
+            </option>
+          ))}
+        </select>
+      </Field>
     </>
   );
   const profileOf = (name: string) => ({
     displayName: displayName.value.trim() || name,
     email: email.value.trim(),
-    isAdmin,
+    groups: groups.value
+      .split(",")
+      .map((group) => group.trim())
+      .filter(Boolean),
+    role,
   });
-  return { fields, isAdmin, profileOf };
+  return { fields, role, profileOf };
 }
 
 export function CreateUserDialog({ onClose }: { onClose: () => void }) {
@@ -127,12 +155,12 @@ function LockoutWarning({ user, effect }: { user: UserView; effect: string }) {
 
 export function EditUserDialog(props: UserDialogProps) {
   const { user, onClose } = props;
-  const { fields, isAdmin, profileOf } = useProfileFields(user);
+  const { fields, role, profileOf } = useProfileFields(user);
   const submit = () => changeUser(props, profileOf(user.name));
   return (
     <FormDialog title={`Edit ${user.name}`} submitLabel="Save" onSubmit={submit} onClose={onClose}>
       {fields}
-      {!isAdmin && <LockoutWarning user={user} effect="You will see only your own buckets." />}
+      {role !== "admin" && <LockoutWarning user={user} effect="You will no longer be an admin." />}
     </FormDialog>
   );
 }

@@ -3,7 +3,7 @@ import { Ban, FolderOpen, Gauge, KeyRound, Pencil, Play, Plus, Trash2 } from "lu
 import type { ComponentType } from "preact";
 import type { KeyView, UsageView, UserView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { request } from "../../client/api.ts";
+import { ROLE_LABELS, request } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
 import { useQuery } from "../../client/use-query.ts";
 import { Button, Icon, Menu } from "../../ui/controls.tsx";
@@ -63,7 +63,7 @@ export function UserPage({ name }: { name: string }) {
               <UsageCard user={loaded} onChange={onChange} />
             </div>
             <KeysCard user={loaded} onChange={onChange} />
-            {!loaded.isAdmin && <PolicyCard user={loaded} onChange={onChange} />}
+            {loaded.role === "user" && <PolicyCard user={loaded} onChange={onChange} />}
           </>
         )}
       </Loaded>
@@ -74,7 +74,11 @@ export function UserPage({ name }: { name: string }) {
 export function UserBadges({ user }: { user: UserView }) {
   return (
     <div class="row">
-      {user.isAdmin ? <Badge tone="moving">Admin</Badge> : <Badge>User</Badge>}
+      {user.role === "user" ? (
+        <Badge>User</Badge>
+      ) : (
+        <Badge tone="moving">{ROLE_LABELS[user.role]}</Badge>
+      )}
       {user.isSuspended && <Badge tone="warning">Suspended</Badge>}
       {user.policy !== undefined && <Badge>Restricted</Badge>}
       {isSelf(user) && <Badge tone="good">You</Badge>}
@@ -118,6 +122,7 @@ function ProfileCard(props: UserProps) {
           ["Access", <UserBadges key="access" user={user} />],
           ["Display name", user.displayName],
           ["Email", user.email || none],
+          ["Groups", user.groups.join(", ") || none],
           ["Owner ID", user.id],
           ["Tenant", user.tenant || none],
           ["Created", <Time key="created" ms={user.createdMs} />],

@@ -13,7 +13,7 @@ import { ALL_OPERATIONS } from "./all-operations.ts";
 const cluster = KelpCluster.use(beforeAll);
 
 /** The operations that each role may run. */
-const PERMITTED: Record<CallerRole, RegExp> = {
+const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
@@ -27,14 +27,19 @@ const PERMITTED: Record<CallerRole, RegExp> = {
   client: /^(?:volume\.|credential\.list)/,
 };
 
-test.each([...ROLES, "apiAdmin", "apiUser"] as const)(
+test.each([...ROLES, "apiAdmin", "apiReadOnly", "apiUser"] as const)(
   "authorizes and validates every operation for the role %s",
   (role) =>
     withContext({}, async ({ session }) => {
       const context = new OperationContext(session, { role, author: "eve" });
       const run = vi.fn();
       for (const operation of ALL_OPERATIONS) {
-        const code = PERMITTED[role].test(operation.name) ? "INVALID" : "DENIED";
+        const { name } = operation;
+        const isPermitted =
+          role === "apiReadOnly"
+            ? PERMITTED.apiAdmin.test(name) && /\.(?:list|get)$/.test(name)
+            : PERMITTED[role].test(name);
+        const code = isPermitted ? "INVALID" : "DENIED";
         for (const call of [runOperation, previewOperation] as (typeof previewOperation)[]) {
           const result = call(context, { ...operation, run, dryRun: run }, { unknown: 1 });
           await expect(result, operation.name).rejects.toMatchObject({ code });

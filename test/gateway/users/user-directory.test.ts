@@ -100,10 +100,10 @@ describe("UserDirectory", () => {
   test("skips and logs an unreadable user", async () => {
     await fixture.until(directory.loaded());
     fixture.server.change("/kelp/user/alice", utf8("x"));
-    await fixture.until(store.update("bob", (bob) => ({ ...bob, isAdmin: true })));
+    await fixture.until(store.update("bob", (bob) => ({ ...bob, role: "admin" })));
     const other = new UserDirectory({ client, seal, log: fixture.log, onFailure: () => {} });
     await fixture.until(other.loaded());
-    expect(other.byAccessKey("bob-key")?.user.isAdmin).toBe(true);
+    expect(other.byAccessKey("bob-key")?.user.role).toBe("admin");
     expect(other.byAccessKey("alice-key")).toBeUndefined();
     expect(fixture.logLines).toEqual([
       expect.stringMatching(/^error: the record of user alice is unreadable: /),

@@ -16,6 +16,7 @@ import {
   newUser,
   type User,
   userRecord,
+  userRecordV2,
   validateUser,
 } from "../../../gateway/users/user.ts";
 import { UserSeal } from "../../../gateway/users/user-seal.ts";
@@ -35,13 +36,15 @@ test("round-trips a user through the codec, including its secrets", () => {
   expect(read.keys[0]?.secretKey.reveal()).toBe("secretsecret");
 });
 
-test("a record keeps the old encoding unless the user or a key has a policy", () => {
+test("reads the records of earlier builds, whose admin flag becomes a role", () => {
   const users = [
-    makeUser({ keys: [key("AK")] }),
+    makeUser({ keys: [key("AK")], role: "admin" }),
     makeUser({ policy: "{}" }),
     makeUser({ keys: [{ ...key("AK"), policy: "{}" }] }),
   ];
-  const records = users.map((user) => encode(userRecord, user));
+  const records = users.map((user) =>
+    encode(userRecordV2, { ...user, isAdmin: user.role === "admin" }),
+  );
   expect(records.map(([version]) => version)).toEqual([1, 2, 2]);
   expect(records.map((bytes) => decode(userRecord, bytes))).toEqual(users);
 });

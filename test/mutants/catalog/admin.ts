@@ -31,7 +31,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/any-role",
     invariant: "A2: an operation runs only for the roles that it lists.",
     file: "admin/operations/operation.ts",
-    find: "!allow.includes(role)",
+    find: "!isAllowed",
     replace: "allow.length === 0",
     killedBy: {
       test: "test/admin/operations/operation.test.ts",

@@ -48,7 +48,7 @@ export const CREDENTIAL_MUTANTS: readonly Mutant[] = [
     name: "credentials/scoped-admin-key",
     invariant: "The admin API does not accept a key that has a policy.",
     file: "admin/api/access.ts",
-    find: "holder?.policy !== undefined || ",
+    find: "(holder && isScopedKey(holder)) || ",
     replace: "",
     killedBy: { test: "test/admin/sessions.cluster.test.ts", title: "a policy ends" },
   },

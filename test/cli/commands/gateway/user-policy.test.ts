@@ -23,7 +23,7 @@ test("sets, prints and removes the policies of a user and of a key", async () =>
   expect([alice, ...alice.keys].map((each) => each.policy)).toEqual([policy, undefined, policy]);
   expect(await cluster.out("user", "info", "alice")).toMatch(/^key policy +set/m);
   expect((await cluster.run("user", "modify", "alice", "--admin")).err).toContain(
-    "an admin cannot",
+    "cannot have a user policy",
   );
   await cluster.out("user", "policy", "rm", "alice");
   expect((await cluster.run("user", "policy", "get", "alice")).err).toContain("has no policy");

@@ -76,12 +76,33 @@ describe("kelp user", () => {
     const limited = await cluster.json("user", "quota", "alice", "--objects", "0");
     expect(limited.quota).toEqual({ bytesMax: 10 * 2 ** 30 });
     await cluster.out("user", "modify", "alice", "--display-name", "Alice", "--max-buckets", "3");
-    await cluster.out("user", "modify", "alice", "--no-admin", "--email", "");
+    await cluster.out("user", "modify", "alice", "--role", "user", "--email", "");
     const { accessKey: _, secretKey: __, ...rest } = before;
     expect(await cluster.json("user", "info", "alice")).toEqual({
       ...rest,
-      ...{ quota: limited.quota, displayName: "Alice", bucketsMax: 3, isAdmin: false, email: "" },
+      ...{ quota: limited.quota, displayName: "Alice", bucketsMax: 3, role: "user", email: "" },
     });
+  });
+
+  test("sets and removes the role, groups and rate limits", async () => {
+    const options = ["--role", "read-only", "--groups", "a,b", "--request-rate", "5"];
+    await cluster.out("user", "create", "alice", ...options);
+    const set = (...args: string[]) => cluster.json("user", "set", "alice", ...args);
+    expect(await set("--bandwidth", "1KiB")).toMatchObject({
+      role: "read-only",
+      groups: ["a", "b"],
+      rateLimit: { requestsPerSecond: 5, bytesPerSecond: 1_024 },
+    });
+    expect((await cluster.run("user", "set", "alice", "--groups", "a*")).exitCode).toBe(2);
+    const { groups, rateLimit } = await set(
+      "--groups",
+      "",
+      "--request-rate",
+      "0",
+      "--bandwidth",
+      "0",
+    );
+    expect([groups, rateLimit]).toEqual([[], undefined]);
   });
 
   test("rm requires confirmation", async () => {
@@ -138,6 +159,7 @@ id            corp$0123
 display name  alice
 e-mail        -
 tenant        corp
+role          user
 state         suspended
 quota         1.0 GiB
 buckets       at most 1,000
@@ -151,11 +173,11 @@ access key    AK, created 1970-01-01 00:00:00
 });
 
 test("lists users as a table", () => {
-  const bob = newUser({ name: "bob", createdMs: 0, isAdmin: true, email: "bob@x" });
+  const bob = newUser({ name: "bob", createdMs: 0, role: "admin", email: "bob@x" });
   expect(formatUsers([alice, bob]).join("")).toBe(
-    `NAME   KEYS  STATE      QUOTA    E-MAIL  DISPLAY NAME
-alice     1  suspended  1.0 GiB  -       alice
-bob       0  admin      none     bob@x   bob
+    `NAME   KEYS  ROLE   STATE      QUOTA    E-MAIL  DISPLAY NAME
+alice     1  user   suspended  1.0 GiB  -       alice
+bob       0  admin  active     none     bob@x   bob
 `,
   );
 });
