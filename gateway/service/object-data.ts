@@ -1,5 +1,5 @@
 /**
- * Writes object data, charges it to the owner's quota, and reads it back for copies.
+ * Writes object data, charges it to quotas, and reads it back for copies.
  *
  * A small body is stored inline in the index. A larger one is written as stripes (objects in the
  * data pool). Before that, the gateway adds an intent to the index: a record of the uncommitted
@@ -17,18 +17,30 @@ import {
 import type { ByteRange } from "../../client/striping.ts";
 import { concatBytes, sizeOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
 import type { Quotas, ReserveQuota } from "../store/quotas.ts";
-import { readStripes, type StripePool, stripesIdInPool, writeStripe } from "../store/stripes.ts";
+import {
+  readStripes,
+  removeStripes,
+  type StripePool,
+  stripesIdInPool,
+  writeStripe,
+} from "../store/stripes.ts";
 import type { User } from "../users/user.ts";
 import { type DataKey, encryptedSize } from "./data-key.ts";
 
 /** A slow upload renews its intent at this interval to keep it from expiring. */
 const INTENT_RENEW_MS = 5 * 60_000;
+/**
+ * An intent covers at most this many times the stripes that have been started. The collector deletes
+ * every stripe that an intent covers, so the declared length must not decide their number.
+ */
+const INTENT_GROWTH = 4;
 
 export interface DataOptions {
   readonly stripes: StripePool;
@@ -56,43 +68,54 @@ export interface PendingWrite {
   /** The pool of the storage class. Undefined for the default data pool. */
   readonly pool?: PoolId | undefined;
   readonly reserve: ReserveQuota;
-  /** Stripe IDs for which this write has recorded an intent. */
-  readonly intents: string[];
+  /** The stripes for which this write has recorded an intent, with their writes in flight. */
+  readonly intents: { readonly id: string; readonly writes: readonly Promise<void>[] }[];
 }
 
-/** Runs a write that adds `objects` objects, charged to the quota of the bucket's owner. */
+/** Runs a write that adds `objects` objects, charged to the quotas of the bucket and its owner. */
 export function withQuota<T>(
   { options, bucket, key, pool }: Omit<PendingWrite, "reserve" | "intents">,
   objects: number,
   run: (write: PendingWrite) => Promise<T>,
 ): Promise<T> {
-  const write = { options, bucket, key, pool, intents: [] as string[] };
-  const result = options.quotas.withReservation(
-    () => options.users.byId(bucket.owner),
-    objects,
-    (reserve) => run({ reserve, ...write }),
-  );
-  return result.catch(async (error: unknown) => {
-    if (isServiceError(error, "CLUSTER_FULL") || isServiceError(error, "WRITE_NOT_ENCRYPTED")) {
-      await abandonIntents(write);
-    }
+  const getOwner = () => options.users.byId(bucket.owner);
+  const result = options.quotas.withBucketReservation(bucket, getOwner, objects, (reserve) => {
+    const write: PendingWrite = { options, bucket, key, pool, reserve, intents: [] };
+    return run(write).catch(async (error: unknown) => {
+      // If the cluster is unavailable, the cleanup would only delay the response.
+      if (!isClusterError(error) && !isServiceError(error, "INDEX_BUSY")) {
+        await discardStripes(write).catch((cause: unknown) =>
+          options.log.warn("failed to delete the stripes of a rejected upload", { error: cause }),
+        );
+      }
+      throw error;
+    });
+  });
+  return result.catch((error: unknown) => {
     throw toServiceError(error, key);
   });
 }
 
 /**
- * Marks the stripes of a rejected write for garbage collection. No client request can delete them,
- * so they would keep the cluster full, or plaintext on disk, until their intents expire. Best effort.
+ * Deletes the stripes of a failed write while it still holds its reservation (invariant G10). The
+ * index returns only stripes that were never committed (G4), so no read needs a grace period.
  */
-async function abandonIntents({ options, bucket, key, intents }: Omit<PendingWrite, "reserve">) {
-  if (intents.length === 0) return;
+async function discardStripes({
+  options,
+  bucket: { id: bucket, index },
+  key,
+  intents,
+}: PendingWrite) {
   const position = positionOfKey(key);
-  const intentKeys = intents.map((id) => omapKey("i", position, utf8(id)));
-  await bucket.index
-    .callAt(indexClass.abandon, position, { bucket: bucket.id, intents: intentKeys })
-    .catch((error: unknown) =>
-      options.log.warn("failed to abandon the stripes of a rejected upload", { error }),
-    );
+  for (const { id, writes } of intents) {
+    await Promise.allSettled(writes);
+    const input = { bucket, intents: [omapKey("i", position, utf8(id))] };
+    const { deletes } = await index.callAt(indexClass.abandon, position, input);
+    for (const deferred of deletes) {
+      for (const stripes of deferred.stripes) await removeStripes(options.stripes, stripes);
+      await index.callAt(indexClass.deleted, position, { bucket, deletes: [deferred.omapKey] });
+    }
+  }
 }
 
 interface WrittenStripes {
@@ -143,15 +166,18 @@ async function writeStripes(
 ): Promise<WrittenStripes> {
   const { newId, stripes, clock, uploads } = options;
   const id = stripesIdInPool(newId(), pool);
-  let count = Math.max(1, stripeCount(size ?? STRIPE_BYTES));
+  const declaredCount = stripeCount(size ?? Infinity);
+  const countFor = (started: number) =>
+    Math.max(started, Math.min(declaredCount, INTENT_GROWTH * started));
+  let count = countFor(1);
   const recordIntent = async (isRenewal: boolean): Promise<void> => {
     await bucket.index.callByKey(indexClass.intend, key, { stripes: { id, count }, isRenewal });
   };
   await recordIntent(false);
-  intents.push(id);
   let renewedAtMs = clock.nowMs();
   let storedBytes = 0;
   const writes: Promise<void>[] = [];
+  intents.push({ id, writes });
   for (let prefetched = first; ; ) {
     const offset = storedBytes % STRIPE_BYTES;
     const chunkSize = Math.min(uploads.chunkBytes, STRIPE_BYTES - offset);
@@ -164,7 +190,7 @@ async function writeStripes(
     if (data.length === 0) return { id, size: storedBytes };
     const index = Math.floor(storedBytes / STRIPE_BYTES);
     if (index >= count || clock.nowMs() - renewedAtMs > INTENT_RENEW_MS) {
-      count = Math.max(count, 2 * index);
+      count = countFor(index + 1);
       await recordIntent(true);
       renewedAtMs = clock.nowMs();
     }

@@ -21,6 +21,8 @@ import {
   MAX_LISTED_TYPE_SIZE,
   type ObjectData,
   type Segment,
+  type StartedUpload,
+  usageOfUpload,
   type VersionDetails,
   type VersionExtras,
 } from "../../client/class/bucket-index/index-values.ts";
@@ -306,6 +308,20 @@ export class ObjectService {
     return (await this.#createCipher(current, target))?.envelope;
   }
 
+  /** Records a multipart upload, which counts towards quotas from now on. Call it within `commit`. */
+  async beginUpload(
+    current: Bucket,
+    key: string,
+    upload: Omit<StartedUpload, "createdMs"> & { readonly upload: string },
+  ): Promise<void> {
+    const options = this.#options;
+    const { objects, bytes } = usageOfUpload(upload.details);
+    await withQuota({ options, bucket: current, key }, objects, async ({ reserve }) => {
+      await reserve(bytes);
+      await options.buckets.mutate(current, indexClass.beginUpload, key, upload);
+    });
+  }
+
   /** Like `put`, for one part of a multipart upload. Parts are never stored inline. */
   putPart<Part extends NewPart>(
     guard: CommitGuard,
@@ -348,18 +364,13 @@ export class ObjectService {
     const manifestTag = dataKey?.sign("manifest", listed);
     const envelope = target.envelope && { ...target.envelope, manifestTag };
     const parts = listed.map(({ part, stripes }) => ({ number: part, stripes }));
-    const { version, splitNeed } = await withQuota({ options, bucket, key }, 1, async (write) => {
-      // The parts already count towards the byte quota.
-      await write.reserve(0);
-      return await this.commit(guard, (current) => {
-        checkUploadEncrypted(current, target);
-        const input = {
-          upload,
-          parts,
-          ...this.#toIndexEntry(target, newVersion, current, envelope),
-        };
-        return options.buckets.mutate(current, indexClass.completeUpload, key, input, guard);
-      });
+    // The upload and its parts already count towards quotas.
+    const { version, splitNeed } = await this.commit(guard, (current) => {
+      checkUploadEncrypted(current, target);
+      const input = { upload, parts, ...this.#toIndexEntry(target, newVersion, current, envelope) };
+      return options.buckets.mutate(current, indexClass.completeUpload, key, input, guard);
+    }).catch((error: unknown) => {
+      throw toServiceError(error, key);
     });
     this.#splitIfNeeded(bucket, key, splitNeed);
     return version;

@@ -75,6 +75,7 @@ export const BUCKET_SETTINGS = [
   "ownership",
   "policy",
   "publicAccessBlock",
+  "quota",
   "swift",
   "tags",
   "website",

@@ -287,7 +287,7 @@ export class Buckets {
     await this.#reconcileOwner(owner, bucket);
   }
 
-  /** Counts all versions. `bytes` includes the parts of unfinished multipart uploads. */
+  /** Counts all versions, and unfinished multipart uploads with their parts. */
   async usage({ index }: Pick<Bucket, "index">): Promise<Usage> {
     let [objects, bytes] = [0, 0];
     for await (const { header } of index.shards()) {

@@ -1,5 +1,5 @@
 /**
- * Per-user quotas over all of a user's buckets.
+ * Quotas on one bucket, and on all of a user's buckets.
  *
  * A write is admitted if the sum of three amounts is within the quota: the stored usage (summed
  * from the index shards and cached), the writes that this gateway has finished since that sum, and
@@ -11,8 +11,9 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError, RequestError } from "../../cluster/base/error.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import type { User } from "../users/user.ts";
+import { getBucketQuota, isUnlimited, type Quota } from "./bucket-quota.ts";
 import type { BucketName } from "./bucket-record.ts";
-import type { Buckets, Usage } from "./buckets.ts";
+import type { Bucket, Buckets, Usage } from "./buckets.ts";
 import { IndexError, isIndexError } from "./operation.ts";
 
 const USAGE_CACHE_MS = 5_000;
@@ -21,6 +22,15 @@ const NO_USAGE: Usage = { objects: 0, bytes: 0 };
 
 /** Sets a write's reservation to `bytes` in total and checks the quota. Throws QUOTA_EXCEEDED. */
 export type ReserveQuota = (bytes: number) => Promise<void>;
+
+/** A user or a bucket that has a quota. */
+interface QuotaHolder {
+  /** Unique among users and buckets. */
+  readonly key: string;
+  readonly title: string;
+  readonly quota: Quota;
+  readUsage(): Promise<Usage>;
+}
 
 interface Account {
   /** Number of writes in flight. An account in use is never evicted. */
@@ -55,8 +65,49 @@ export class Quotas {
    * Runs a write that adds `objects` objects, and holds what it reserves until it has finished.
    * `getOwner` is called for each check, so a changed quota also applies to writes in flight.
    */
-  async withReservation<T>(
+  withReservation<T>(
     getOwner: () => Pick<User, "id" | "quota"> | undefined,
+    objects: number,
+    write: (reserve: ReserveQuota) => Promise<T>,
+  ): Promise<T> {
+    const getHolder = (): QuotaHolder | undefined => {
+      const owner = getOwner();
+      if (owner === undefined || isUnlimited(owner.quota)) return undefined;
+      const { id, quota } = owner;
+      return {
+        key: `user ${id}`,
+        title: `User ${id}`,
+        quota,
+        readUsage: () => this.totalUsage(id),
+      };
+    };
+    return this.#withReservation(getHolder, objects, write);
+  }
+
+  /** Like `withReservation`, but also applies the quota that the bucket has when the write begins. */
+  withBucketReservation<T>(
+    bucket: Bucket,
+    getOwner: () => Pick<User, "id" | "quota"> | undefined,
+    objects: number,
+    write: (reserve: ReserveQuota) => Promise<T>,
+  ): Promise<T> {
+    const quota = getBucketQuota(bucket);
+    if (isUnlimited(quota)) return this.withReservation(getOwner, objects, write);
+    const getHolder = (): QuotaHolder => ({
+      key: `bucket ${bucket.id}`,
+      title: `Bucket ${bucket.name}`,
+      quota,
+      readUsage: () => this.#readBucketUsage(bucket),
+    });
+    return this.#withReservation(getHolder, objects, (reserveInBucket) =>
+      this.withReservation(getOwner, objects, (reserve) =>
+        write((bytes) => reserveInBucket(bytes).then(() => reserve(bytes))),
+      ),
+    );
+  }
+
+  async #withReservation<T>(
+    getHolder: () => QuotaHolder | undefined,
     objects: number,
     write: (reserve: ReserveQuota) => Promise<T>,
   ): Promise<T> {
@@ -65,15 +116,15 @@ export class Quotas {
     let isRejected = false;
     try {
       return await write(async (bytes) => {
-        const owner = getOwner();
-        const { bytesMax = Infinity, objectsMax = Infinity } = owner?.quota ?? {};
-        if (owner === undefined || (bytesMax === Infinity && objectsMax === Infinity)) return;
-        account ??= this.#acquireAccount(owner.id);
-        const baseline = await this.#getBaseline(owner.id, account);
+        const holder = getHolder();
+        if (holder === undefined) return;
+        const { bytesMax = Infinity, objectsMax = Infinity } = holder.quota;
+        account ??= this.#acquireAccount(holder.key);
+        const baseline = await this.#getBaseline(holder, account);
         const reserved = add(subtract(account.reserved, reservation), { objects, bytes });
         const total = add(add(baseline, account.finished), reserved);
-        if ((bytes > 0 && total.bytes > bytesMax) || total.objects > objectsMax) {
-          throw new ServiceError("QUOTA_EXCEEDED", `User ${owner.id} has exceeded the quota.`);
+        if ((bytes > 0 && total.bytes > bytesMax) || (objects > 0 && total.objects > objectsMax)) {
+          throw new ServiceError("QUOTA_EXCEEDED", `${holder.title} has exceeded the quota.`);
         }
         account.reserved = reserved;
         reservation = { objects, bytes };
@@ -92,34 +143,34 @@ export class Quotas {
     }
   }
 
-  #acquireAccount(owner: string): Account {
-    let account = this.#accounts.get(owner);
+  #acquireAccount(key: string): Account {
+    let account = this.#accounts.get(key);
     if (account === undefined) {
       if (this.#accounts.size >= MAX_IDLE_ACCOUNTS) {
         for (const [id, { writers }] of this.#accounts)
           if (writers === 0) this.#accounts.delete(id);
       }
       account = { writers: 0, reserved: NO_USAGE, finished: NO_USAGE };
-      this.#accounts.set(owner, account);
+      this.#accounts.set(key, account);
     }
     account.writers += 1;
     return account;
   }
 
   /** A write that commits during the summation may be counted twice, but is never missed. */
-  #getBaseline(owner: string, account: Account): Usage | Promise<Usage> {
+  #getBaseline(holder: QuotaHolder, account: Account): Usage | Promise<Usage> {
     const nowMs = this.#clock.nowMs();
     const { baseline, finished } = account;
     if (baseline !== undefined && nowMs < baseline.expiresAtMs)
       return account.fallback ?? baseline.usage;
-    const usage = this.totalUsage(owner).then(
+    const usage = holder.readUsage().then(
       (stored) => {
         account.fallback = undefined;
         account.lastBaseline = subtract(stored, finished);
         return account.lastBaseline;
       },
       (error: unknown) => {
-        // One unavailable shard must not stop the writes to all of the user's other shards.
+        // One unavailable shard must not stop the writes to all other shards.
         account.fallback = isClusterError(error, "TIMEOUT") ? account.lastBaseline : undefined;
         if (account.fallback === undefined) throw error;
         return account.fallback;

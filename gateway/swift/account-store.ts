@@ -4,6 +4,7 @@ import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
+import { storedSwiftSettings } from "../store/bucket-quota.ts";
 import { ownerObjectName } from "../store/bucket-record.ts";
 import {
   attributesOf,
@@ -11,7 +12,7 @@ import {
   type IndexPool,
   operateIfExists,
 } from "../store/operation.ts";
-import { NO_SETTINGS, type Settings, storedSettings } from "./settings.ts";
+import { NO_SETTINGS, type Settings } from "./settings.ts";
 
 const ATTRIBUTE = "swift";
 /** How long another gateway may use an old TempURL key or account quota. */
@@ -38,7 +39,7 @@ export class AccountStore {
     const address = { pool, object: ownerObjectName(owner) };
     return retryOnConflict(async () => {
       const value = await this.#read(owner);
-      const changed = encode(storedSettings, change(decodeSettings(value)));
+      const changed = encode(storedSwiftSettings, change(decodeSettings(value)));
       const result = await client.operate(address, [
         { type: "create", isExclusive: false },
         { type: "compareAttribute", name: ATTRIBUTE, value },
@@ -60,5 +61,5 @@ export class AccountStore {
 }
 
 function decodeSettings(stored: Uint8Array | undefined): Settings {
-  return stored === undefined ? NO_SETTINGS : decode(storedSettings, stored);
+  return stored === undefined ? NO_SETTINGS : decode(storedSwiftSettings, stored);
 }

@@ -13,12 +13,12 @@ import {
   readListingQuery,
   toPage,
 } from "./listing.ts";
-import { ACCOUNT_QUOTA } from "./quotas.ts";
 import { applyChanges, readChanges, visibleSettings } from "./settings.ts";
 import { ignoreMissing, SwiftError } from "./swift-error.ts";
 
 /** Swift's term for a storage class is storage policy. Every Swift write uses the default class. */
 export const STORAGE_POLICY = STANDARD;
+const ACCOUNT_QUOTA = "x-account-meta-quota-bytes";
 
 interface ContainerUsage extends Usage {
   readonly name: string;

@@ -12,6 +12,7 @@ import { quoteEtag } from "../s3/protocol/conditions.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
 import { hasObjectLock } from "../service/object-lock.ts";
 import { isServiceError } from "../service-error.ts";
+import { getBucketQuota, storedSwiftSettings } from "../store/bucket-quota.ts";
 import type { BucketSetting } from "../store/bucket-record.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";
@@ -41,7 +42,6 @@ import {
   readBoolean,
   readChanges,
   type Settings,
-  storedSettings,
   VERSIONS_LOCATION,
   visibleSettings,
   WRITE_ACL,
@@ -90,8 +90,11 @@ function decodeHeaderValue(value: string): string {
 async function containerHeaders(call: SwiftCall, bucket: Bucket): Promise<Headers> {
   const { objects, bytes } = await call.gateway.buckets.usage(bucket);
   const { versioning, createdMs } = bucket;
+  const { bytesMax, objectsMax } = getBucketQuota(bucket);
   return {
     ...visibleSettings(getContainerSettings(bucket), call.hasFullControl()),
+    ...(bytesMax !== undefined && { "x-container-meta-quota-bytes": String(bytesMax) }),
+    ...(objectsMax !== undefined && { "x-container-meta-quota-count": String(objectsMax) }),
     ...(versioning !== "off" && {
       "x-versions-enabled": versioning === "enabled" ? "True" : "False",
     }),
@@ -202,7 +205,7 @@ export async function ensureContainer(
   authorizeChanges(call, changes);
   const settings = new Map<BucketSetting, Uint8Array>([
     ["acl", encode(storedAcl, privateAcl(owner))],
-    ["swift", encode(storedSettings, resolveSettings(changes))],
+    ["swift", encode(storedSwiftSettings, resolveSettings(changes))],
   ]);
   const bucketsMax = gateway.users.byId(owner)?.bucketsMax ?? DEFAULT_MAX_BUCKETS;
   try {
@@ -238,7 +241,7 @@ async function updateContainer(call: SwiftCall, bucket: Bucket, changes: Contain
   });
   if (settings.size > 0) {
     await objects.commit(guard, (current) =>
-      buckets.set(current, "swift", encode(storedSettings, resolveSettings(changes, current))),
+      buckets.set(current, "swift", encode(storedSwiftSettings, resolveSettings(changes, current))),
     );
   }
   if (isVersioned === undefined) return;

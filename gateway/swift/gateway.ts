@@ -2,16 +2,17 @@
 
 import type { ContainerAcls, Gateway } from "../s3/handlers/gateway.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
+import { Quotas } from "../store/quotas.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { AccountStore } from "./account-store.ts";
 import { withPublicContainerGrant } from "./container-acl.ts";
 import { Keystone, type KeystoneOptions } from "./keystone.ts";
-import { SwiftQuotas } from "./quotas.ts";
 import { TempAuth } from "./temp-auth.ts";
 
 export interface SwiftServices extends ContainerAcls {
   readonly accounts: AccountStore;
-  readonly quotas: SwiftQuotas;
+  /** Account quotas, which apply in addition to those of users and buckets. */
+  readonly quotas: Quotas;
   readonly tempAuth: TempAuth;
   readonly keystone: Keystone | undefined;
 }
@@ -35,7 +36,7 @@ export function createSwiftServices(
   return {
     withPublicContainerGrant,
     accounts: new AccountStore(new BucketCatalog(index).ownerLists, clock),
-    quotas: new SwiftQuotas(buckets, clock),
+    quotas: new Quotas(buckets, clock),
     tempAuth: new TempAuth(secret, users),
     keystone: keystone && new Keystone({ ...keystone, users, clock }),
   };

@@ -1,5 +1,6 @@
 /** An object's stored headers. User metadata is stored under its S3 name, so both APIs see it. */
 import {
+  checkStoredSize,
   DYNAMIC_MANIFEST,
   isValidHeader,
   METADATA_PREFIX,
@@ -48,6 +49,7 @@ export function readStoredHeaders(
     } else if (REPLACED_HEADERS.has(name) && value !== "") stored.set(name, value);
   }
   checkMetadata(METADATA_PREFIX, stored);
+  checkStoredSize(stored);
   return stored;
 }
 

@@ -22,6 +22,7 @@ import type {
   WriteTarget,
 } from "../service/object-service.ts";
 import { STANDARD } from "../service/storage-classes.ts";
+import { readSwiftQuota } from "../store/bucket-quota.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
 import type { SwiftCall } from "./call.ts";
 import type { StoredHeaders } from "./object-headers.ts";
@@ -149,15 +150,16 @@ export async function storeObject(
   const { objects, swift } = call.gateway;
   const { bucket, key, headers, isExclusive, expiresAtMs, largeObject, encryption } = object;
   const guard = authorizeWrite(call, object);
-  const account = await swift.accounts.get(bucket.owner);
-  return await swift.quotas.withReservation(bucket, account, async (reserve) => {
-    if (reserve !== undefined) await reserve(upload.size ?? 0);
+  const quota = readSwiftQuota("account", await swift.accounts.get(bucket.owner));
+  const getAccount = () => ({ id: bucket.owner, quota });
+  return await swift.quotas.withReservation(getAccount, 1, async (reserve) => {
+    await reserve(upload.size ?? 0);
     const describe = async (): Promise<NewVersion> => {
       const { size, md5: etag } = await upload.source.finish();
       if ((upload.etag ?? etag) !== etag) {
         throw new SwiftError(422, `The ETag header does not match the body's MD5, ${etag}.`);
       }
-      if (reserve !== undefined) await reserve(size);
+      await reserve(size);
       if (call.principal.revalidate !== undefined) await call.principal.revalidate();
       if (beforeCommit !== undefined) await beforeCommit();
       return {

@@ -1,10 +1,5 @@
-/**
- * The metadata and settings of accounts and containers. They are stored as the headers that set
- * them, with lowercase names.
- */
-import { map, str } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
+import { storedSwiftSettings } from "../store/bucket-quota.ts";
 import { cachePerBucket, readSetting } from "../store/buckets.ts";
 import { SwiftError } from "./swift-error.ts";
 
@@ -15,10 +10,9 @@ export const MAX_META_TOTAL_BYTES = 4_096;
 
 export type Settings = ReadonlyMap<string, string>;
 export const NO_SETTINGS: Settings = new Map();
-export const storedSettings = versioned(1, map(str, str, { max: 2 * MAX_META_COUNT }));
 
 export const getContainerSettings = cachePerBucket(
-  (bucket): Settings => readSetting(bucket, "swift", storedSettings) ?? NO_SETTINGS,
+  (bucket): Settings => readSetting(bucket, "swift", storedSwiftSettings) ?? NO_SETTINGS,
 );
 
 export const READ_ACL = "x-container-read";

@@ -112,7 +112,10 @@ const maintenanceMethods = {
     { intents: omapKeys, postdated: omapKeys, cursor: optional(bytes) },
   ),
   /** Turns intents into deferred deletes. Their writes can no longer commit. */
-  abandon: cleanup({ bucket: id, intents: omapKeys }, {}),
+  abandon: cleanup(
+    { bucket: id, intents: omapKeys },
+    { deletes: list(pendingDelete, { max: MAX_PAGE_ITEMS }) },
+  ),
   /** Aborts up to `limit` multipart uploads of a bucket that is being deleted. */
   abandonUploads: cleanup({ bucket: id, limit: u32 }, { isDone: bool }),
   /** Removes an empty shard of a deleted bucket. */

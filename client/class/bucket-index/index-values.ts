@@ -134,6 +134,11 @@ export const uploadFields = {
 export const startedUpload = record({ ...uploadFields, createdMs: u53 });
 export type StartedUpload = TypeOf<typeof startedUpload>;
 
+/** The usage of an incomplete multipart upload, without its parts. */
+export function usageOfUpload({ metadata, acl, tags }: VersionDetails) {
+  return { objects: 1, bytes: metadata.byteLength + acl.byteLength + tags.byteLength };
+}
+
 export const newPart = record({
   size: u53,
   etag: str,
@@ -167,9 +172,9 @@ export type IndexVersioning = (typeof VERSIONING)[number];
 export const shardCounts = record({
   /** Keys with at least one version. */
   keys: u53,
-  /** Versions other than delete markers. */
+  /** Versions other than delete markers, and incomplete uploads. */
   objects: u53,
-  /** Size of all versions and of the parts of incomplete uploads. */
+  /** Size of all versions, and of the metadata and parts of incomplete uploads. */
   bytes: u53,
   entries: u53,
   entryBytes: u53,

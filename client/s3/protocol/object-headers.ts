@@ -10,6 +10,8 @@ export type ObjectHeaders = Readonly<Record<string, string>>;
 
 export const METADATA_PREFIX = "x-amz-meta-";
 export const MAX_METADATA_BYTES = 2048;
+/** Limit on the names and values of all stored headers. */
+const MAX_STORED_HEADER_BYTES = 8_192;
 const DEFAULT_CONTENT_TYPE = "binary/octet-stream";
 export const REDIRECT_HEADER = "x-amz-website-redirect-location";
 /** Marks a Swift dynamic large object. Only the Swift API sets it. */
@@ -48,7 +50,16 @@ export function selectStoredHeaders(headers: Partial<ObjectHeaders>): ObjectHead
     throw new S3Error("InvalidArgument", message, { details: { ArgumentName: name } });
   }
   checkRedirect(stored[REDIRECT_HEADER]);
+  checkStoredSize(Object.entries(stored));
   return stored;
+}
+
+export function checkStoredSize(headers: Iterable<readonly [string, string]>): void {
+  let size = 0;
+  for (const [name, value] of headers) size += name.length + value.length;
+  if (size <= MAX_STORED_HEADER_BYTES) return;
+  const message = `The headers to store have ${size} bytes; the limit is ${MAX_STORED_HEADER_BYTES}.`;
+  throw new S3Error("MetadataTooLarge", message);
 }
 
 /** Removes aws-chunked, which describes the request body and not the object. */

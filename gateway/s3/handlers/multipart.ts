@@ -97,7 +97,7 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
       tags: encode(storedTags, tags),
     };
     const input = { upload, owner: acl.owner, storageClass, details };
-    await gateway.buckets.mutate(current, indexClass.beginUpload, key, input);
+    await gateway.objects.beginUpload(current, key, input);
     return envelope;
   });
   const initiated = { bucket: bucket.name, key, uploadId: upload };

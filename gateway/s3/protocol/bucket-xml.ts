@@ -58,7 +58,7 @@ export function usageXml(usage: UserUsage): XmlNode {
     ["QuotaMaxBytes", limit(usage.bytesMax)],
     ["QuotaMaxBuckets", String(usage.bucketsMax)],
     ["QuotaMaxObjCount", limit(usage.objectsMax)],
-    // There are no per-bucket quotas.
+    // A user has no default quota for its buckets.
     ["QuotaMaxBytesPerBucket", limit(undefined)],
     ["QuotaMaxObjCountPerBucket", limit(undefined)],
     ["TotalBytes", String(usage.bytes)],

@@ -43,6 +43,7 @@ export const gcMethods = {
     const shard = openShard(context, bucket);
     const intents = filterOwned(shard, listed);
     const found = await context.getOmapValues(intents);
+    const deletes = [];
     for (const [index, entry] of intents.entries()) {
       const value = found[index];
       // The writer committed first.
@@ -51,13 +52,12 @@ export const gcMethods = {
         id: decodeUtf8(suffixOfEntry(entry)),
         count: decode(intentCodec, value).count,
       };
-      deferDelete(new KeyOmap(shard, positionOfKey(objectKeyOf(entry))), [stripes], {
-        needsSecondPass: true,
-      });
+      const omap = new KeyOmap(shard, positionOfKey(objectKeyOf(entry)));
+      deletes.push(deferDelete(omap, [stripes], { needsSecondPass: true }));
       shard.removeOmapKey(entry, value.byteLength);
     }
     shard.save();
-    return {};
+    return { deletes };
   },
 
   /** Lists the deferred deletes that are at least `ageMs` old. */

@@ -276,11 +276,12 @@ export function deferDelete(
   omap: KeyOmap,
   stripes: readonly Stripes[],
   { needsSecondPass = false, queuedAtMs = omap.shard.wallMs, bytes = maxStripeBytes(stripes) } = {},
-): void {
+) {
   const { shard } = omap;
   const deferred = { stripes, queuedAtMs, needsSecondPass, bytes };
   const key = omap.omapKey("x", sequenceSuffix(shard.nextSequence()));
   shard.setOmapValue(key, encode(deferredCodec, deferred), 0);
+  return { omapKey: key, stripes, bytes };
 }
 
 /** The summary of a delete marker, which has only an owner. */

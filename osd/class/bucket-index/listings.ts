@@ -22,7 +22,7 @@ import {
   type IndexedVersion,
   MAX_PAGE_ITEMS,
   type StartedUpload,
-  startedUpload,
+  uploadFields,
 } from "../../../client/class/bucket-index/index-values.ts";
 import {
   type EncodedObject,
@@ -30,8 +30,8 @@ import {
 } from "../../../client/class/bucket-index/listed-items.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { compareBytes, decodeUtf8 } from "../../../cluster/base/bytes.ts";
-import { decode } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
+import { bool, decode, optional, u53 } from "../../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { type ListQuery, type ScanItem, scanKeys } from "./key-scan.ts";
 import { entryCodec, KeyVersions, noncurrentCodec } from "./key-versions.ts";
@@ -69,7 +69,11 @@ function findEndOfListedFields(entry: Uint8Array): number {
   return at + 2 * NUMBER_SIZE;
 }
 
-export const uploadCodec = versioned(1, startedUpload);
+/** `isCounted` is unset for uploads from older builds, which did not count them in the shard. */
+export const uploadCodec = extendedRecord(
+  { ...uploadFields, createdMs: u53 },
+  { isCounted: optional(bool) },
+);
 
 interface CommonPrefix {
   readonly type: "commonPrefix";

@@ -31,7 +31,7 @@ import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { entryCodec, noncurrentCodec } from "./key-versions.ts";
 import { failWith, openShard, readHeader, Shard } from "./shard.ts";
-import { countPart, partCodec } from "./uploads.ts";
+import { countPart, countUpload, partCodec } from "./uploads.ts";
 
 /** A split that has not frozen the shard within this time can be replaced by a new one. */
 const SPLIT_TIMEOUT_MS = 60_000;
@@ -276,6 +276,7 @@ function countEntry(
 ): void {
   const kind = String.fromCharCode(key[0] ?? 0) as EntryKind;
   if (value === undefined) return;
+  if (kind === "m") countUpload(shard, value, by);
   if (kind === "p") countPart(shard, decode(partCodec, value), by);
   if (kind !== "e" && kind !== "v") return;
   const version = kind === "e" ? decode(entryCodec, value).version : decode(noncurrentCodec, value);

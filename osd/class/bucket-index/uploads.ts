@@ -1,7 +1,7 @@
 /**
  * The index methods for multipart uploads. Each upload and each part is an omap entry.
  * Completing an upload turns the listed parts into a version and queues the others for garbage
- * collection. Until then, all parts count towards quotas.
+ * collection. Until then, the upload and all its parts count towards quotas.
  */
 
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
@@ -18,6 +18,7 @@ import {
   type Segment,
   type StoredPart,
   storedPart,
+  usageOfUpload,
 } from "../../../client/class/bucket-index/index-values.ts";
 import { decodeUtf8, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
@@ -52,7 +53,8 @@ export const uploadMethods = {
   beginUpload(context, { upload, owner, storageClass, details, ...request }) {
     const omap = openForMutation(context, request);
     const createdMs = omap.shard.timestampOf(request);
-    const value = encode(uploadCodec, { owner, storageClass, details, createdMs });
+    const value = encode(uploadCodec, { owner, storageClass, details, createdMs, isCounted: true });
+    countUpload(omap.shard, value, 1);
     omap.shard.setOmapValue(omap.omapKey("m", utf8(upload)), value, 0);
     omap.shard.save();
     return { createdMs };
@@ -145,6 +147,12 @@ export const uploadMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
+export function countUpload(shard: Shard, stored: Uint8Array, by: 1 | -1): void {
+  const { details, isCounted } = decode(uploadCodec, stored);
+  const { objects, bytes } = usageOfUpload(details);
+  if (isCounted) shard.count({ objects: by * objects, bytes: by * bytes });
+}
+
 export function countPart(shard: Shard, { part, isCounted }: StoredPart, by: 1 | -1): void {
   if (isCounted) shard.count({ bytes: by * part.size });
 }
@@ -183,6 +191,7 @@ async function removeUpload(omap: KeyOmap, upload: string): Promise<readonly Par
     isComplete = page.isComplete;
   }
   for (const { uploaded } of parts) countPart(shard, uploaded, -1);
+  countUpload(shard, stored, -1);
   shard.removePrefix(omap.omapKey("p", utf8(upload)), parts);
   shard.removeOmapKey(omap.omapKey("m", utf8(upload)), stored.byteLength);
   return parts;

@@ -43,7 +43,7 @@ async function start() {
   const { client } = gateway;
   const operate = client.operate.bind(client);
   client.operate = (at, steps, options) => {
-    if (at.pool === DATA_POOL) operations.push("stripe");
+    if (at.pool === DATA_POOL && options?.data) operations.push("stripe");
     for (const step of steps) operations.push(...intentCount(step));
     return operate(at, steps, options);
   };
@@ -69,14 +69,14 @@ test("stores a small body inline", async () => {
 });
 
 test("a body of unknown length is cut off as soon as it exceeds the quota", async () => {
-  const { write, fixture } = await start();
+  const { write, fixture, operations } = await start();
   setQuota(fixture, { bytesMax: STRIPE_BYTES + 10 });
   const exceeded = { code: "QUOTA_EXCEEDED" };
   const object = withQuota(write, 1, (pending) =>
     storeBody(pending, zeros(3 * STRIPE_BYTES), undefined),
   );
   await expect(object).rejects.toMatchObject(exceeded);
-  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(1);
+  expect(operations).toEqual([4, "stripe"]);
   const part = (size: number) =>
     withQuota(write, 0, (pending) => storeStripes(pending, zeros(size), { size: undefined }));
   expect(await part(STRIPE_BYTES)).toMatchObject({ size: STRIPE_BYTES });
@@ -88,9 +88,8 @@ test("records an intent that covers each stripe before writing it", async () => 
   const size = 4 * STRIPE_BYTES + 1;
   const stored = await storeBody(write, zeros(size), size);
   expect(stored).toMatchObject({ type: "striped", segments: [{ size, part: 0 }] });
-  expect(operations).toEqual([5, ...Array.from({ length: 5 }, () => "stripe")]);
+  expect(operations).toEqual([4, "stripe", "stripe", "stripe", "stripe", 5, "stripe"]);
   operations.length = 0;
-  // The size is unknown, so the intent has to grow.
   await storeBody(write, zeros(size), undefined);
   let [count, written] = [0, 0];
   for (const each of operations) {
@@ -100,6 +99,13 @@ test("records an intent that covers each stripe before writing it", async () => 
   }
   expect(written).toBe(5);
   expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(10);
+});
+
+test("the declared length does not inflate an intent", async () => {
+  const { write, operations } = await start();
+  const source = { next: () => Promise.reject(new Error("disconnected")) };
+  await expect(storeStripes(write, source, { size: 5 * 2 ** 30 })).rejects.toThrow("disconnected");
+  expect(operations).toEqual([4]);
 });
 
 test("a slow upload renews its intent", async () => {

@@ -1,11 +1,13 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
 import { collectUnpinned, measureUsage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,
+  type GatewayFixture,
   startBucket,
   startShardedBucket,
 } from "../s3/handlers/gateway-fixture.ts";
@@ -16,6 +18,13 @@ const PERMANENT_OBJECTS = ["buckets", "buckets.alice", "keystore", "webhooks"];
 const LARGE = Buffer.alloc(100_000);
 const MINUTE_MS = 60_000;
 
+/** Leaves a stripe and its intent behind. */
+async function timeOutUpload(fixture: GatewayFixture): Promise<void> {
+  const timeout = new ClusterError("TIMEOUT", "the PG is not active");
+  vi.spyOn(fixture.gateway.buckets, "mutate").mockRejectedValueOnce(timeout);
+  await fixture.caller().put("/bucket/uncommitted", LARGE);
+}
+
 test("deletes only the stripes of overwritten, deleted and abandoned data", async () => {
   const fixture = await startBucket();
   const alice = fixture.caller();
@@ -24,7 +33,7 @@ test("deletes only the stripes of overwritten, deleted and abandoned data", asyn
   for (const key of [...liveKeys, "a"]) await alice.put(`/bucket/${key}`, LARGE);
   await alice.put("/bucket/gone", Buffer.alloc(STRIPE_BYTES + 1));
   await alice.delete("/bucket/gone");
-  await alice.put("/bucket/b", LARGE, { "if-none-match": "*" });
+  await timeOutUpload(fixture);
   const id = (await alice.post("/bucket/parts?uploads")).one("UploadId");
   for (const number of [1, 1, 2])
     await alice.put(`/bucket/parts?partNumber=${number}&uploadId=${id}`, LARGE);
@@ -33,7 +42,7 @@ test("deletes only the stripes of overwritten, deleted and abandoned data", asyn
   expect(stripes()).toBe(9);
   await fixture.collectAfter(11 * MINUTE_MS);
   // The stripes of the old version, the deleted object and the replaced part have been deleted. The
-  // upload intent of the rejected PUT has not expired yet.
+  // upload intent of the failed PUT has not expired yet.
   expect(stripes()).toBe(5);
   await fixture.collectAfter(10 * MINUTE_MS);
   await fixture.collectAfter(11 * MINUTE_MS);
@@ -265,9 +274,7 @@ describe("collection without the grace period", () => {
       return { type: "failed", failure: { code: "FULL", step: 0, detail: "osd.0 is full" } };
     };
     const { status } = await alice.put("/bucket/c", Buffer.alloc(STRIPE_BYTES + 1));
-    expect([status, stripeCount()]).toEqual([503, before + stripesWritten]);
-    await collectUnpinned(options, findPinned);
-    expect(stripeCount()).toBe(before);
+    expect([status, stripeCount()]).toEqual([503, before]);
   });
 
   test("keeps garbage that was created after the pinned stripes were reported", async () => {
@@ -288,7 +295,7 @@ test("collects intents and deletes that are dated in the future, after the usual
   const alice = fixture.caller();
   fixture.cluster.skewMs = 60 * DAY_MS;
   await alice.put("/bucket/key", LARGE);
-  await alice.put("/bucket/key", LARGE, { "if-none-match": "*" });
+  await timeOutUpload(fixture);
   await alice.delete("/bucket/key");
   fixture.cluster.skewMs = 0;
   await fixture.collectAfter(MINUTE_MS, 2);
@@ -301,7 +308,7 @@ test("one fast clock ends neither a grace period nor an intent", async () => {
   const fixture = await startBucket();
   const alice = fixture.caller();
   await alice.put("/bucket/key", LARGE);
-  await alice.put("/bucket/key", LARGE, { "if-none-match": "*" });
+  await timeOutUpload(fixture);
   await alice.delete("/bucket/key");
   const earliestMs = fixture.clock.wallMs();
   fixture.cluster.readTime = (wallMs) => ({ wallMs, earliestMs, isConfirmed: true });

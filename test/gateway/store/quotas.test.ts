@@ -1,8 +1,16 @@
 import { expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import {
+  type Quota,
+  storedQuota,
+  storedSwiftSettings,
+} from "../../../gateway/store/bucket-quota.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import type { User } from "../../../gateway/users/user.ts";
-import { startBucket } from "../s3/handlers/gateway-fixture.ts";
+import { setQuota, startBucket } from "../s3/handlers/gateway-fixture.ts";
+import { startOnePartUpload } from "../s3/handlers/s3-caller.ts";
+import { DATA_POOL } from "./fake-cluster.ts";
 
 const EXCEEDED = { code: "QUOTA_EXCEEDED" };
 
@@ -66,4 +74,85 @@ test("enforces the quota from the last known usage while a shard is unavailable"
   await writeLater();
   await writeLater();
   await expect(writeLater()).rejects.toMatchObject(EXCEEDED);
+});
+
+const NAME = { tenant: "", name: "bucket" };
+const REFUSED = "403 QuotaExceeded";
+
+async function startWithQuota(quota: Quota) {
+  const fixture = await startBucket();
+  const { buckets } = fixture.gateway;
+  await buckets.set(await buckets.get(NAME), "quota", encode(storedQuota, quota));
+  return { fixture, buckets, alice: fixture.caller() };
+}
+
+test("a bucket's quota limits concurrent writes to that bucket, in addition to the owner's", async () => {
+  const { fixture, alice } = await startWithQuota({ bytesMax: 10 });
+  setQuota(fixture, { bytesMax: 12 });
+  const writes = await Promise.all(
+    ["a", "b", "c"].map((key) => alice.put(`/bucket/${key}`, "four")),
+  );
+  expect(writes.map(({ outcome }) => outcome).sort()).toEqual(["200", "200", REFUSED]);
+  await alice.put("/other");
+  expect((await alice.put("/other/a", "four")).outcome).toBe("200");
+  expect((await alice.put("/bucket/d", "1")).outcome).toBe(REFUSED);
+});
+
+test.each([
+  ["5", 5],
+  ["50", 10],
+])(
+  "with a bucket quota of 10 and a container quota of %s, S3 can store %i bytes",
+  async (text, limit) => {
+    const { buckets, alice } = await startWithQuota({ bytesMax: 10 });
+    const settings = new Map([["x-container-meta-quota-bytes", text]]);
+    await buckets.set(await buckets.get(NAME), "swift", encode(storedSwiftSettings, settings));
+    expect((await alice.put("/bucket/a", Buffer.alloc(limit + 1))).outcome).toBe(REFUSED);
+    expect((await alice.put("/bucket/a", Buffer.alloc(limit))).outcome).toBe("200");
+  },
+);
+
+test.each([{ objectsMax: 1 }, { bytesMax: 1_024 }])(
+  "an open upload counts towards the quota %o until it ends",
+  async (quota) => {
+    const { fixture, alice, buckets } = await startWithQuota(quota);
+    const headers = { "content-disposition": "x".repeat(600) };
+    const aborted = await startOnePartUpload(alice, "/bucket/a", { headers });
+    for (const caller of [alice, fixture.newGatewayCaller()]) {
+      expect((await caller.post("/bucket/b?uploads", "", headers)).outcome).toBe(REFUSED);
+    }
+    await alice.delete(aborted.path);
+    fixture.clock.advance(5_000);
+    const { path, completion } = await startOnePartUpload(alice, "/bucket/b", { headers });
+    expect((await alice.post(path, completion)).outcome).toBe("200");
+    expect(await buckets.usage(await buckets.get(NAME))).toEqual({ objects: 1, bytes: 4 });
+  },
+);
+
+test.each([
+  ["400 BadDigest", { "content-md5": Buffer.alloc(16).toString("base64") }],
+  ["412 PreconditionFailed", { "if-none-match": "*" }],
+])("a write that is rejected with %s leaves no stripes", async (outcome, headers) => {
+  const fixture = await startBucket("key");
+  const response = await fixture.caller().put("/bucket/key", Buffer.alloc(5 << 20), headers);
+  expect([response.outcome, fixture.cluster.namesIn(DATA_POOL)]).toEqual([outcome, []]);
+});
+
+test("a write that fails after its commit keeps its stripes", async () => {
+  const fixture = await startBucket();
+  const { buckets } = fixture.gateway;
+  const mutate = buckets.mutate.bind(buckets);
+  vi.spyOn(buckets, "mutate").mockImplementationOnce(async (...args) => {
+    await mutate(...args);
+    throw new Error("the response was lost");
+  });
+  expect((await fixture.caller().put("/bucket/key", Buffer.alloc(100_000))).status).toBe(500);
+  expect((await fixture.caller().get("/bucket/key")).bytes).toHaveLength(100_000);
+});
+
+test("refuses to store more than 8 KiB of headers", async () => {
+  const alice = (await startBucket()).caller();
+  const headers = { "content-disposition": "x".repeat(8_192) };
+  expect((await alice.put("/bucket/a", "", headers)).outcome).toBe("400 MetadataTooLarge");
+  expect((await alice.post("/bucket/a?uploads", "", headers)).outcome).toBe("400 MetadataTooLarge");
 });

@@ -4,6 +4,7 @@
  * After everything is deleted, no stripes or shards may remain.
  */
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { usageOfUpload } from "../../../client/class/bucket-index/index-values.ts";
 import { parseVersionId } from "../../../gateway/s3/protocol/names.ts";
 import type { ClientResponse } from "../../gateway/s3/handlers/s3-caller.ts";
 import { listNames } from "../cluster/client.ts";
@@ -174,7 +175,12 @@ class Audit {
         stripes.push(...stored.data.segments.map((segment) => segment.stripes));
       }
     }
-    for (const [key, upload] of await this.#listUploads(bucket)) {
+    const uploads = await this.#listUploads(bucket);
+    for (const [key, upload] of uploads) {
+      const found = await withRetry(this.#env, () =>
+        index.callByKey(indexClass.getUpload, key, { upload }),
+      );
+      bytes += usageOfUpload(found.upload.details).bytes;
       const { parts } = await withRetry(this.#env, () =>
         index.callByKey(indexClass.listParts, key, { upload, after: 0, limit: PAGE_SIZE }),
       );
@@ -186,7 +192,7 @@ class Audit {
     }
     const { headers } = await this.#send("HEAD", `/${bucket}?read-stats=true`);
     const reportedUsage = `${headers["x-rgw-object-count"]} objects, ${headers["x-rgw-bytes-used"]} bytes`;
-    const expected = `${objects.length} objects, ${bytes} bytes`;
+    const expected = `${objects.length + uploads.length} objects, ${bytes} bytes`;
     if (reportedUsage !== expected)
       reportViolation(`${bucket} has ${expected}, but its counters say ${reportedUsage}`);
     return stripes;

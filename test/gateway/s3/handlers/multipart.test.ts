@@ -81,24 +81,24 @@ test("a copy of a multipart object has a plain MD5 ETag", async () => {
 
 test("parts count towards the byte quota until the upload is aborted", async () => {
   const fixture = await startBucket();
-  setQuota(fixture, { bytesMax: 10 });
+  setQuota(fixture, { bytesMax: 1_000 });
   const alice = fixture.caller();
   const id = await begin(alice);
   const outcomes: string[] = [];
   for (const number of [1, 2]) {
     const path = `${KEY}?partNumber=${number}&uploadId=${id}`;
-    outcomes.push((await alice.put(path, "6 byte")).outcome);
+    outcomes.push((await alice.put(path, Buffer.alloc(600))).outcome);
     // Let the cached usage expire.
     fixture.clock.advance(5_000);
   }
   expect(outcomes).toEqual(["200", "403 QuotaExceeded"]);
   await alice.delete(`${KEY}?uploadId=${id}`);
-  expect((await alice.put("/bucket/one", "6 byte")).outcome).toBe("200");
+  expect((await alice.put("/bucket/one", Buffer.alloc(600))).outcome).toBe("200");
 });
 
-test("parts do not count towards the object quota", async () => {
+test("an upload counts as one object, however many parts it has", async () => {
   const fixture = await startBucket();
-  setQuota(fixture, { objectsMax: 1 });
+  setQuota(fixture, { objectsMax: 2 });
   const alice = fixture.caller();
   const id = await begin(alice);
   for (const number of [1, 2, 3]) {
@@ -189,7 +189,7 @@ test("a part in flight fails with NoSuchUpload when its upload is aborted", asyn
   expect((await alice.delete(`${KEY}?uploadId=${id}`)).outcome).toBe("204");
   expect((await writing).outcome).toBe("404 NoSuchUpload");
   expect((await alice.put(path, "late")).outcome).toBe("404 NoSuchUpload");
-  expect(fixture.cluster.namesIn(DATA_POOL).length).toBeGreaterThan(0);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
 });
 
 test("evaluates write conditions at completion", async () => {

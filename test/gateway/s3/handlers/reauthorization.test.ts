@@ -261,9 +261,9 @@ describe("quota", () => {
     setQuota(fixture, { objectsMax: 1 });
     const alice = fixture.caller();
     const first = await startOnePartUpload(alice, "/bucket/a");
-    const second = await startOnePartUpload(alice, "/bucket/b");
+    expect((await alice.post("/bucket/b?uploads")).outcome).toBe(EXCEEDED);
     expect((await alice.post(first.path, first.completion)).outcome).toBe("200");
-    expect((await alice.post(second.path, second.completion)).outcome).toBe(EXCEEDED);
+    expect((await alice.post("/bucket/b?uploads")).outcome).toBe(EXCEEDED);
   });
 });
 
