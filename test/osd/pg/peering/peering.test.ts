@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
+import { GRANT_MS } from "../../../../osd/daemon/leases.ts";
 import { CREATE, PgCluster, READ, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";
 
 test("peering blocks until an OSD that may have acknowledged writes returns", async () => {
@@ -177,7 +178,8 @@ describe("an isolated former primary", () => {
     // Drop notifies, so that strays keep their data and the primary does not learn of them.
     cluster.shouldDrop = ({ type }) => type === "notify";
     const [oldPrimary, second] = cluster.acting as TwoOsds;
-    await cluster.advance(200);
+    // The strays' own leases must expire, or waiting for them would hide a missing wait.
+    await cluster.advance(GRANT_MS);
     cluster.isolate(oldPrimary);
     expect((await cluster.waitFor(cluster.sendOnce(oldPrimary, "a", READ)))?.text).toBe("old");
     cluster.markDown(oldPrimary);
