@@ -38,6 +38,11 @@ export const setSetting = defineOperation({
   input: { who, name: text, text: json.string({ maxLength: 1_024 }) },
   async run({ session: { client } }, { who, name, text }) {
     if (!hasSetting(requireTable(who), name)) throw unknownSettingError(name);
+    if (name === CLASSES_KEY.name) {
+      throw usageError(
+        `cannot set ${name} directly; use kelp gateway class, which checks the pool`,
+      );
+    }
     await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch((error: unknown) => {
       throw toUsageError(error);
     });

@@ -66,6 +66,7 @@ describe("kelp config", () => {
   test.each([
     [["set", "controller", "balancr", "on"], 2, "did you mean balancer?"],
     [["set", "controller", "balancer", "maybe"], 2, "expected one of on, off"],
+    [["set", "gateway", "storageClasses", "COLD=volumes"], 2, "kelp gateway class"],
     [["set", "osdd", "balancer", "on"], 2, "did you mean osd?"],
     [["get", "controller", "balancr"], 2, "did you mean balancer?"],
     [["get", "controler", "balancer"], 2, "did you mean controller?"],
