@@ -103,7 +103,7 @@ const DAEMON_COMMANDS = [
   /-run\.ts$/,
   /\/cluster\/(?:cluster|controller|recover)\.ts$/,
   /\/host\/(?:agent|setup)\.ts$/,
-  /\/monitor\/(?:backup|quorum|restore-subtree)\.ts$/,
+  /\/monitor\/(?:backup|quorum)\.ts$/,
   /\/osd\/osd-directory\.ts$/,
 ];
 

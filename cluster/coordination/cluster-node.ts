@@ -13,7 +13,7 @@ import { decode, encode, record, str, u32, u53 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { type Acl, formatPerms } from "../zookeeper/protocol/acl.ts";
+import { type Acl, formatAcl } from "../zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { epochNode } from "./map-nodes.ts";
@@ -116,9 +116,9 @@ async function createPrivateNode(
       error,
     );
   });
-  if (formatAcl(found) === formatAcl(acl)) return;
+  if (formatAclList(found) === formatAclList(acl)) return;
   throw configError(
-    `${path} exists with an unexpected ACL (${formatAcl(found)}). ${FOREIGN_ROOT_HINT}`,
+    `${path} exists with an unexpected ACL (${formatAclList(found)}). ${FOREIGN_ROOT_HINT}`,
   );
 }
 
@@ -135,8 +135,8 @@ async function explainNoAuth<T>(attempt: () => Promise<T>): Promise<T> {
   }
 }
 
-function formatAcl(acl: readonly Acl[]): string {
-  return acl.map(({ perms, id }) => `${id.scheme}:${id.id}:${formatPerms(perms)}`).join(" ");
+function formatAclList(acl: readonly Acl[]): string {
+  return acl.map(formatAcl).join(" ");
 }
 
 const POLL_INTERVAL_MS = 1_000;
@@ -161,15 +161,16 @@ export async function waitForCluster(
     },
   });
   for (;;) {
+    let problem = "no cluster found at the coordinator yet; run kelp cluster init";
     const cluster = await readCluster(client).catch((error: unknown) => {
-      if (isClusterError(error, "UNREACHABLE")) return undefined;
-      throw error;
+      if (!isClusterError(error, "UNREACHABLE")) throw error;
+      problem = "the coordinator is unreachable, or refuses this credential; still trying";
     });
     if (cluster !== undefined) return cluster;
     if (isShuttingDown) throw new ClusterError("INTERRUPTED", "the process is shutting down");
     if (clock.nowMs() - loggedAtMs >= LOG_INTERVAL_MS) {
       loggedAtMs = clock.nowMs();
-      log.warn("no cluster found at the coordinator yet; run kelp cluster init");
+      log.warn(problem);
     }
     await sleep(clock, POLL_INTERVAL_MS);
   }

@@ -12,8 +12,8 @@ import { decodeBackup, encodePartitions } from "../../admin/backup/catalog-backu
 import { tryApply } from "../../admin/backup/map-history.ts";
 import { encodeExtract, openExtract } from "../../admin/backup/osd-extract.ts";
 import { selectSnapshot } from "../../admin/backup/select-snapshot.ts";
+import { encodeExport, verifyExport } from "../../admin/znodes/export-file.ts";
 import { importDiff } from "../../block/transfer/import-diff.ts";
-import { encodeExport, verifyExport } from "../../cli/commands/znode/export-file.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { osdId } from "../../cluster/base/ids.ts";

@@ -1,9 +1,6 @@
-/**
- * `kelp gateway run`. With --workers, several processes share one port, using
- * node:cluster. The primary process only distributes connections and restarts workers that exit.
- */
+/** `kelp gateway run`. */
 
-import cluster, { type Worker } from "node:cluster";
+import cluster from "node:cluster";
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { openAdminPort } from "../../../admin/daemon/admin-port.ts";
@@ -16,78 +13,14 @@ import { usageError } from "../../../cluster/base/operation-error.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
+import { reportReady, startWorkers } from "../../../gateway/daemon/workers.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
 import { readKeystoneConfig } from "../../../gateway/swift/keystone-config.ts";
 import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
-import { addDaemonOptions, type Foreground, runInForeground } from "../../connect/foreground.ts";
-
-const RESTART_DELAY_MS = 1_000;
-
-interface ReadyMessage {
-  readonly line: string;
-}
-
-const SHUTDOWN_MESSAGE = "end";
-
-/** Called in a worker. Reports readiness to the primary process and shuts down on its request. */
-function reportReady(line: string, { shutdown, fail }: Foreground): void {
-  process.on("message", (message) => {
-    if (message !== SHUTDOWN_MESSAGE) return;
-    // The worker may also have received Ctrl-C directly; close() is idempotent.
-    shutdown.close().then(() => process.exit(0), fail);
-  });
-  process.send?.({ line } satisfies ReadyMessage);
-}
-
-/** Called in the primary process. Resolves with the workers' ready lines once all are listening. */
-async function startWorkers(
-  count: number,
-  { log, shutdown, fail }: Foreground,
-): Promise<readonly string[]> {
-  const running = new Set<Worker>();
-  let isStopping = false;
-  const start = (): Promise<string> =>
-    new Promise((resolve) => {
-      const worker = cluster.fork();
-      running.add(worker);
-      let isReady = false;
-      worker.on("message", ({ line }: ReadyMessage) => {
-        isReady = true;
-        resolve(line);
-      });
-      worker.on("error", (error) => {
-        // A worker that was never spawned emits no exit event. Other errors are failed sends.
-        if (worker.process.pid === undefined) fail(error);
-        else log.warn("cannot send a message to a worker", { error });
-      });
-      worker.on("exit", (code, signal) => {
-        running.delete(worker);
-        if (isStopping) return;
-        const reason = signal ?? `exit code ${code}`;
-        if (!isReady) fail(new Error(`a worker exited during startup: ${reason}`));
-        log.error(`a worker exited (${reason}); restarting it`);
-        setTimeout(() => {
-          if (!isStopping) void start();
-        }, RESTART_DELAY_MS);
-      });
-    });
-  shutdown.register({
-    name: "workers",
-    phase: "stop accepting",
-    close: async () => {
-      isStopping = true;
-      const exits = [...running].map(
-        (worker) => new Promise((resolve) => worker.once("exit", resolve)),
-      );
-      for (const worker of running) worker.send(SHUTDOWN_MESSAGE);
-      await Promise.all(exits);
-    },
-  });
-  return await Promise.all(Array.from({ length: count }, start));
-}
+import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
 
 const DAY_MS = 86_400_000;
 const ADMIN_ADDRESS = "127.0.0.1:9001";

@@ -2,6 +2,7 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type Command, Option } from "@commander-js/extra-typings";
+import { findClusterRoots, restoreSubtree } from "../../../admin/znodes/restore-subtree.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -40,7 +41,6 @@ import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { withTransfer } from "../znode/migrate.ts";
 import { parsePath } from "../znode/znode.ts";
-import { findClusterRoots, restoreSubtree } from "./restore-subtree.ts";
 
 export function registerMonitorBackup(monitor: Command): void {
   registerBackup(monitor);

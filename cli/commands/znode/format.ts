@@ -1,19 +1,10 @@
 /** Formats and parses znode stats, data and ACLs. */
 
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import {
-  type Acl,
-  digestId,
-  formatPerms,
-  parsePerms,
-} from "../../../cluster/zookeeper/protocol/acl.ts";
+import { type Acl, digestId, parsePerms } from "../../../cluster/zookeeper/protocol/acl.ts";
 import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
 import { printableText } from "../../output/printable.ts";
 import { formatFields } from "../../output/table.ts";
-
-export function formatAcl({ perms, id }: Acl): string {
-  return `${id.scheme}:${id.id}:${formatPerms(perms)}`;
-}
 
 /**
  * Parses zkCli's ACL syntax, `scheme:id:perms,...`. The `auth` scheme has an empty ID:

@@ -3,6 +3,10 @@ import { randomBytes } from "node:crypto";
 import { type FileHandle, open, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { readTree } from "../../../admin/znodes/export.ts";
+import { type ExportFile, encodeExport, verifyExport } from "../../../admin/znodes/export-file.ts";
+import { type ImportOptions, importTree } from "../../../admin/znodes/import.ts";
+import { isInSubtree, SYSTEM_PATH, type TransferOptions } from "../../../admin/znodes/transfer.ts";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { Chroot, parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
@@ -12,10 +16,6 @@ import { writeOutputFile } from "../../args/output-file.ts";
 import { type ConnectionFlags, resolveServer, withClient } from "../../connect/zookeeper.ts";
 import { formatJsonLine, type OutputFlags, writeOutAsync } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { readTree } from "./export.ts";
-import { type ExportFile, encodeExport, verifyExport } from "./export-file.ts";
-import { type ImportOptions, importTree } from "./import.ts";
-import { isInSubtree, SYSTEM_PATH, type TransferOptions } from "./transfer.ts";
 
 /** An export holds data and password hashes that ACLs protect on the server. */
 const FILE_MODE = 0o600;

@@ -2,12 +2,14 @@
 
 import { readFileSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { COUNTER_MODES } from "../../../admin/znodes/import.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { WatchEvent, ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { ClientStatus } from "../../../cluster/zookeeper/client/status-feed.ts";
 import type { CreateMode, CreateOptions } from "../../../cluster/zookeeper/client/transaction.ts";
+import { formatAcl } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { ZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import {
   childPath,
@@ -31,7 +33,6 @@ import { formatJsonLine, pageOut, writeOut } from "../../output/output.ts";
 import { formatBytesForTerminal } from "../../output/printable.ts";
 import {
   dataJson,
-  formatAcl,
   formatListingEntry,
   formatStat,
   formatZnodeTime,
@@ -39,7 +40,6 @@ import {
   parseAcl,
   statJson,
 } from "./format.ts";
-import { COUNTER_MODES } from "./import.ts";
 import { type ExportFlags, type ImportFlags, runExport, runImport } from "./migrate.ts";
 import { deleteAll, drawTree, listSubtree } from "./subtree.ts";
 

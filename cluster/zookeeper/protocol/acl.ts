@@ -49,6 +49,10 @@ export function formatPerms(perms: number): string {
   return PERM_LETTERS.map(([letter, perm]) => ((perms & perm) === 0 ? "" : letter)).join("");
 }
 
+export function formatAcl({ perms, id }: Acl): string {
+  return `${id.scheme}:${id.id}:${formatPerms(perms)}`;
+}
+
 /** Returns undefined if `letters` has a character outside "cdrwa". */
 export function parsePerms(letters: string): number | undefined {
   let perms = 0;

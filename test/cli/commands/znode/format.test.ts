@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 import {
   dataJson,
-  formatAcl,
   formatListingEntry,
   formatStat,
   formatZnodeTime,
@@ -10,7 +9,7 @@ import {
 } from "../../../../cli/commands/znode/format.ts";
 import { deleteAll, drawTree, listSubtree } from "../../../../cli/commands/znode/subtree.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
-import { digestId, OPEN_ACL } from "../../../../cluster/zookeeper/protocol/acl.ts";
+import { digestId, formatAcl, OPEN_ACL } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import { ADDRESSES, ClientFixture } from "../../../cluster/zookeeper/client/client-fixture.ts";
 
 const STAT = {

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { encodeExport } from "../../../../cli/commands/znode/export-file.ts";
+import { encodeExport } from "../../../../admin/znodes/export-file.ts";
 import { parseAcl } from "../../../../cli/commands/znode/format.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../../cluster/base/error.ts";

@@ -1,8 +1,9 @@
 /** A tree with the cases that an export and import must preserve, and a way to compare trees. */
 
-import { formatAcl, parseAcl } from "../../../../cli/commands/znode/format.ts";
+import { parseAcl } from "../../../../cli/commands/znode/format.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import type { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
+import { formatAcl } from "../../../../cluster/zookeeper/protocol/acl.ts";
 
 export const OWNER = "ann:secret";
 /** The persistent znodes of the sample tree. */

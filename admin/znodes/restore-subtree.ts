@@ -5,15 +5,15 @@
  * keep increasing, watches fire, and the monitors enforce their ACLs and quotas.
  */
 import { randomBytes } from "node:crypto";
-import { errorWithHint, type OperationError } from "../../../cluster/base/operation-error.ts";
-import { PATHS } from "../../../cluster/coordination/paths.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { Chroot } from "../../../cluster/zookeeper/client/connect-string.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
-import { JUTE_MAXBUFFER } from "../../../cluster/zookeeper/protocol/packets.ts";
-import { childPath, parentOf, ROOT_PATH } from "../../../cluster/zookeeper/protocol/path.ts";
-import { ignoreError } from "../../../cluster/zookeeper/recipe/retry.ts";
-import type { Tree } from "../../../monitor/tree/state.ts";
+import { errorWithHint, type OperationError } from "../../cluster/base/operation-error.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { Chroot } from "../../cluster/zookeeper/client/connect-string.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { JUTE_MAXBUFFER } from "../../cluster/zookeeper/protocol/packets.ts";
+import { childPath, parentOf, ROOT_PATH } from "../../cluster/zookeeper/protocol/path.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import type { Tree } from "../../monitor/tree/state.ts";
 import {
   ACL,
   CVERSION,
@@ -22,10 +22,10 @@ import {
   ROOT,
   unpackBytes,
   type ZnodeId,
-} from "../../../monitor/tree/znode.ts";
-import { nextUnusedSequence } from "../znode/export.ts";
-import { type ExportedZnode, encodeExport, verifyExport } from "../znode/export-file.ts";
-import { type ImportCounts, importTree } from "../znode/import.ts";
+} from "../../monitor/tree/znode.ts";
+import { nextUnusedSequence } from "./export.ts";
+import { type ExportedZnode, encodeExport, verifyExport } from "./export-file.ts";
+import { type ImportCounts, importTree } from "./import.ts";
 import {
   isInSubtree,
   MAX_BATCH_ZNODES,
@@ -33,7 +33,7 @@ import {
   SYSTEM_PATH,
   settleAll,
   type TransferOptions,
-} from "../znode/transfer.ts";
+} from "./transfer.ts";
 
 export interface SubtreeOptions extends TransferOptions {
   /** The snapshot's tree. */

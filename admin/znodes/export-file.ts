@@ -7,14 +7,14 @@
  * packet holds the SHA-256 of all earlier packets, so an incomplete file never verifies.
  */
 import { createHash } from "node:crypto";
-import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { bytes, decode, encode, record, type TypeOf, union } from "../../../cluster/wire/codec.ts";
-import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { aclList } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { buffer, int, ustring } from "../../../cluster/zookeeper/protocol/jute.ts";
-import { PacketDecoder, PacketEncoder } from "../../../cluster/zookeeper/protocol/packets.ts";
-import { validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
+import { equalBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { bytes, decode, encode, record, type TypeOf, union } from "../../cluster/wire/codec.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
+import { aclList } from "../../cluster/zookeeper/protocol/acl.ts";
+import { buffer, int, ustring } from "../../cluster/zookeeper/protocol/jute.ts";
+import { PacketDecoder, PacketEncoder } from "../../cluster/zookeeper/protocol/packets.ts";
+import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
 import { isInSubtree, MAX_BATCH_ZNODES } from "./transfer.ts";
 
 const SIGNATURE = utf8("kelp znode export, format 1");

@@ -1,7 +1,7 @@
 /** Helpers that `kelp znode export` and `kelp znode import` share. */
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { ROOT_PATH } from "../../../cluster/zookeeper/protocol/path.ts";
-import { delayRetry, isTransient } from "../../../cluster/zookeeper/recipe/retry.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { ROOT_PATH } from "../../cluster/zookeeper/protocol/path.ts";
+import { delayRetry, isTransient } from "../../cluster/zookeeper/recipe/retry.ts";
 
 /** Maximum znodes whose requests are in flight together. */
 export const MAX_BATCH_ZNODES = 128;

@@ -10,33 +10,33 @@
  * Each pass writes only what differs on the server, so a batch or a whole import can be repeated.
  */
 import { randomUUID } from "node:crypto";
-import { equalBytes, utf8Size } from "../../../cluster/base/bytes.ts";
-import { isClusterError } from "../../../cluster/base/error.ts";
-import { sanitize } from "../../../cluster/base/format.ts";
-import { errorWithHint, type OperationError } from "../../../cluster/base/operation-error.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { Chroot } from "../../../cluster/zookeeper/client/connect-string.ts";
+import { equalBytes, utf8Size } from "../../cluster/base/bytes.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { sanitize } from "../../cluster/base/format.ts";
+import { errorWithHint, type OperationError } from "../../cluster/base/operation-error.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { Chroot } from "../../cluster/zookeeper/client/connect-string.ts";
 import {
   type Acl,
   aclList,
   CREATOR_ALL_ACL,
+  formatAcl,
   OPEN_ACL,
   PERMS,
-} from "../../../cluster/zookeeper/protocol/acl.ts";
-import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
-import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
-import { childPath, parentOf, ROOT_PATH } from "../../../cluster/zookeeper/protocol/path.ts";
+} from "../../cluster/zookeeper/protocol/acl.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import type { MultiOp } from "../../cluster/zookeeper/protocol/multi-records.ts";
+import { childPath, parentOf, ROOT_PATH } from "../../cluster/zookeeper/protocol/path.ts";
 import {
   ANY_VERSION,
   CREATE_FLAGS,
   sequenceCounter,
-} from "../../../cluster/zookeeper/protocol/records.ts";
-import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
-import { ignoreError } from "../../../cluster/zookeeper/recipe/retry.ts";
+} from "../../cluster/zookeeper/protocol/records.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { isMasked } from "./export.ts";
 import type { ExportedZnode, ExportFile } from "./export-file.ts";
-import { formatAcl } from "./format.ts";
 import {
   MAX_BATCH_ZNODES,
   retry,

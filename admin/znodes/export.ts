@@ -1,11 +1,11 @@
 /** Reads a subtree for `kelp znode export`, with pipelined requests and parents before children. */
 
-import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
-import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import type { Acl } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { isZooKeeperError, ZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
-import { childPath, sequenceOf } from "../../../cluster/zookeeper/protocol/path.ts";
-import { type Stat, sequenceCounter } from "../../../cluster/zookeeper/protocol/records.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import type { Acl } from "../../cluster/zookeeper/protocol/acl.ts";
+import { isZooKeeperError, ZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { childPath, sequenceOf } from "../../cluster/zookeeper/protocol/path.ts";
+import { type Stat, sequenceCounter } from "../../cluster/zookeeper/protocol/records.ts";
 import type { ExportedZnode } from "./export-file.ts";
 import { MAX_BATCH_ZNODES, retry, settleAll, type TransferOptions } from "./transfer.ts";
 

@@ -3,8 +3,8 @@ import {
   type ExportedZnode,
   encodeExport,
   verifyExport,
-} from "../../../../cli/commands/znode/export-file.ts";
-import { OPEN_ACL } from "../../../../cluster/zookeeper/protocol/acl.ts";
+} from "../../../admin/znodes/export-file.ts";
+import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
 
 const znode = (path: string, data?: Uint8Array): ExportedZnode => ({
   path,
