@@ -26,6 +26,7 @@ const SERVICE_ERRORS = {
   QUOTA_EXCEEDED: "client",
   OBJECT_LOCKED: "client",
   LOCK_NEEDS_VERSIONING: "client",
+  MANIFEST_NOT_LOCKABLE: "client",
   UNKNOWN_STORAGE_CLASS: "client",
   MASTER_KEY_NOT_FOUND: "client",
   MASTER_KEY_DISABLED: "client",

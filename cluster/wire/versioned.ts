@@ -81,15 +81,26 @@ export function extended<T>(
   };
 }
 
-/** Encodes `fields` as version 1, or as version 2 if any of the optional `added` fields is set. */
-export function extendedRecord<const F extends Fields, const Added extends Fields>(
+type Merged<Groups> = Groups extends readonly [infer First, ...infer Rest]
+  ? First & Merged<Rest>
+  : unknown;
+
+/**
+ * Encodes `fields` as version 1. Each group of optional fields adds a version, which is used if
+ * one of them is set.
+ */
+export function extendedRecord<const F extends Fields, const Groups extends readonly Fields[]>(
   fields: F,
-  added: Added,
-): Versioned<RecordOf<F & Added>> {
-  type Value = RecordOf<F & Added>;
-  const first = versioned(1, record(fields)) as Versioned<unknown> as Versioned<Value>;
-  const names = Object.keys(added);
-  return extended(first, record({ ...fields, ...added }), (value) =>
-    names.some((name) => (value as Record<string, unknown>)[name] !== undefined),
-  );
+  ...groups: Groups
+): Versioned<RecordOf<F & Merged<Groups>>> {
+  let all: Fields = fields;
+  let codec = versioned<unknown>(1, record(all));
+  for (const added of groups) {
+    const names = Object.keys(added);
+    all = { ...all, ...added };
+    codec = extended<unknown>(codec, record(all), (value) =>
+      names.some((name) => (value as Record<string, unknown>)[name] !== undefined),
+    );
+  }
+  return codec as Versioned<RecordOf<F & Merged<Groups>>>;
 }

@@ -7,6 +7,7 @@
  */
 import type { Server } from "node:http";
 import type { Socket } from "node:net";
+import { TLSSocket } from "node:tls";
 import type { ServerCertificate } from "../../cluster/auth/certificate-files.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -39,6 +40,10 @@ export function tcpSocketOf(socket: Socket): Socket {
 
 export function isEncrypted(socket: Socket): boolean {
   return tcpSockets.has(socket);
+}
+
+export function tlsVersionOf(socket: Socket): string | undefined {
+  return socket instanceof TLSSocket ? socket.getProtocol()?.replace("TLSv", "") : undefined;
 }
 
 /**

@@ -7,7 +7,7 @@ import type { IpRange } from "../../cluster/net/ip-range.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
 import { resolveClient } from "./client-address.ts";
-import { isEncrypted } from "./https.ts";
+import { isEncrypted, tlsVersionOf } from "./https.ts";
 
 type Listenable = Pick<FastifyInstance, "server"> & {
   listen(options: { readonly host: string; readonly port: number }): Promise<string>;
@@ -51,5 +51,6 @@ export function toHttpRequest(
     remoteAddress,
     proxy,
     isEncrypted: isEncrypted(socket),
+    tlsVersion: tlsVersionOf(socket),
   };
 }

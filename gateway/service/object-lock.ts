@@ -1,7 +1,13 @@
 /** A bucket's object lock configuration. The index enforces the locks (invariant G12). */
-import { type ObjectLock, RETENTION_MODES } from "../../client/class/bucket-index/index-values.ts";
+import {
+  type ObjectLock,
+  RETENTION_MODES,
+  type VersionExtras,
+} from "../../client/class/bucket-index/index-values.ts";
+import { DYNAMIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
 import { oneOf, optional, record, type TypeOf, u32 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import { ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
 
 const DAY_MS = 86_400_000;
@@ -19,6 +25,18 @@ export type LockConfiguration = TypeOf<typeof lockConfiguration>;
 
 export function hasObjectLock({ settings }: Pick<Bucket, "settings">): boolean {
   return settings.has("objectLock");
+}
+
+/** A lock on a manifest would leave its segments, and so its content, open to change. */
+export function checkNotManifest(
+  headers: ReadonlyMap<string, string>,
+  extras: VersionExtras | undefined,
+): void {
+  if (extras?.largeObject === undefined && !headers.has(DYNAMIC_MANIFEST)) return;
+  throw new ServiceError(
+    "MANIFEST_NOT_LOCKABLE",
+    "Object lock cannot protect the segments of a Swift large object. Upload it in one piece, or with S3.",
+  );
 }
 
 /** Returns the lock of a new version: the requested one, or else the bucket's default retention. */

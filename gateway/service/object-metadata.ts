@@ -11,6 +11,7 @@ import {
   record,
   str,
   type TypeOf,
+  u53,
 } from "../../cluster/wire/codec.ts";
 import { extendedRecord } from "../../cluster/wire/versioned.ts";
 
@@ -49,6 +50,8 @@ export const objectMetadata = extendedRecord(
   },
   /** Set by the object service, which ignores a value from its caller. */
   { envelope: optional(envelope) },
+  /** When a Swift POST last replaced the headers. */
+  { updatedAtMs: optional(u53) },
 );
 export type ObjectMetadata = TypeOf<typeof objectMetadata>;
 
@@ -59,6 +62,8 @@ export const uploadMetadata = extendedRecord(
     initiator: str,
   },
   { lock: optional(objectLock), envelope: optional(envelope) },
+  /** The headers that requested the ACL, for the policy checks of later requests. */
+  { aclHeaders: optional(map(str, str, { max: MAX_HEADERS })) },
 );
 export type UploadMetadata = TypeOf<typeof uploadMetadata>;
 

@@ -64,7 +64,7 @@ import {
   storeStripes,
   withQuota,
 } from "./object-data.ts";
-import { withDefaultRetention } from "./object-lock.ts";
+import { checkNotManifest, hasObjectLock, withDefaultRetention } from "./object-lock.ts";
 import {
   type Envelope,
   type ObjectMetadata,
@@ -408,10 +408,12 @@ export class ObjectService {
     }: { readonly key: string; readonly version: IndexedVersion; readonly content: VersionContent },
     { headers, expiresAtMs }: Pick<ObjectMetadata, "headers"> & Pick<VersionExtras, "expiresAtMs">,
   ): Promise<void> {
+    if (hasObjectLock(current)) checkNotManifest(headers, undefined);
+    const updatedAtMs = Math.max(Math.floor(this.#options.clock.wallMs()), version.modifiedAtMs);
     const input = {
       sequence: version.sequence,
       expected: content.details,
-      metadata: encode(objectMetadata, { ...content.metadata, headers }),
+      metadata: encode(objectMetadata, { ...content.metadata, headers, updatedAtMs }),
       extras: { ...version.extras, expiresAtMs, contentType: listedContentType(headers) },
     };
     await this.#options.buckets
@@ -487,6 +489,7 @@ export class ObjectService {
     const { size, etag, tags, condition, extras } = version;
     const metadata = withEnvelope(version.metadata, envelope);
     const { clock } = this.#options;
+    if (hasObjectLock(current)) checkNotManifest(metadata.headers, extras);
     const { owner, acl } = version.resolveAcl(current);
     const { algorithm, type } = metadata.checksum ?? {};
     const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;

@@ -4,6 +4,7 @@
  * archives the object too.
  *
  * As in Swift, the steps are not atomic. Each needs the requester's own permission (invariant G13).
+ * A container's write ACL covers archiving, but not restoring, which would disclose the archive.
  */
 
 import { decodeUri } from "../../client/s3/protocol/uri.ts";
@@ -91,18 +92,22 @@ async function findArchive(call: SwiftCall, { owner }: Bucket, location: string)
 }
 
 async function archiveCurrent(call: SwiftCall, { bucket, key }: ObjectRef, archive: Bucket) {
-  const current = await findObject(call, { bucket, key }).catch(ignoreMissing);
+  const current = await findObject(call, { bucket, key }, { writeTo: bucket }).catch(ignoreMissing);
   if (current === undefined) return undefined;
   const { modifiedAtMs, sequence } = current.version;
   const name = archiveName(key, modifiedAtMs, sequence);
-  await copyVerbatim(call, current, { bucket: archive, key: name });
+  await copyVerbatim(call, current, { bucket: archive, key: name }, bucket);
   return current;
 }
 
-async function archiveMarker(call: SwiftCall, { key, version }: FoundObject, archive: Bucket) {
+async function archiveMarker(
+  call: SwiftCall,
+  { bucket, key, version }: FoundObject,
+  archive: Bucket,
+) {
   const name = archiveName(key, Math.max(Math.floor(call.nowMs), version.modifiedAtMs + 1), 0);
   const headers = new Map([["content-type", DELETE_MARKER_TYPE]]);
-  const marker = { bucket: archive, key: name, headers };
+  const marker = { bucket: archive, key: name, headers, writeTo: bucket };
   await withUpload([], 0, (upload) => storeObject(call, marker, upload));
 }
 
@@ -121,12 +126,17 @@ function archiveName(key: string, timeMs: number, sequence: number): string {
 }
 
 /** Copies an object or manifest with its headers, expiry time and encryption. */
-function copyVerbatim(call: SwiftCall, source: FoundObject, { bucket, key }: ObjectRef) {
+function copyVerbatim(
+  call: SwiftCall,
+  source: FoundObject,
+  { bucket, key }: ObjectRef,
+  writeTo?: Bucket,
+) {
   const { summary, extras } = source.version;
   const { expiresAtMs, largeObject } = extras ?? {};
   const { headers } = source.content.metadata;
   const encryption = encryptionOfCopy(source, bucket);
-  const copy = { bucket, key, headers, expiresAtMs, largeObject, encryption };
+  const copy = { bucket, key, headers, expiresAtMs, largeObject, encryption, source, writeTo };
   return withUpload(readStored(call, source), summary.size, (upload) =>
     storeObject(call, copy, upload),
   );

@@ -9,14 +9,10 @@ import type { IdentityAction, S3Action } from "../s3/access/actions.ts";
 import { type AccessRequest, authorizeMissing, decide, isAllowed } from "../s3/access/authorize.ts";
 import type { RequestContext } from "../s3/access/condition-keys.ts";
 import { accessDenied, authorizeIdentity } from "../s3/access/identity-policy.ts";
+import type { OperationParameters } from "../s3/access/operation-parameters.ts";
 import { readDocument } from "../s3/body/upload-body.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
-import {
-  findPublicUrl,
-  type HttpRequest,
-  isSecureRequest,
-  type Query,
-} from "../s3/protocol/request.ts";
+import { findPublicUrl, type HttpRequest, isSecureRequest } from "../s3/protocol/request.ts";
 import type { CommitGuard } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { RequestDetails } from "../store/notification-rules.ts";
@@ -28,17 +24,14 @@ import type { SwiftRoute } from "./route.ts";
 import { ignoreMissing, SwiftError, unauthorized } from "./swift-error.ts";
 
 export const UNSIGNED = { type: "unsigned" } as const;
-const NO_QUERY: Query = new Map();
-const NO_SIGNATURE = { scheme: "anonymous", via: "header", signedAtMs: undefined } as const;
 /** Number of objects that one request looks up or deletes concurrently. */
 const CONCURRENCY = 16;
 
-/** The actions that a container ACL can grant. */
+/** The actions that a container ACL can grant. As in Swift, none of them takes a version ID. */
 const ACL_ACCESS: Partial<Record<S3Action, AclRequest["access"]>> = {
   "s3:ListBucket": "list",
   "s3:ListBucketVersions": "list",
   "s3:GetObject": "read",
-  "s3:GetObjectVersion": "read",
   "s3:PutObject": "write",
   "s3:DeleteObject": "write",
 };
@@ -59,9 +52,9 @@ export interface SwiftRequest {
 
 export interface AccessDetails extends Pick<AccessRequest, "key" | "objectAcl" | "objectTags"> {
   /** The parameters of the equivalent S3 request, for policy conditions. */
-  readonly query?: Query | undefined;
-  /** Whether the write fails if the object exists. */
-  readonly isExclusive?: boolean | undefined;
+  readonly parameters?: OperationParameters | undefined;
+  /** The check is for a step of a write to this container, whose write ACL covers it. */
+  readonly writeTo?: Bucket | undefined;
 }
 
 export class SwiftCall {
@@ -103,14 +96,18 @@ export class SwiftCall {
     if (!isAllowed(access)) throw this.#denial(accessDenied(access).message);
   }
 
+  isAllowed(bucket: Bucket, action: S3Action): boolean {
+    return isAllowed(this.#accessRequest(bucket, action, {}));
+  }
+
   /** Call before reporting that an object does not exist. */
-  authorizeMissing(bucket: Bucket, action: S3Action, key: string): void {
+  authorizeMissing(bucket: Bucket, action: S3Action, details: AccessDetails): void {
     // In Swift, permission to read a container's objects includes learning which are missing.
-    const details = { key, objectAcl: privateAcl(bucket.owner) };
-    if (decide(this.#accessRequest(bucket, action, details)) === "allowed by ACL") return;
+    const owned = { ...details, objectAcl: privateAcl(bucket.owner) };
+    if (decide(this.#accessRequest(bucket, action, owned)) === "allowed by ACL") return;
     const { bucket: settings } = this.#accessRequest(bucket, "s3:ListBucket", {});
     try {
-      authorizeMissing({ ...this.#accessRequest(bucket, action, { key }), bucket: settings });
+      authorizeMissing({ ...this.#accessRequest(bucket, action, details), bucket: settings });
     } catch (error) {
       throw this.#denial((error as Error).message);
     }
@@ -189,11 +186,14 @@ export class SwiftCall {
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
     const { principal } = this;
     const { requester, identityPolicies } = principal.resolve(bucket.owner, bucket);
-    const { key, objectTags } = details;
+    const { key, objectTags, writeTo } = details;
     const { referer } = this.headers;
     const access = ACL_ACCESS[action];
-    const grants =
-      access && findGrants(bucket, { principal, requesterId: requester?.id, referer, access });
+    const request = { principal, requesterId: requester?.id, referer };
+    const grants = access && findGrants(bucket, { access, ...request });
+    for (const { grantee } of writeTo ? findGrants(writeTo, { access: "write", ...request }) : []) {
+      grants?.push({ grantee, permission: access === "write" ? "WRITE" : "READ" });
+    }
     let settings = getAccessSettings(bucket);
     let { objectAcl } = details;
     if (grants !== undefined && grants.length > 0) {
@@ -213,17 +213,26 @@ export class SwiftCall {
     };
   }
 
-  /** Omits headers that have no effect in Swift: they must not satisfy a policy's conditions. */
-  #context({ query = NO_QUERY, isExclusive }: AccessDetails): RequestContext {
+  #context({ parameters = {} }: AccessDetails): RequestContext {
     const { referer, "user-agent": userAgent, host = "" } = this.headers;
     const { remoteAddress } = this.request;
+    const { type } = this.principal;
+    const signedVia = this.route.operation === "FormPost" ? "form" : "query";
     return {
-      headers: { referer, "user-agent": userAgent, "if-none-match": isExclusive ? "*" : undefined },
-      query,
+      parameters,
+      referer,
+      userAgent,
+      region: this.gateway.region,
+      tlsVersion: this.request.tlsVersion,
       remoteAddress,
       isSecure: isSecureRequest(this.request, findPublicUrl(this.gateway.publicUrls, host)),
       nowMs: this.nowMs,
-      signature: NO_SIGNATURE,
+      signature: {
+        scheme: type === "anonymous" ? type : "swift",
+        via: type === "signature" ? signedVia : "header",
+        signedAtMs: undefined,
+        body: UNSIGNED,
+      },
     };
   }
 }

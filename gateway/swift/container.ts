@@ -62,7 +62,10 @@ export async function listObjects(call: SwiftCall): Promise<S3Response> {
   const bucket = await call.container();
   const entries = await listEntries(call, bucket, query);
   const rows = entries.map((entry) => toRow(entry, query.hasAllVersions));
-  const headers = await containerHeaders(call, bucket);
+  // Permission to list a prefix does not cover the totals and metadata of the whole container.
+  const headers = call.isAllowed(bucket, "s3:ListBucket")
+    ? await containerHeaders(call, bucket)
+    : {};
   return listingResponse({ type, root: "container", name: bucket.name, rows }, headers);
 }
 

@@ -101,7 +101,7 @@ function prepareRead(call: SwiftCall, object: FoundObject, content: Content): Pr
   const { size, etag } = content;
   const headers = objectHeaders(call, object, etag);
   // Unlike S3, Swift honors an If-Modified-Since in the future.
-  const validators = { etag, modifiedAtMs: object.version.modifiedAtMs, nowMs: Infinity };
+  const validators = { etag, modifiedAtMs: lastModifiedMs(object), nowMs: Infinity };
   const failure = evaluateConditions(call.headers, "", validators);
   if (failure === "changed") {
     const options = { headers: errorHeaders(headers) };
@@ -122,9 +122,14 @@ function prepareRead(call: SwiftCall, object: FoundObject, content: Content): Pr
   return { status: range === undefined ? 200 : 206, headers, range: bytes };
 }
 
+function lastModifiedMs({ version, content }: FoundObject): number {
+  return content.metadata.updatedAtMs ?? version.modifiedAtMs;
+}
+
 function objectHeaders(call: SwiftCall, object: FoundObject, etag: string): Record<string, string> {
   const { bucket, version, content } = object;
-  const { modifiedAtMs, extras } = version;
+  const { extras } = version;
+  const modifiedAtMs = lastModifiedMs(object);
   const headers = toResponseHeaders(content.metadata.headers);
   const [isStatic, isManifest] = [appearsStatic(object), wantsManifest(call)];
   if (isStatic) headers[STATIC_MANIFEST] = "True";

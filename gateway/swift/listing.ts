@@ -124,10 +124,8 @@ export async function listEntries(
 }
 
 export function authorizeListing(call: SwiftCall, bucket: Bucket, listing: ListingQuery): void {
-  const { prefix, delimiter = "", limit, hasAllVersions } = listing;
-  const parameters = Object.entries({ prefix, delimiter, "max-keys": String(limit) });
-  const query = new Map(parameters.filter(([, value]) => value !== ""));
-  call.authorize(bucket, hasAllVersions ? "s3:ListBucketVersions" : "s3:ListBucket", { query });
+  const action = listing.hasAllVersions ? "s3:ListBucketVersions" : "s3:ListBucket";
+  call.authorize(bucket, action, { parameters: { listing } });
 }
 
 /** `entries` are in ascending order. */

@@ -1,15 +1,19 @@
 /** Authorized reads and writes of single objects, from which the handlers are composed. */
 import { createHash } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 import type {
   IndexedVersion,
   VersionExtras,
 } from "../../client/class/bucket-index/index-values.ts";
+import { REDIRECT_HEADER } from "../../client/s3/protocol/object-headers.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
+import type { OperationParameters } from "../s3/access/operation-parameters.ts";
 import { ChunkQueue } from "../s3/body/upload-body.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
+import { describeEncryption } from "../s3/protocol/encryption.ts";
 import { parseVersionId } from "../s3/protocol/names.ts";
 import { storedTags, tagMap } from "../s3/protocol/tagging.ts";
 import { keyIdOf } from "../service/encryption.ts";
@@ -24,7 +28,7 @@ import type {
 import { STANDARD } from "../service/storage-classes.ts";
 import { readSwiftQuota } from "../store/bucket-quota.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
-import type { SwiftCall } from "./call.ts";
+import type { AccessDetails, SwiftCall } from "./call.ts";
 import type { StoredHeaders } from "./object-headers.ts";
 import { SwiftError } from "./swift-error.ts";
 
@@ -45,17 +49,18 @@ export function objectNotFound(): SwiftError {
   return new SwiftError(404, "The object does not exist.");
 }
 
-function versionQuery(versionId: string | undefined) {
-  return versionId === undefined ? undefined : new Map([["versionId", versionId]]);
-}
-
 /** Looks up a version and checks that the requester may read it. */
-export async function findObject(call: SwiftCall, ref: ObjectRef): Promise<FoundObject> {
+export async function findObject(
+  call: SwiftCall,
+  ref: ObjectRef,
+  { writeTo }: Pick<AccessDetails, "writeTo"> = {},
+): Promise<FoundObject> {
   const { bucket, key, versionId } = ref;
   const action = versionId === undefined ? "s3:GetObject" : "s3:GetObjectVersion";
   const found = await call.gateway.objects.lookUp(bucket, key, parseVersionId(versionId));
+  const parameters = { versionId };
   if (found?.content === undefined) {
-    call.authorizeMissing(bucket, action, key);
+    call.authorizeMissing(bucket, action, { key, parameters, writeTo });
     throw objectNotFound();
   }
   const { version, content } = found;
@@ -63,14 +68,15 @@ export async function findObject(call: SwiftCall, ref: ObjectRef): Promise<Found
     key,
     objectAcl: decode(storedAcl, content.details.acl),
     objectTags: () => tagMap(decode(storedTags, content.details.tags)),
-    query: versionQuery(versionId),
+    parameters,
+    writeTo,
   });
   rejectCustomerKeyObject(content);
   return { bucket, key, versionId, version, content };
 }
 
 /** Swift cannot carry a customer key, and S3 needs that key even for the object's metadata. */
-export function rejectCustomerKeyObject({ metadata }: VersionContent): void {
+function rejectCustomerKeyObject({ metadata }: VersionContent): void {
   if (metadata.envelope?.mode !== "SSE-C") return;
   throw new SwiftError(400, "The object is encrypted with a customer key (SSE-C). Use S3 instead.");
 }
@@ -96,13 +102,17 @@ export async function* readStored(
   else yield* body;
 }
 
-export interface NewObject extends Pick<VersionExtras, "expiresAtMs" | "largeObject"> {
+export interface NewObject
+  extends Pick<VersionExtras, "expiresAtMs" | "largeObject">,
+    Pick<AccessDetails, "writeTo"> {
   readonly bucket: Bucket;
   readonly key: string;
   readonly headers: StoredHeaders;
   /** For If-None-Match: *. */
   readonly isExclusive?: boolean;
   readonly encryption?: WriteTarget["encryption"];
+  /** The object whose data is copied. */
+  readonly source?: FoundObject;
 }
 
 /** Swift cannot request encryption, so a copy keeps its source's. KMS keys stay in their tenant. */
@@ -113,13 +123,41 @@ export function encryptionOfCopy(source: FoundObject, target: Bucket): NewObject
   return keepsKey ? { mode: "SSE-KMS", keyId: keyIdOf(envelope) } : { mode: "SSE-S3" };
 }
 
-/** Authorizes a write, and returns the guard that authorizes it again when it commits. */
-export function authorizeWrite(call: SwiftCall, object: Omit<NewObject, "headers">): CommitGuard {
-  const { bucket, key, isExclusive, expiresAtMs } = object;
+/** Returns the parameters of the PutObject or CopyObject that would store the same object. */
+function describeWrite({
+  headers,
+  isExclusive,
+  encryption,
+  source,
+}: NewObject): OperationParameters {
+  const keepsHeaders =
+    source !== undefined && isDeepStrictEqual(headers, source.content.metadata.headers);
+  return {
+    createsObject: true,
+    condition: isExclusive ? { ifNoneMatch: "*" } : undefined,
+    copySource: source,
+    metadataDirective: source && (keepsHeaders ? "COPY" : "REPLACE"),
+    encryption: encryption && describeEncryption(encryption),
+    storageClass: STANDARD,
+    redirectLocation: headers.get(REDIRECT_HEADER),
+  };
+}
+
+/**
+ * Authorizes a write, and returns the guard that authorizes it again when it commits. `retained`
+ * has the settings that an object keeps if it is changed in place.
+ */
+export function authorizeWrite(
+  call: SwiftCall,
+  object: NewObject,
+  retained?: OperationParameters,
+): CommitGuard {
+  const { bucket, key, expiresAtMs, writeTo } = object;
+  const parameters = Object.assign(describeWrite(object), retained);
   return call.guard(bucket, (current) => {
-    call.authorize(current, "s3:PutObject", { key, isExclusive });
+    call.authorize(current, "s3:PutObject", { key, parameters, writeTo });
     if (expiresAtMs === undefined) return;
-    call.authorize(current, "s3:DeleteObject", { key });
+    call.authorize(current, "s3:DeleteObject", { key, writeTo });
     if (hasObjectLock(current)) {
       throw new SwiftError(409, "Objects cannot expire in a container that has object lock.");
     }
@@ -211,7 +249,7 @@ export async function withUpload<T>(
 export function authorizeDelete(call: SwiftCall, ref: ObjectRef): CommitGuard {
   const { bucket, key, versionId } = ref;
   const action = versionId === undefined ? "s3:DeleteObject" : "s3:DeleteObjectVersion";
-  const details = { key, query: versionQuery(versionId) };
+  const details = { key, parameters: { versionId } };
   return call.guard(bucket, (current) => call.authorize(current, action, details));
 }
 

@@ -4,6 +4,7 @@ import { DYNAMIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { decodeUri, encodeUri } from "../../client/s3/protocol/uri.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
+import { decode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { hasExceptions } from "../s3/access/policy.ts";
 import { UploadBody, uploadLength } from "../s3/body/upload-body.ts";
@@ -12,6 +13,7 @@ import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
+import { storedTags } from "../s3/protocol/tagging.ts";
 import { putWithArchive } from "./archive.ts";
 import { type SwiftCall, UNSIGNED } from "./call.ts";
 import { toByteRange, wantsManifest } from "./get-object.ts";
@@ -29,14 +31,13 @@ import {
   withoutReplaced,
 } from "./object-headers.ts";
 import {
+  authorizeDelete,
   authorizeWrite,
   encryptionOfCopy,
   type FoundObject,
   findObject,
   type NewObject,
   type ObjectRef,
-  objectNotFound,
-  rejectCustomerKeyObject,
   type StoredObject,
   withUpload,
 } from "./objects.ts";
@@ -201,7 +202,7 @@ async function copy(
   if (largeObject === undefined) inherited.delete(STATIC_MANIFEST);
   else if (rangeHeader !== undefined) throw unsupported("Copying a range of a manifest");
   const encryption = encryptionOfCopy(source, target.bucket);
-  const object = { ...readNewObject(call, target, inherited), largeObject, encryption };
+  const object = { ...readNewObject(call, target, inherited), largeObject, encryption, source };
   if (largeObject !== undefined && object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
   if (largeObject !== undefined) {
     call.requireFullControl("copy a static manifest", target.bucket.owner);
@@ -226,26 +227,36 @@ async function* whileConnected({ body }: SwiftCall, chunks: AsyncIterable<Uint8A
   }
 }
 
-/** Replaces the metadata and the expiry time of the current version, without copying its data. */
+/**
+ * Replaces the metadata and the expiry time of the current version, without copying its data. In
+ * S3, that takes a copy of the object to itself, and the deletion of the version that it replaces.
+ */
 export async function postObject(call: SwiftCall): Promise<S3Response> {
   const { objects } = call.gateway;
   const { key, query } = call.route;
   if (query.has("version-id")) throw unsupported("Changing the metadata of a specific version");
   const bucket = await call.container();
   const { headers: requested, expiresAtMs } = readNewObject(call, { bucket, key });
-  const guard = authorizeWrite(call, { bucket, key, expiresAtMs });
   await authorizeSegments(call, { bucket, headers: requested });
+  // Every check depends on the version, so each attempt makes them all.
+  const guard = call.guard(bucket, () => {});
   await objects.commit(guard, async (current) => {
-    // Expiry deletes the version permanently, which versioning would otherwise prevent.
-    if (expiresAtMs !== undefined && current.versioning !== "off") {
-      call.authorize(current, "s3:DeleteObjectVersion", { key });
-    }
-    const { version, content } = (await objects.lookUp(current, key, { type: "current" })) ?? {};
-    if (version === undefined || content === undefined) throw objectNotFound();
-    rejectCustomerKeyObject(content);
+    const source = await findObject(call, { bucket: current, key }, { writeTo: current });
+    const { version, content } = source;
     const headers = readStoredHeaders(call.headers, withoutReplaced(content.metadata.headers));
+    const encryption = encryptionOfCopy(source, current);
+    authorizeWrite(
+      call,
+      { bucket: current, key, headers, expiresAtMs, encryption, source },
+      {
+        storageClass: version.summary.storageClass,
+        tags: decode(storedTags, content.details.tags),
+      },
+    );
+    const isPreserved = current.versioning === "enabled" || !version.isNull;
+    if (isPreserved) authorizeDelete(call, { ...source, versionId: formatVersionId(version) });
     if (version.extras?.largeObject && headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
-    await objects.replaceHeaders(current, { key, version, content }, { headers, expiresAtMs });
+    await objects.replaceHeaders(current, source, { headers, expiresAtMs });
   });
   return { status: 202 };
 }

@@ -145,7 +145,7 @@ export function authorizeMissing(access: AccessRequest): void {
     ...access,
     action: "s3:ListBucket",
     key: undefined,
-    request: { ...request, query: new Map([["prefix", key]]) },
+    request: { ...request, parameters: { listing: { prefix: key } } },
   };
   if (decide(access) === "denied by policy" || !isAllowed(listing)) throw accessDenied(access);
 }

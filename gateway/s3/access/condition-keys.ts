@@ -1,42 +1,40 @@
-/**
- * The condition keys of policies. Each key yields its values for a request: none if it does
- * not apply, and possibly several for a multivalued key.
- */
-
-import type { ObjectLock } from "../../../client/class/bucket-index/index-values.ts";
-import { DAY_MS, parseTime } from "../../../client/s3/protocol/timestamp.ts";
+import { DAY_MS, formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";
 import type { User } from "../../users/user.ts";
-import { readCopySource } from "../protocol/names.ts";
-import { lockHeaders } from "../protocol/object-lock.ts";
-import { type Query, readQuery } from "../protocol/request.ts";
+import { formatPayloadMode, type PayloadMode } from "../auth/payload-mode.ts";
+import { quoteEtag } from "../protocol/conditions.ts";
+import { ACL_HEADERS } from "./acl-headers.ts";
+import type { OperationParameters } from "./operation-parameters.ts";
 import type { PolicyBudget } from "./wildcard.ts";
 
 export type Requester = Pick<User, "id" | "name" | "tenant">;
 
 export interface SignatureInfo {
-  readonly scheme: "v4" | "v2" | "anonymous";
+  readonly scheme: "v4" | "v2" | "swift" | "anonymous";
   readonly via: "header" | "query" | "form";
   /** The signed request time. Undefined for anonymous requests. */
   readonly signedAtMs: number | undefined;
+  readonly body: PayloadMode;
 }
 
 export interface RequestContext {
-  /** Names are lowercase. For PostObject, these are the form fields. */
-  readonly headers: Readonly<Record<string, string | undefined>>;
-  readonly query: Query;
+  readonly parameters: OperationParameters;
+  readonly referer: string | undefined;
+  readonly userAgent: string | undefined;
+  readonly region: string;
+  readonly tlsVersion: string | undefined;
   readonly remoteAddress: string;
   readonly isSecure: boolean;
   readonly nowMs: number;
   readonly signature: SignatureInfo;
-  /** Tags from the request body or form. If undefined, x-amz-tagging is used. */
-  readonly tags?: ReadonlyMap<string, string>;
-  /** The lock from the request body or the upload. If undefined, the lock headers are used. */
-  readonly lock?: ObjectLock | undefined;
 }
 
 export interface ConditionContext {
   readonly requester: Requester | undefined;
   readonly request: RequestContext;
+  /** Has no ACL if the bucket does not exist yet. */
+  readonly bucket?:
+    | { readonly tenant: string; readonly acl?: { readonly owner: string } }
+    | undefined;
   /** Set by evaluatePolicy for the duration of one evaluation. */
   readonly budget?: PolicyBudget;
   /** Evaluated lazily, only for s3:ExistingObjectTag. */
@@ -46,7 +44,12 @@ export interface ConditionContext {
 export type KeyValues = (context: ConditionContext) => readonly string[];
 
 const AUTH_TYPES = { header: "REST-HEADER", query: "REST-QUERY-STRING", form: "POST" } as const;
-const SIGNATURE_VERSIONS = { v4: ["AWS4-HMAC-SHA256"], v2: ["AWS"], anonymous: [] } as const;
+const SIGNATURE_VERSIONS = {
+  v4: ["AWS4-HMAC-SHA256"],
+  v2: ["AWS"],
+  swift: [],
+  anonymous: [],
+} as const;
 
 const NONE: KeyValues = () => [];
 
@@ -57,51 +60,61 @@ const KEYS: Readonly<Record<string, KeyValues>> = {
     requester === undefined ? [] : [requester.tenant || requester.id],
   "aws:principalarn": ({ requester }) => (requester === undefined ? [] : [arnOf(requester)]),
   "aws:principaltype": ({ requester }) => [requester === undefined ? "Anonymous" : "User"],
-  "aws:referer": header("referer"),
+  "aws:referer": ({ request }) => toValueList(request.referer),
+  "aws:requestedregion": ({ request }) => [request.region],
+  "aws:resourceaccount": resourceAccount,
   "aws:securetransport": ({ request }) => [String(request.isSecure)],
   "aws:sourceip": ({ request }) => [request.remoteAddress],
-  "aws:useragent": header("user-agent"),
+  "aws:useragent": ({ request }) => toValueList(request.userAgent),
   "aws:userid": ({ requester }) => toValueList(requester?.id),
   "aws:username": ({ requester }) => toValueList(requester?.name),
   "s3:authtype": ({ request: { signature } }) =>
     signature.scheme === "anonymous" ? [] : [AUTH_TYPES[signature.via]],
-  "s3:delimiter": parameter("delimiter"),
-  "s3:if-match": header("if-match"),
-  "s3:if-none-match": header("if-none-match"),
-  "s3:max-keys": parameter("max-keys"),
-  "s3:object-lock-legal-hold": lockHeader("legal-hold"),
-  "s3:object-lock-mode": lockHeader("mode"),
-  "s3:object-lock-remaining-retention-days": (context) =>
-    lockHeader("retain-until-date")(context)
-      .flatMap((date) => toValueList(parseTime(date)))
-      .map((untilMs) => String(Math.ceil((untilMs - context.request.nowMs) / DAY_MS))),
-  "s3:object-lock-retain-until-date": lockHeader("retain-until-date"),
-  "s3:prefix": parameter("prefix"),
-  "s3:requestobjecttagkeys": (context) => [...requestTags(context).keys()],
+  "s3:delimiter": parameter(({ listing }) => listing?.delimiter || undefined),
+  "s3:if-match": parameter(({ condition: { ifMatch } = {} }) =>
+    ifMatch === "*" ? ifMatch : ifMatch?.map(quoteEtag).join(", "),
+  ),
+  // A list of ETags does not prevent an overwrite.
+  "s3:if-none-match": parameter(({ condition }) =>
+    condition?.ifNoneMatch === "*" ? "*" : undefined,
+  ),
+  "s3:max-keys": parameter(({ listing }) => listing?.limit),
+  "s3:object-lock-legal-hold": ({ request }) =>
+    toValueList(request.parameters.lock?.hasLegalHold).map((isOn) => (isOn ? "ON" : "OFF")),
+  "s3:object-lock-mode": parameter(({ lock }) => lock?.retention?.mode),
+  "s3:object-lock-remaining-retention-days": parameter(
+    ({ lock }, { request }) =>
+      lock?.retention && Math.ceil((lock.retention.untilMs - request.nowMs) / DAY_MS),
+  ),
+  "s3:object-lock-retain-until-date": parameter(
+    ({ lock }) => lock?.retention && formatIsoTime(lock.retention.untilMs),
+  ),
+  "s3:objectcreationoperation": parameter(({ createsObject }) => createsObject),
+  "s3:prefix": parameter(({ listing }) => listing?.prefix),
+  "s3:requestobjecttagkeys": ({ request }) => request.parameters.tags?.map(({ key }) => key) ?? [],
+  "s3:resourceaccount": resourceAccount,
   "s3:signatureage": ({ request: { signature, nowMs } }) =>
     toValueList(signature.signedAtMs).map((signedAtMs) => String(nowMs - signedAtMs)),
   "s3:signatureversion": ({ request }) => SIGNATURE_VERSIONS[request.signature.scheme],
-  "s3:versionid": parameter("versionId"),
-  "s3:x-amz-copy-source": (context) =>
-    toValueList(headerToParse(context, "x-amz-copy-source")).map(normalizeCopySource),
+  "s3:tlsversion": ({ request }) => toValueList(request.tlsVersion),
+  "s3:versionid": parameter(({ versionId }) => versionId),
+  "s3:x-amz-content-sha256": ({ request }) => [formatPayloadMode(request.signature.body)],
+  "s3:x-amz-copy-source": parameter(formatCopySource),
+  "s3:x-amz-metadata-directive": parameter(({ metadataDirective }) => metadataDirective),
+  "s3:x-amz-object-ownership": parameter(({ ownership }) => ownership),
+  "s3:x-amz-server-side-encryption": parameter(({ encryption }) => encryption?.algorithm),
+  "s3:x-amz-server-side-encryption-aws-kms-key-id": parameter(
+    ({ encryption }) => encryption?.keyId,
+  ),
+  "s3:x-amz-server-side-encryption-customer-algorithm": parameter(
+    ({ encryption }) => encryption?.customerAlgorithm,
+  ),
+  "s3:x-amz-storage-class": parameter(({ storageClass }) => storageClass),
+  "s3:x-amz-website-redirect-location": parameter(({ redirectLocation }) => redirectLocation),
+  ...Object.fromEntries(
+    ACL_HEADERS.map((name) => [`s3:${name}`, parameter(({ acl }) => acl?.get(name))]),
+  ),
 };
-
-const HEADERS = [
-  "x-amz-acl",
-  "x-amz-content-sha256",
-  "x-amz-grant-full-control",
-  "x-amz-grant-read",
-  "x-amz-grant-read-acp",
-  "x-amz-grant-write",
-  "x-amz-grant-write-acp",
-  "x-amz-metadata-directive",
-  "x-amz-object-ownership",
-  "x-amz-server-side-encryption",
-  "x-amz-server-side-encryption-aws-kms-key-id",
-  "x-amz-server-side-encryption-customer-algorithm",
-  "x-amz-storage-class",
-  "x-amz-website-redirect-location",
-];
 
 /** Keys for AWS features such as VPCs. They are valid in a policy but absent from every request. */
 const ALWAYS_ABSENT_KEYS = [
@@ -132,13 +145,11 @@ export function conditionKey(name: string): KeyValues | undefined {
     if (plain === "s3:existingobjecttag/")
       return ({ objectTags }) => toValueList(objectTags?.().get(tag));
     if (plain === "s3:requestobjecttag/") {
-      return (context) => toValueList(requestTags(context).get(tag));
+      return parameter(({ tags }) => tags?.find(({ key }) => key === tag)?.value);
     }
     return undefined;
   }
   if (ALWAYS_ABSENT_KEYS.includes(plain)) return NONE;
-  const headerName = plain.slice("s3:".length);
-  if (plain.startsWith("s3:") && HEADERS.includes(headerName)) return header(headerName);
   return Object.hasOwn(KEYS, plain) ? KEYS[plain] : undefined;
 }
 
@@ -150,34 +161,27 @@ function toValueList<T>(value: T | undefined): readonly T[] {
   return value === undefined ? [] : [value];
 }
 
-function header(name: string): KeyValues {
-  return ({ request }) => toValueList(request.headers[name]);
+function parameter(
+  select: (
+    parameters: OperationParameters,
+    context: ConditionContext,
+  ) => string | number | boolean | undefined,
+): KeyValues {
+  return (context) => toValueList(select(context.request.parameters, context)).map(String);
 }
 
-function lockHeader(suffix: string): KeyValues {
-  return ({ request: { lock, headers } }) =>
-    toValueList((lock === undefined ? headers : lockHeaders(lock))[`x-amz-object-lock-${suffix}`]);
+/** An account is a tenant, or a user who has none. */
+function resourceAccount({ bucket, requester }: ConditionContext): readonly string[] {
+  if (bucket?.acl !== undefined) return [bucket.tenant || bucket.acl.owner];
+  return toValueList(requester?.tenant || requester?.id);
 }
 
-function parameter(name: string): KeyValues {
-  return ({ request }) => toValueList(request.query.get(name));
-}
-
-function requestTags(context: ConditionContext): ReadonlyMap<string, string> {
-  return context.request.tags ?? readQuery(headerToParse(context, "x-amz-tagging") ?? "");
-}
-
-const PARSE_STEPS_PER_BYTE = 4;
-
-/** Returns a header that is parsed on every lookup, and charges the policy budget for it. */
-function headerToParse({ request, budget }: ConditionContext, name: string): string | undefined {
-  const value = request.headers[name];
-  budget?.spend((value?.length ?? 0) * PARSE_STEPS_PER_BYTE);
-  return value;
-}
-
-/** Normalizes x-amz-copy-source to the `bucket/key` form that policies use. */
-function normalizeCopySource(value: string): string {
-  const { bucket, key, tenant } = readCopySource(value);
-  return tenant === undefined ? `${bucket}/${key}` : `${tenant}:${bucket}/${key}`;
+/** Returns `bucket/key`, or `tenant:bucket/key` if the source is outside the target's tenant. */
+function formatCopySource(
+  { copySource }: OperationParameters,
+  { bucket: target }: ConditionContext,
+) {
+  if (copySource === undefined) return undefined;
+  const { bucket, key } = copySource;
+  return `${bucket.tenant === target?.tenant ? "" : `${bucket.tenant}:`}${bucket.name}/${key}`;
 }

@@ -164,7 +164,7 @@ function parseCondition({ operator, key, values }: RawCondition, syntax: PolicyS
   const getRequestValues = conditionKey(key);
   if (getRequestValues === undefined)
     throw malformedPolicy(`Policy has an invalid condition key: ${key}`);
-  if (operator === "Null") return nullCondition(getRequestValues, values);
+  if (operator === "Null") return nullCondition(key, getRequestValues, values);
   const [, set, name = "", ifExists] =
     /^(?:(ForAnyValue|ForAllValues):)?(\w+?)(IfExists)?$/.exec(operator) ?? [];
   const isNegated = NEGATED_OPERATORS.has(name);
@@ -213,13 +213,20 @@ function parseMatchers(
   });
 }
 
-function nullCondition(getRequestValues: KeyValues, values: readonly string[]): Condition {
+function nullCondition(
+  key: string,
+  getRequestValues: KeyValues,
+  values: readonly string[],
+): Condition {
   const [expected] = values;
   if (values.length !== 1 || (expected !== "true" && expected !== "false")) {
     throw malformedPolicy("The value of a Null condition must be either true or false.");
   }
+  // An empty prefix and an omitted one select the same keys.
+  const nullValue = key.toLowerCase() === "s3:prefix" ? "" : undefined;
   return {
-    holds: (context) => (getRequestValues(context).length === 0) === (expected === "true"),
+    holds: (context) =>
+      getRequestValues(context).every((value) => value === nullValue) === (expected === "true"),
     restrictsAccess: false,
   };
 }

@@ -14,11 +14,11 @@ import {
   groupGrantee,
   isPublicAcl,
   type Owners,
-  type Permission,
   privateAcl,
   readAcl,
   userGrantee,
 } from "./acl.ts";
+import { GRANT_HEADERS } from "./acl-headers.ts";
 import type { BucketAccessSettings } from "./authorize.ts";
 import { checkAclAllowsOwnership, type Ownership } from "./bucket-controls.ts";
 import type { BucketPolicy } from "./policy.ts";
@@ -116,14 +116,6 @@ export function checkPolicyNotBlocked(policy: BucketPolicy, bucket: BucketAccess
     "Public policies are blocked by the BlockPublicPolicy block public access setting.",
   );
 }
-
-const GRANT_HEADERS: readonly (readonly [name: string, permission: Permission])[] = [
-  ["x-amz-grant-read", "READ"],
-  ["x-amz-grant-write", "WRITE"],
-  ["x-amz-grant-read-acp", "READ_ACP"],
-  ["x-amz-grant-write-acp", "WRITE_ACP"],
-  ["x-amz-grant-full-control", "FULL_CONTROL"],
-];
 
 /** Parses x-amz-acl or x-amz-grant-*. Explicit grants do not implicitly include the owner. */
 export function aclFromHeaders(

@@ -65,6 +65,13 @@ export function parsePayloadMode(
   );
 }
 
+/** Returns the value of x-amz-content-sha256 that selects a mode. */
+export function formatPayloadMode(mode: PayloadMode): string {
+  if (mode.type !== "chunked") return mode.type === "sha256" ? mode.sha256 : UNSIGNED_PAYLOAD;
+  if (mode.signing === undefined) return UNSIGNED_TRAILER;
+  return mode.trailerNames === undefined ? SIGNED : SIGNED_TRAILER;
+}
+
 /**
  * Infers x-amz-content-sha256 for anonymous and SigV2 requests, which may omit it. SDKs can send
  * these requests in aws-chunked encoding too, which is detected from x-amz-trailer and

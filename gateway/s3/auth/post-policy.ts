@@ -74,8 +74,8 @@ function holds({ operator, field, value }: Condition, fields: FormFields): boole
   // A missing field is treated as empty.
   const actual = fields.get(field) ?? "";
   if (operator === "eq") return actual === value;
-  const parts = field === "content-type" ? actual.split(",") : [actual];
-  return parts.every((part) => part.trimStart().startsWith(value));
+  if (field !== "content-type") return actual.startsWith(value);
+  return actual.split(",").every((part) => part.trimStart().startsWith(value));
 }
 
 function parsePolicy(encoded: string): Policy {

@@ -223,7 +223,9 @@ export async function putBucketAcl(call: ApiCall): Promise<S3Response> {
   };
   await commitSetting(call, "acl", (bucket) => {
     const access = getAccessSettings(bucket);
-    return encode(storedAcl, resolveAclUpdate({ bucket: access, current: access.acl, ...request }));
+    const acl = resolveAclUpdate({ bucket: access, current: access.acl, ...request });
+    call.checkAclNotDenied(bucket, call.action, acl);
+    return encode(storedAcl, acl);
   });
   return OK;
 }

@@ -14,6 +14,8 @@ import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { RequestDetails } from "../../store/notification-rules.ts";
 import type { User } from "../../users/user.ts";
+import type { Acl } from "../access/acl.ts";
+import { toAclHeaders } from "../access/acl-headers.ts";
 import {
   type AuthorizedOperation,
   actionOf,
@@ -34,6 +36,7 @@ import {
   type IdentityRequest,
   identityPoliciesOf,
 } from "../access/identity-policy.ts";
+import { type OperationParameters, readParameters } from "../access/operation-parameters.ts";
 import type { Identity } from "../auth/authenticator.ts";
 import { SESSION_TOKEN, type Signer } from "../auth/signers.ts";
 import { readDocument } from "../body/upload-body.ts";
@@ -70,7 +73,7 @@ export interface ApiCallOptions {
   /** Includes the headers that were hoisted from the query of a presigned URL. */
   readonly request: HttpRequest;
   readonly route: Route;
-  readonly identity: Pick<Identity, "accessKey" | "body"> & RequestContext["signature"];
+  readonly identity: Pick<Identity, "accessKey"> & RequestContext["signature"];
   /** Undefined for anonymous requests. */
   readonly user: User | undefined;
   readonly body: Readable;
@@ -83,10 +86,8 @@ export type AccessDetails = Pick<
   AccessRequest,
   "key" | "objectAcl" | "objectTags" | "uploaderId"
 > & {
-  readonly tags?: RequestContext["tags"];
-  /** Headers that a policy sees instead of the request's. */
-  readonly impliedHeaders?: Headers | undefined;
-  readonly lock?: RequestContext["lock"];
+  /** Replaces the call's parameters, for example in the check of a copy's source. */
+  readonly parameters?: OperationParameters | undefined;
 };
 
 export class ApiCall implements CommitGuard {
@@ -106,6 +107,7 @@ export class ApiCall implements CommitGuard {
   #bucket: Bucket | undefined;
   /** The last check that `authorizeBucket` passed, for `reauthorize` to repeat. */
   #lastAuthorization: { readonly bucket: Bucket; readonly details: AccessDetails } | undefined;
+  #parameters: OperationParameters | undefined;
   #lastYield: Promise<void> | undefined;
 
   constructor(options: ApiCallOptions) {
@@ -124,6 +126,17 @@ export class ApiCall implements CommitGuard {
 
   get query(): Route["query"] {
     return this.options.route.query;
+  }
+
+  /** The values that policy conditions test, and that the handler must execute (invariant G21). */
+  get parameters(): OperationParameters {
+    this.#parameters ??= readParameters(this.options);
+    return this.#parameters;
+  }
+
+  /** Call before authorizing, with the parameters that are not in the headers or the query. */
+  addParameters(added: OperationParameters): void {
+    this.#parameters = { ...this.parameters, ...added };
   }
 
   get versionId(): string | undefined {
@@ -233,14 +246,26 @@ export class ApiCall implements CommitGuard {
     this.#check(checkNotDenied, this.#accessRequest(bucket, action, details));
   }
 
+  /** Applies conditions on ACL headers to an ACL that the request expressed in another form. */
+  checkAclNotDenied(bucket: Bucket, action: S3Action, acl: Acl, details?: AccessDetails): void {
+    const sent = this.parameters.acl;
+    const headers = sent?.has("x-amz-acl")
+      ? sent
+      : new Map([...toAclHeaders(acl), ...(sent ?? [])]);
+    this.checkNotDenied(bucket, action, {
+      ...details,
+      parameters: { ...this.parameters, acl: headers },
+    });
+  }
+
   #check<Access extends IdentityRequest>(check: (access: Access) => void, access: Access): void {
     check(access);
     if (!this.#isCommitting) this.#earlyChecks.push(access);
   }
 
   /** Call before reporting that a key or version does not exist. */
-  authorizeMissing(bucket: Bucket, action: S3Action, key: string): void {
-    authorizeMissing(this.#accessRequest(bucket, action, { key }));
+  authorizeMissing(bucket: Bucket, action: S3Action, details: AccessDetails): void {
+    authorizeMissing(this.#accessRequest(bucket, action, details));
   }
 
   describeRequest(): RequestDetails {
@@ -304,17 +329,26 @@ export class ApiCall implements CommitGuard {
     return this.#lastYield;
   }
 
-  #requestContext({ lock, impliedHeaders }: AccessDetails = {}): RequestContext {
+  #requestContext(parameters = this.parameters): RequestContext {
     const { request, identity: signature, nowMs } = this.options;
     const { isSecure } = this;
-    const { remoteAddress } = request;
-    const headers = impliedHeaders ? { ...request.headers, ...impliedHeaders } : request.headers;
-    return { headers, query: this.query, remoteAddress, isSecure, nowMs, signature, lock };
+    const { remoteAddress, tlsVersion } = request;
+    const { referer, "user-agent": userAgent } = request.headers;
+    const { region } = this.gateway;
+    return {
+      parameters,
+      referer,
+      userAgent,
+      region,
+      tlsVersion,
+      remoteAddress,
+      isSecure,
+      nowMs,
+      signature,
+    };
   }
 
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
-    const { tags } = details;
-    const context = this.#requestContext(details);
     return {
       key: details.key ?? this.options.route.key,
       objectAcl: details.objectAcl,
@@ -324,7 +358,7 @@ export class ApiCall implements CommitGuard {
       bucket: getAccessSettings(bucket),
       requester: this.options.user,
       identityPolicies: this.identityPolicies,
-      request: tags === undefined ? context : { ...context, tags },
+      request: this.#requestContext(details.parameters),
     };
   }
 }

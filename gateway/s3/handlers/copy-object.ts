@@ -1,18 +1,18 @@
 /** CopyObject, and the handling of x-amz-copy-source that it shares with UploadPartCopy. */
 
 import { type ChecksumAlgorithm, startHash } from "../../../client/s3/checksums.ts";
-import { DYNAMIC_MANIFEST } from "../../../client/s3/protocol/object-headers.ts";
+import { DYNAMIC_MANIFEST, REDIRECT_HEADER } from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { hasDefaultEncryption } from "../../service/encryption.ts";
 import type { OpenRange, ReadableContent } from "../../service/object-service.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
 import { invalidValue, type ObjectChecksum, parseAlgorithm } from "../body/checksums.ts";
+import { checkCopyConditions, toIndexCondition } from "../protocol/conditions.ts";
 import {
-  checkCopyConditions,
-  readWriteCondition,
-  toIndexCondition,
-} from "../protocol/conditions.ts";
-import { encryptionHeaders, readCustomerKey } from "../protocol/encryption.ts";
+  customerKeyParameters,
+  encryptionHeaders,
+  readCustomerKey,
+} from "../protocol/encryption.ts";
 import { copiedXml } from "../protocol/multipart.ts";
 import { formatVersionId, isReplacing, readCopySource } from "../protocol/names.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
@@ -42,8 +42,13 @@ async function copyToObject(
   const tags = replacesTags
     ? readTaggingHeader(headers["x-amz-tagging"])
     : copiedTags(call, source);
-  const bucket = await call.authorizeBucket({ tags: tagMap(tags) });
-  const settings = readObjectSettings(call, bucket, tags);
+  call.addParameters({
+    tags,
+    metadataDirective: headers["x-amz-metadata-directive"],
+    ...(!replacesHeaders && { redirectLocation: source.metadata.headers.get(REDIRECT_HEADER) }),
+  });
+  const bucket = await call.authorizeBucket();
+  const settings = readObjectSettings(call, bucket);
   const isSelf = source.bucket.id === bucket.id && source.key === key;
   const isEncrypted = settings.encryption !== undefined || hasDefaultEncryption(bucket);
   const hasChanges =
@@ -79,7 +84,7 @@ async function copyToObject(
         headers: replacesHeaders ? settings.headers : inherited,
         checksum: checksummer?.finish() ?? source.metadata.checksum,
       },
-      condition: toIndexCondition(readWriteCondition(call.options.request)),
+      condition: toIndexCondition(call.parameters.condition),
       ...encodeSettings(call, bucket, settings),
     }),
   );
@@ -94,7 +99,12 @@ async function copyToObject(
 /** Returns the source's tags. A copy discloses them, so GetObjectTagging must not be denied. */
 function copiedTags(call: ApiCall, { bucket, key, versionId, tags }: FoundObject): Tags {
   const action = versionId === undefined ? "s3:GetObjectTagging" : "s3:GetObjectVersionTagging";
-  if (tags.length > 0) call.checkNotDenied(bucket, action, { key, objectTags: () => tagMap(tags) });
+  if (tags.length > 0)
+    call.checkNotDenied(bucket, action, {
+      key,
+      objectTags: () => tagMap(tags),
+      parameters: { versionId },
+    });
   return tags;
 }
 
@@ -105,7 +115,8 @@ export async function findCopySource(call: ApiCall): Promise<FoundObject & Reada
   const bucket = await call.findBucket(address);
   checkExpectedOwner(getAccessSettings(bucket), call.headers["x-amz-source-expected-bucket-owner"]);
   const action = versionId === undefined ? "s3:GetObject" : "s3:GetObjectVersion";
-  const source = await findObject(call, { bucket, key, versionId }, action).catch(
+  const parameters = { versionId, encryption: customerKeyParameters(call.headers, "source") };
+  const source = await findObject(call, { bucket, key, versionId }, action, parameters).catch(
     rejectDeleteMarker,
   );
 

@@ -2,7 +2,7 @@
 
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { toS3Error } from "../error-mapping.ts";
-import { readDeleteCondition, toIndexCondition } from "../protocol/conditions.ts";
+import { toIndexCondition } from "../protocol/conditions.ts";
 import {
   type Deletion,
   deletedXml,
@@ -19,12 +19,12 @@ const DELETE_CONCURRENCY = 32;
 export async function deleteObject(call: ApiCall): Promise<S3Response> {
   const { key, versionId } = call;
   await call.authorizeBucket();
-  const condition = toIndexCondition(readDeleteCondition(call.options.request));
+  const condition = toIndexCondition(call.parameters.condition);
   const { bucket, version } = await call.gateway.objects.delete(call, key, (current) => ({
     selector: parseVersionId(versionId),
     condition,
     owner: call.options.user?.id ?? current.owner,
-    bypassesGovernance: bypassesGovernance(call, current, key),
+    bypassesGovernance: bypassesGovernance(call, current),
   }));
   if (version === undefined || bucket.versioning === "off") return NO_CONTENT;
   const marker = version.isDeleteMarker ? { "x-amz-delete-marker": "true" } : {};
@@ -50,7 +50,8 @@ async function deleteOne(call: ApiCall, object: ObjectToDelete): Promise<Deletio
     const { version } = await call.gateway.objects.delete(call, key, async (bucket) => {
       // Evaluating a policy can take milliseconds, so each key gets its own event-loop turn.
       if (bucket.settings.has("policy") || call.identityPolicies.length > 0) await call.nextTurn();
-      call.authorize(bucket, action, { key });
+      const details = { key, parameters: { versionId, condition } };
+      call.authorize(bucket, action, details);
       const selector = tryParseVersionId(versionId);
       if (selector === undefined) throw new S3Error("NoSuchVersion");
       const owner = call.options.user?.id ?? bucket.owner;
@@ -58,7 +59,7 @@ async function deleteOne(call: ApiCall, object: ObjectToDelete): Promise<Deletio
         selector,
         condition: toIndexCondition(condition),
         owner,
-        bypassesGovernance: bypassesGovernance(call, bucket, key),
+        bypassesGovernance: bypassesGovernance(call, bucket, details),
       };
     });
     const deleteMarker = version?.isDeleteMarker ? formatVersionId(version) : undefined;

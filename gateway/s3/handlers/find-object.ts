@@ -36,12 +36,12 @@ export async function findObject(
   call: ApiCall,
   ref: ObjectRef,
   action: S3Action,
-  { lock }: Pick<AccessDetails, "lock"> = {},
+  parameters?: AccessDetails["parameters"],
 ): Promise<FoundObject> {
   const { bucket, key, versionId } = ref;
   const found = await call.gateway.objects.lookUp(bucket, key, parseVersionId(versionId));
   if (found?.content === undefined) {
-    call.authorizeMissing(bucket, action, key);
+    call.authorizeMissing(bucket, action, { key, parameters });
     throw found === undefined
       ? notFoundError(ref)
       : deleteMarkerError(call, ref, action, found.version);
@@ -61,7 +61,7 @@ export async function findObject(
     tags: decode(storedTags, details.tags),
   };
   const objectTags = () => tagMap(object.tags);
-  call.authorize(bucket, action, { key, objectAcl: object.acl, objectTags, lock });
+  call.authorize(bucket, action, { key, objectAcl: object.acl, objectTags, parameters });
   return object;
 }
 

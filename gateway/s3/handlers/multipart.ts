@@ -14,6 +14,7 @@ import {
   type UploadedPart,
 } from "../../../client/class/bucket-index/index-values.ts";
 import { startHash } from "../../../client/s3/checksums.ts";
+import { REDIRECT_HEADER } from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { MAX_XML_BYTES } from "../../../client/s3/protocol/xml-reader.ts";
 import { utf8Size } from "../../../cluster/base/bytes.ts";
@@ -36,14 +37,10 @@ import {
   combinePartChecksums,
   readUploadChecksum,
 } from "../body/checksums.ts";
-import {
-  quoteEtag,
-  readCopyRange,
-  readWriteCondition,
-  toIndexCondition,
-} from "../protocol/conditions.ts";
+import { quoteEtag, readCopyRange, toIndexCondition } from "../protocol/conditions.ts";
 import {
   encryptionHeaders,
+  encryptionParameters,
   readCustomerKey,
   rejectEncryptionRequest,
 } from "../protocol/encryption.ts";
@@ -92,7 +89,14 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
     const envelope = await gateway.objects.createEnvelope(current, settings);
     const initiator = call.options.user?.id ?? acl.owner;
     const details = {
-      metadata: encode(uploadMetadata, { headers, checksum, initiator, lock, envelope }),
+      metadata: encode(uploadMetadata, {
+        headers,
+        checksum,
+        initiator,
+        lock,
+        envelope,
+        aclHeaders: call.parameters.acl,
+      }),
       acl: encode(storedAcl, acl),
       tags: encode(storedTags, tags),
     };
@@ -124,9 +128,16 @@ async function findUpload(call: ApiCall): Promise<FoundUpload> {
       throw toServiceError(error, call.key);
     });
   const metadata = decode(uploadMetadata, record.details.metadata);
-  // Only the request that began the upload names its encryption, but a policy may require it.
-  const impliedHeaders = metadata.envelope && encryptionHeaders(metadata.envelope, {});
-  await call.authorizeBucket({ uploaderId: metadata.initiator, impliedHeaders });
+  // The request that began the upload fixed these settings. Later headers cannot change them.
+  call.addParameters({
+    acl: metadata.aclHeaders,
+    encryption: encryptionParameters(encryptionHeaders(metadata.envelope, {})),
+    storageClass: record.storageClass,
+    redirectLocation: metadata.headers.get(REDIRECT_HEADER),
+    tags: decode(storedTags, record.details.tags),
+    lock: metadata.lock,
+  });
+  await call.authorizeBucket({ uploaderId: metadata.initiator });
   return { bucket, id, record, metadata };
 }
 
@@ -315,7 +326,7 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
     extras: metadata.lock && { lock: metadata.lock },
     metadata: { headers: metadata.headers, checksum, upload: { id, checksums } },
     tags: record.details.tags,
-    condition: toIndexCondition(readWriteCondition(call.options.request)),
+    condition: toIndexCondition(call.parameters.condition),
     resolveAcl(current) {
       // Public ACLs may have been blocked since the upload was initiated.
       checkNotBlocked(acl, getAccessSettings(current));

@@ -1,18 +1,23 @@
 /** S3 Object Lock. The handlers check permissions; the index enforces locks (invariant G12). */
 import { indexClass, type LockChange } from "../../../client/class/bucket-index/index-class.ts";
-import type { ObjectLock } from "../../../client/class/bucket-index/index-values.ts";
+import { isLocked, type ObjectLock } from "../../../client/class/bucket-index/index-values.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
-import { hasObjectLock } from "../../service/object-lock.ts";
+import { checkNotManifest, hasObjectLock } from "../../service/object-lock.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import {
   legalHoldXml,
   lockHeaders,
   readLegalHold,
-  readLockHeaders,
   readRetention,
   retentionXml,
 } from "../protocol/object-lock.ts";
-import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
+import {
+  type AccessDetails,
+  type ApiCall,
+  type Headers,
+  type S3Response,
+  xmlResponse,
+} from "./call.ts";
 import { type FoundObject, findObject, findTarget, versionHeader } from "./find-object.ts";
 
 export async function getObjectRetention(call: ApiCall): Promise<S3Response> {
@@ -39,7 +44,7 @@ export async function putObjectRetention(call: ApiCall): Promise<S3Response> {
   return await changeLock(call, { retention }, (bucket) => ({
     type: "retention",
     retention,
-    bypassesGovernance: bypassesGovernance(call, bucket, call.key) === true,
+    bypassesGovernance: bypassesGovernance(call, bucket) === true,
   }));
 }
 
@@ -56,35 +61,36 @@ function changeLock(
   getChange: (bucket: Bucket) => LockChange,
 ): Promise<S3Response> {
   const { key, versionId, action, gateway } = call;
+  call.addParameters({ lock });
   return gateway.objects.commit(call, async (bucket) => {
-    const { version, details } = await findObject(call, { bucket, key, versionId }, action, {
-      lock,
-    });
+    const { version, details, metadata } = await findObject(
+      call,
+      { bucket, key, versionId },
+      action,
+    );
     requireObjectLock(bucket);
+    if (isLocked(lock, call.options.nowMs)) checkNotManifest(metadata.headers, version.extras);
     const input = { sequence: version.sequence, expected: details, change: getChange(bucket) };
     await gateway.buckets.mutate(bucket, indexClass.setLock, key, input);
     return { status: 200, headers: versionHeader(bucket, version) };
   });
 }
 
-/** Returns the lock that the headers request for a new version, and checks that it is allowed. */
-export function readRequestedLock(call: ApiCall, bucket: Bucket): ObjectLock | undefined {
-  const lock = readLockHeaders(call.headers, call.options.nowMs);
-  if (lock !== undefined) authorizeLock(call, bucket, lock);
-  return lock;
-}
-
 export function authorizeLock(call: ApiCall, bucket: Bucket, lock: ObjectLock): void {
   requireObjectLock(bucket);
-  if (lock.retention !== undefined) call.authorize(bucket, "s3:PutObjectRetention", { lock });
-  if (lock.hasLegalHold !== undefined) call.authorize(bucket, "s3:PutObjectLegalHold", { lock });
+  if (lock.retention !== undefined) call.authorize(bucket, "s3:PutObjectRetention");
+  if (lock.hasLegalHold !== undefined) call.authorize(bucket, "s3:PutObjectLegalHold");
 }
 
 /** Ignores the bypass header without the permission, because clients send it with every delete. */
-export function bypassesGovernance(call: ApiCall, bucket: Bucket, key: string): true | undefined {
+export function bypassesGovernance(
+  call: ApiCall,
+  bucket: Bucket,
+  details?: AccessDetails,
+): true | undefined {
   const isRequested = call.headers["x-amz-bypass-governance-retention"]?.toLowerCase() === "true";
   if (!isRequested || !hasObjectLock(bucket)) return undefined;
-  return call.isAllowed(bucket, "s3:BypassGovernanceRetention", { key }) || undefined;
+  return call.isAllowed(bucket, "s3:BypassGovernanceRetention", details) || undefined;
 }
 
 /** Returns the lock headers of a read, limited to those that the requester may see. */

@@ -29,12 +29,11 @@ export async function putObjectAcl(call: ApiCall): Promise<S3Response> {
     accounts: call.gateway.users,
     body: await call.readDocument(),
   };
-  const headers = await updateVersion(call, ({ bucket, acl }) => ({
-    acl: encode(
-      storedAcl,
-      resolveAclUpdate({ bucket: getAccessSettings(bucket), current: acl, ...request }),
-    ),
-  }));
+  const headers = await updateVersion(call, ({ bucket, acl: current, tags }) => {
+    const acl = resolveAclUpdate({ bucket: getAccessSettings(bucket), current, ...request });
+    call.checkAclNotDenied(bucket, call.action, acl, { objectTags: () => tagMap(tags) });
+    return { acl: encode(storedAcl, acl) };
+  });
   return { status: 200, headers };
 }
 
@@ -43,18 +42,12 @@ export async function getObjectTagging(call: ApiCall): Promise<S3Response> {
   return xmlResponse(taggingXml(tags), versionHeader(bucket, version));
 }
 
+/** Authorizes only after the body is read, because policy conditions can test the new tags. */
 export async function putObjectTagging(call: ApiCall): Promise<S3Response> {
-  await findTarget(call);
+  await call.bucket();
   const tags = readTagging(await call.readDocument(), MAX_OBJECT_TAGS);
-  const headers = await updateVersion(call, (object) => {
-    // A policy may restrict which tags can be set.
-    call.authorize(object.bucket, call.action, {
-      objectAcl: object.acl,
-      objectTags: () => tagMap(object.tags),
-      tags: tagMap(tags),
-    });
-    return { tags: encode(storedTags, tags) };
-  });
+  call.addParameters({ tags });
+  const headers = await updateVersion(call, () => ({ tags: encode(storedTags, tags) }));
   return { status: 200, headers };
 }
 

@@ -12,7 +12,7 @@ import { quoteEtag } from "../protocol/conditions.ts";
 import { encryptionHeaders } from "../protocol/encryption.ts";
 import { postedXml } from "../protocol/multipart.ts";
 import { checkKey } from "../protocol/names.ts";
-import { MAX_OBJECT_TAGS, readTagging, tagMap } from "../protocol/tagging.ts";
+import { MAX_OBJECT_TAGS, readTagging } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
@@ -41,8 +41,9 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
   rejectUnsupportedHeaders(call.options.request);
   const tagging = fields.get("tagging");
   const tags = tagging === undefined ? [] : readTagging(tagging, MAX_OBJECT_TAGS);
-  const bucket = await call.authorizeBucket({ tags: tagMap(tags) });
-  const settings = readObjectSettings(call, bucket, tags);
+  call.addParameters({ tags });
+  const bucket = await call.authorizeBucket();
+  const settings = readObjectSettings(call, bucket);
   const { sizes } = identity;
   const body = new UploadBody(form.file, {
     payload: UNSIGNED,

@@ -15,13 +15,13 @@ import {
   type UploadChecksum,
 } from "../body/checksums.ts";
 import { UploadBody, uploadLength } from "../body/upload-body.ts";
-import { quoteEtag, readWriteCondition, toIndexCondition } from "../protocol/conditions.ts";
+import { quoteEtag, toIndexCondition } from "../protocol/conditions.ts";
 import { encryptionHeaders, readEncryption } from "../protocol/encryption.ts";
-import { readTaggingHeader, storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
+import { storedTags, type Tags } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import type { ApiCall, S3Response } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
-import { readRequestedLock } from "./object-lock.ts";
+import { authorizeLock } from "./object-lock.ts";
 import { expirationHeaders, getAccessSettings, storedAcl } from "./stored-settings.ts";
 
 /** Maximum size of a single PUT, copy or part. */
@@ -32,7 +32,7 @@ export async function putObject(call: ApiCall): Promise<S3Response> {
   const bucket = await call.authorizeBucket();
   const { key, gateway } = call;
   const settings = readObjectSettings(call, bucket);
-  const condition = toIndexCondition(readWriteCondition(call.options.request));
+  const condition = toIndexCondition(call.parameters.condition);
   const body = openBody(call);
   const describe = async (): Promise<NewVersion> => {
     const { size, md5: etag, checksum } = await body.source.finish();
@@ -77,12 +77,9 @@ export interface ObjectSettings extends WriteTarget {
 }
 
 /** Reads a new object's settings from the headers, and checks that its ACL and tags are allowed. */
-export function readObjectSettings(
-  call: ApiCall,
-  bucket: Bucket,
-  tags = readTaggingHeader(call.headers["x-amz-tagging"]),
-): ObjectSettings {
+export function readObjectSettings(call: ApiCall, bucket: Bucket): ObjectSettings {
   const { headers, gateway, options } = call;
+  const { tags = [], storageClass = STANDARD, lock } = call.parameters;
   const acl = newObjectAcl({
     headers,
     accounts: gateway.users,
@@ -95,9 +92,12 @@ export function readObjectSettings(
     ({ grantee }) =>
       grantee.type !== "user" || (grantee.id !== acl.owner && grantee.id !== bucket.owner),
   );
-  if (isShared) call.checkNotDenied(bucket, "s3:PutObjectAcl", { tags: tagMap(tags) });
-  if (tags.length > 0) call.checkNotDenied(bucket, "s3:PutObjectTagging", { tags: tagMap(tags) });
-  const { "x-amz-storage-class": storageClass = STANDARD } = headers;
+  if (isShared) {
+    call.checkAclNotDenied(bucket, "s3:PutObject", acl);
+    call.checkAclNotDenied(bucket, "s3:PutObjectAcl", acl);
+  }
+  if (tags.length > 0) call.checkNotDenied(bucket, "s3:PutObjectTagging");
+  if (lock !== undefined) authorizeLock(call, bucket, lock);
   gateway.objects.resolveStorageClass(storageClass);
   return {
     key: call.key,
@@ -106,7 +106,7 @@ export function readObjectSettings(
     tags,
     storageClass,
     encryption: readEncryption(call),
-    lock: readRequestedLock(call, bucket),
+    lock,
   };
 }
 
@@ -121,8 +121,7 @@ export function encodeSettings(
     tags: encode(storedTags, tags),
     resolveAcl(current) {
       // The ACL depends on the bucket's settings, so compute it again if they have been reloaded.
-      const currentAcl =
-        current === authorizedBucket ? acl : readObjectSettings(call, current, tags).acl;
+      const currentAcl = current === authorizedBucket ? acl : readObjectSettings(call, current).acl;
       return { owner: currentAcl.owner, acl: encode(storedAcl, currentAcl) };
     },
   };

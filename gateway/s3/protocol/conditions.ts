@@ -152,7 +152,7 @@ export function parseDeleteCondition({
 
 /** Returns undefined for an unconditional request. */
 export function toIndexCondition(
-  condition: WriteCondition & DeleteCondition,
+  condition: WriteCondition & DeleteCondition = {},
 ): IndexCondition | undefined {
   const { ifMatch, ifNoneMatch, modifiedAtMs, size } = condition;
   if ((ifMatch ?? ifNoneMatch ?? modifiedAtMs ?? size) === undefined) return undefined;

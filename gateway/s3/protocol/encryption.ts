@@ -44,6 +44,33 @@ function invalid(name: string, message: string): S3Error {
   return new S3Error("InvalidArgument", message, { details: { ArgumentName: name } });
 }
 
+/** The encryption of a request, as policies see it. An unknown algorithm is rejected later. */
+export interface EncryptionParameters {
+  readonly algorithm?: string | undefined;
+  readonly keyId?: string | undefined;
+  readonly customerAlgorithm?: string | undefined;
+}
+
+export function encryptionParameters(headers: HttpRequest["headers"]): EncryptionParameters {
+  return {
+    algorithm: headers[ALGORITHM],
+    keyId: headers[KEY_ID],
+    ...customerKeyParameters(headers, "target"),
+  };
+}
+
+export function customerKeyParameters(
+  headers: HttpRequest["headers"],
+  object: keyof typeof CUSTOMER_HEADERS,
+): EncryptionParameters {
+  return { customerAlgorithm: headers[CUSTOMER_HEADERS[object].algorithm] };
+}
+
+export function describeEncryption(request: EncryptionRequest): EncryptionParameters {
+  if (request.mode === "SSE-KMS") return { algorithm: KMS, keyId: request.keyId };
+  return request.mode === "SSE-S3" ? { algorithm: AES } : { customerAlgorithm: AES };
+}
+
 /** Reads the encryption of a new object. Rejects an empty header, which could satisfy a policy. */
 export function readEncryption(request: EncryptedRequest): EncryptionRequest | undefined {
   const { [ALGORITHM]: algorithm, [KEY_ID]: keyId } = request.headers;

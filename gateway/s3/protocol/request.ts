@@ -19,6 +19,8 @@ export interface HttpRequest {
   readonly proxy?: { readonly isSecure: boolean | undefined } | undefined;
   /** True if the connection to this gateway uses TLS. */
   readonly isEncrypted?: boolean;
+  /** The TLS version of the connection to this gateway, such as "1.3". */
+  readonly tlsVersion?: string | undefined;
 }
 
 const CREDENTIAL_PARAMETER =

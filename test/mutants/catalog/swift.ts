@@ -50,7 +50,7 @@ export const SWIFT_MUTANTS: readonly Mutant[] = [
     name: "swift/expiry-without-delete",
     invariant: "G13: Setting an expiry time needs the permission to delete.",
     file: "gateway/swift/objects.ts",
-    find: 'call.authorize(current, "s3:DeleteObject", { key });',
+    find: 'call.authorize(current, "s3:DeleteObject", { key, writeTo });',
     replace: "",
     killedBy: killer("access", "by setting an expiry time"),
   },

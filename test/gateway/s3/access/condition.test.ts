@@ -16,7 +16,7 @@ function holds(
   return conditions.every((condition) => condition.holds(conditionContext(request)));
 }
 
-const PREFIX = { query: new Map(Object.entries({ prefix: "home/bob/", "max-keys": "100" })) };
+const PREFIX = { parameters: { listing: { prefix: "home/bob/", limit: 100 } } };
 
 test.each([
   ["StringEquals", "s3:prefix", ["x", "home/bob/"], true],
@@ -57,7 +57,7 @@ test.each([
 });
 
 describe("multivalued keys", () => {
-  const tagged = { tags: new Map(Object.entries({ owner: "x", date: "y" })) };
+  const tagged = { parameters: { tags: ["owner", "date"].map((key) => ({ key, value: "x" })) } };
   test.each([
     ["ForAllValues:StringEquals", ["owner", "date", "more"], true],
     ["ForAllValues:StringEquals", ["owner"], false],
@@ -86,7 +86,7 @@ test.each([
 });
 
 test("denies a request whose value is too long to compare", () => {
-  const request = { headers: { referer: "a".repeat(2049) } };
+  const request = { referer: "a".repeat(2049) };
   expect(() => holds("StringNotLike", "aws:Referer", "b", request)).toThrow("too long");
 });
 
@@ -159,13 +159,17 @@ test.each([
 });
 
 const REQUEST = requestContext({
-  headers: {
-    referer: "https://example.com/",
-    "x-amz-acl": "private",
-    "x-amz-copy-source": "/photos/a%20b.jpg?versionId=1",
-    "x-amz-tagging": "project=x&empty",
+  referer: "https://example.com/",
+  parameters: {
+    acl: new Map([["x-amz-acl", "private"]]),
+    copySource: { bucket: { tenant: "", name: "photos" }, key: "a b.jpg" },
+    tags: [
+      { key: "project", value: "x" },
+      { key: "empty", value: "" },
+    ],
+    listing: { prefix: "" },
   },
-  query: new Map([["prefix", ""]]),
+  tlsVersion: "1.3",
   isSecure: true,
 });
 
@@ -177,6 +181,10 @@ test.each([
   ["aws:UserAgent", []],
   ["aws:SourceVpc", []],
   ["aws:PrincipalArn", ["arn:aws:iam::acme:user/carol"]],
+  ["aws:RequestedRegion", ["us-east-1"]],
+  ["aws:ResourceAccount", [ALICE.id]],
+  ["s3:ResourceAccount", [ALICE.id]],
+  ["s3:TlsVersion", ["1.3"]],
   ["s3:prefix", [""]],
   ["s3:delimiter", []],
   ["s3:signatureAge", ["1000"]],
@@ -189,7 +197,8 @@ test.each([
   ["s3:ExistingObjectTag/secret", ["yes"]],
 ])("the condition key %s has the values %j", (name, expected) => {
   const objectTags = () => new Map([["secret", "yes"]]);
-  expect(conditionKey(name)?.({ requester: CAROL, request: REQUEST, objectTags })).toEqual(
+  const bucket = { tenant: "", acl: { owner: ALICE.id } };
+  expect(conditionKey(name)?.({ bucket, requester: CAROL, request: REQUEST, objectTags })).toEqual(
     expected,
   );
 });
@@ -200,11 +209,3 @@ test.each(["s3:prefx", "aws:Referer/x", "s3:x-amz-foo", "aws:x-amz-acl", "toStri
     expect(conditionKey(name)).toBeUndefined();
   },
 );
-
-test("tags in the body take precedence over the header", () => {
-  const context = conditionContext(
-    { headers: { "x-amz-tagging": "a=1" }, tags: new Map([["b", "2"]]) },
-    ALICE,
-  );
-  expect(conditionKey("s3:RequestObjectTagKeys")?.(context)).toEqual(["b"]);
-});

@@ -23,12 +23,20 @@ export const NOW_MS = 1_800_000_000_000; // 15 January 2027, 08:00 UTC
 
 export function requestContext(overrides: Partial<RequestContext> = {}): RequestContext {
   return {
-    headers: {},
-    query: new Map(),
+    parameters: {},
+    referer: undefined,
+    userAgent: undefined,
+    region: "us-east-1",
+    tlsVersion: undefined,
     remoteAddress: "192.0.2.7",
     isSecure: false,
     nowMs: NOW_MS,
-    signature: { scheme: "v4", via: "header", signedAtMs: NOW_MS - 1000 },
+    signature: {
+      scheme: "v4",
+      via: "header",
+      signedAtMs: NOW_MS - 1000,
+      body: { type: "unsigned" },
+    },
     ...overrides,
   };
 }

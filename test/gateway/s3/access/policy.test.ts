@@ -207,7 +207,7 @@ test.each([
 
 test("does not interpret wildcards in the value of a variable", () => {
   const text = parsePolicyText(variable("s3:prefix"), TEXT_RULES);
-  const context = conditionContext({ query: new Map([["prefix", "*"]]) });
+  const context = conditionContext({ parameters: { listing: { prefix: "*" } } });
   expect(matchesText(text, "secret", context)).toBe(false);
   expect(matchesText(text, "*", context)).toBe(true);
 });

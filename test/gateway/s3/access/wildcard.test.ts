@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { expect, test, vi } from "vitest";
+import type { RequestContext } from "../../../../gateway/s3/access/condition-keys.ts";
 import { evaluatePolicy, parseBucketPolicy } from "../../../../gateway/s3/access/policy.ts";
 import { encodeWildcards, matchesWildcards } from "../../../../gateway/s3/access/wildcard.ts";
 import { startBucket } from "../handlers/gateway-fixture.ts";
@@ -45,14 +46,14 @@ const resources = (count: number, pattern: string) => ({
   Resource: Array(count).fill(`arn:aws:s3:::bucket/${pattern}`),
 });
 
-function evaluate(statement: object, headers: Record<string, string> = {}) {
+function evaluate(statement: object, request: Partial<RequestContext> = {}) {
   const policy = parseBucketPolicy(policyJson({ Effect: "Deny", ...statement }), {
     name: "bucket",
     tenant: "",
   });
   const resource = `bucket/${"a".repeat(1024)}`;
   return evaluatePolicy(policy, {
-    ...conditionContext({ headers }),
+    ...conditionContext(request),
     action: "s3:GetObject",
     resource,
   });
@@ -63,9 +64,9 @@ test("a policy of the maximum size with ordinary wildcards fits the evaluation b
 });
 
 const referer = variable("aws:referer");
-const manyTags = Array.from({ length: 5_000 }, (_, index) => index).join("&");
+const manyTags = Array.from({ length: 5_000 }, (_, index) => ({ key: `${index}`, value: "" }));
 
-test.each<[string, object, Record<string, string>]>([
+test.each<[string, object, Partial<RequestContext>]>([
   ["backtracking wildcards", resources(35, `*${"a".repeat(500)}b`), {}],
   [
     "variables that expand to such wildcards",
@@ -80,10 +81,10 @@ test.each<[string, object, Record<string, string>]>([
   [
     "many values compared with many tags",
     { Condition: { NumericEquals: { "s3:RequestObjectTagKeys": Array(5_000).fill(-1) } } },
-    { "x-amz-tagging": manyTags },
+    { parameters: { tags: manyTags } },
   ],
-])("denies a request that exceeds the evaluation budget through %s", (_, statement, headers) => {
-  expect(() => evaluate(statement, headers)).toThrow("too expensive");
+])("denies a request that exceeds the evaluation budget through %s", (_, statement, request) => {
+  expect(() => evaluate(statement, request)).toThrow("too expensive");
 });
 
 test("DeleteObjects yields to the event loop between policy evaluations", async () => {
