@@ -145,7 +145,9 @@ export class Authenticator {
       "x-amz-content-sha256": payload,
       "x-amz-date": via === "query" ? timestamp : headers["x-amz-date"],
     });
-    const key = verifyV4({ request, parameters, payload }, authorization, {
+    // A presigned URL may list a header as signed, and carry its value in the query.
+    const signed = via === "query" ? { ...request, headers } : request;
+    const key = verifyV4({ request: signed, parameters, payload }, authorization, {
       secretKey: this.#getSecret(accessKey, headers[SESSION_TOKEN]),
       keys: this.#keys,
       // With another host name, the same path could refer to a different bucket.

@@ -137,13 +137,13 @@ export class ChunkDecoder {
 
   /**
    * Parses the trailer, skipping empty lines. The AWS documentation shows one before the trailer
-   * signature, after a bare line feed, and some clients send that.
+   * signature, after a bare line feed, and some clients send that. Others omit the last one.
    */
   #trailerLines(): [name: string, value: string][] {
-    const lines = this.#text.split("\n");
-    if (lines.pop() !== "" || lines.pop() !== "\r")
-      throw incompleteBody("The final CRLF is missing.");
-    return lines
+    if (!this.#text.endsWith("\r\n")) throw incompleteBody("The final CRLF is missing.");
+    return this.#text
+      .split("\n")
+      .slice(0, -1)
       .filter((line) => line !== "\r")
       .map((line) => {
         const [, name, value] = /^([\w-]+): ?([^\s]+)\r?$/.exec(line) ?? [];

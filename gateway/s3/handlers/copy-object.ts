@@ -24,6 +24,9 @@ import { getAccessSettings } from "./stored-settings.ts";
 
 export async function copyObject(call: ApiCall): Promise<S3Response> {
   rejectUnsupportedHeaders(call.options.request);
+  const { range, "x-amz-copy-source-range": sourceRange } = call.headers;
+  if ((range ?? sourceRange) !== undefined)
+    throw new S3Error("InvalidRequest", "CopyObject cannot copy a range. Use UploadPartCopy.");
   await call.bucket();
   return await call.gateway.objects.copy(
     () => findCopySource(call),

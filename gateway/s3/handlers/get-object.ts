@@ -131,7 +131,7 @@ function findPart(call: ApiCall, object: FoundObject): PartRange | undefined {
     if (number !== 1) throw new S3Error("InvalidPart");
     return { range: { first: 0, last: size - 1 }, headers: {} };
   }
-  const index = parts.findIndex(({ part }) => part === number);
+  const index = number - 1;
   const found = parts[index];
   if (found === undefined) throw new S3Error("InvalidPart");
   const first = parts.slice(0, index).reduce((sum, part) => sum + part.size, 0);
@@ -150,7 +150,7 @@ function checksumOfPart({ metadata: { checksum, upload } }: FoundObject, index: 
   return checksum === undefined || !value ? {} : checksumHeaders({ ...checksum, value });
 }
 
-/** Empty unless the object was created by a multipart upload. */
+/** Empty unless a multipart upload created the object. Reads number the parts from 1, without gaps. */
 function partsOf(data: FoundObject["data"]): readonly Segment[] {
   return data.type === "striped" ? data.segments.filter(({ part }) => part > 0) : [];
 }
@@ -163,10 +163,14 @@ export async function getObjectAttributes(call: ApiCall): Promise<S3Response> {
   const { checksum, upload } = object.metadata;
   const parts = partsOf(object.data);
   const listed = parts
-    .map(({ part: number, size }, index) => {
+    .map(({ size }, index) => {
       const value = upload?.checksums[index];
       const { algorithm } = checksum ?? {};
-      return { number, size, checksum: value && algorithm ? { algorithm, value } : undefined };
+      return {
+        number: index + 1,
+        size,
+        checksum: value && algorithm ? { algorithm, value } : undefined,
+      };
     })
     .filter(({ number }) => number > request.parts.after);
   const attributes = {

@@ -72,8 +72,10 @@ export function readCompletedParts(body: XmlSource): readonly CompletedPart[] {
   const parts = childrenNamed(root, "Part").map(readPart);
   if (parts.length === 0) throw malformedXml("You must specify at least one part.");
   const isInOrder = parts.every(({ number }, index) => number >= (parts[index - 1]?.number ?? 0));
-  if (!isInOrder) throw new S3Error("InvalidPartOrder");
-  // A client that re-uploaded a part may list it twice. As in RGW, the last entry wins.
+  const isRepeated =
+    new Set(parts.map(({ number, etag }) => `${number} ${etag}`)).size < parts.length;
+  if (!isInOrder || isRepeated) throw new S3Error("InvalidPartOrder");
+  // A client that re-uploaded a part may list both ETags. As in RGW, the last entry wins.
   return parts.filter(({ number }, index) => number !== parts[index + 1]?.number);
 }
 

@@ -230,6 +230,12 @@ function selectOperation({ method, headers }: HttpRequest, level: Level, query: 
     case "PutObject":
       if (query.has("partNumber"))
         throw invalidArgument("ResourceType", "partNumber", "partNumber requires uploadId.");
+      if (query.has("versionId"))
+        throw invalidArgument(
+          "versionId",
+          query.get("versionId") ?? "",
+          "A write cannot choose its version ID.",
+        );
       return isCopy(headers, query) ? "CopyObject" : operation;
     case "UploadPart":
       return isCopy(headers, query) ? "UploadPartCopy" : operation;

@@ -74,6 +74,8 @@ test.each([SIGNED, `${SIGNED}-TRAILER`])("detects a change to any byte of %s", (
 test.each(PAYLOADS)("rejects %s truncated at any offset", (payload) => {
   const { mode, body } = example(payload);
   for (let end = 0; end < body.length; end++) {
+    // The empty line after a trailer is optional.
+    if (payload !== SIGNED && end === body.length - 2) continue;
     expect(() => decode(mode, [body.subarray(0, end)]), `${end} bytes`).toThrow(
       expect.objectContaining({ name: "S3Error" }),
     );
@@ -98,7 +100,8 @@ test.each([
   ["ffffffffffffffff\r\nabc", "IncompleteBody"],
   [`${"0".repeat(300)}`, "IncompleteBody"],
   [`3\r\nabc\r\n0\r\nx-a:${"1".repeat(9000)}\r\n\r\n`, "IncompleteBody"],
-  ["3\r\nabc\r\n0\r\nx-a:1\r\n", "IncompleteBody"],
+  ["3\r\nabc\r\n0\r\nx-a:1\r\n", undefined],
+  ["3\r\nabc\r\n0\r\nx-a:1", "IncompleteBody"],
   ["3\r\nabc\r\n0\r\n\r\n", "MalformedTrailerError"],
   ["3\r\nabc\r\n0\r\nx-b:1\r\n\r\n", "MalformedTrailerError"],
   ["3\r\nabc\r\n0\r\nx-a:1\r\nx-b:1\r\n\r\n", "MalformedTrailerError"],
