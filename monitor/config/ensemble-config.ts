@@ -88,11 +88,13 @@ function findProblem(servers: readonly ServerLine[]): string | undefined {
   if (idsWithRole(servers, "participant").length === 0) return "cannot remove the last participant";
   const owners = new Map<string, number>();
   for (const server of servers) {
-    const { id, addresses, client } = server;
+    const { id, addresses, client, role } = server;
     const peerHosts = addresses.map(({ host }) => host);
+    // Other hosts cannot dial a wildcard address, so a participant with one could cost the quorum.
     const invalidHost =
-      peerHosts.find((host) => !isValidHost(host) || isWildcardHost(host)) ??
-      (client === undefined || isValidHost(client.host) ? undefined : client.host);
+      peerHosts.find(
+        (host) => !isValidHost(host) || (role === "participant" && isWildcardHost(host)),
+      ) ?? (client === undefined || isValidHost(client.host) ? undefined : client.host);
     if (invalidHost !== undefined)
       return `server.${id} has the invalid host "${invalidHost}"; use its name or IP address`;
     const used = [peerAddressOf(server)];

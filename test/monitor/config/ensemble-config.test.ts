@@ -28,6 +28,10 @@ test.each<[ServerEdits, string[]]>([
     { newMembers: "server.5=e:1:2\nserver.4=d:1:2\nversion=7", leavingServers: "4" },
     ["server.4=d:1:2:participant", "server.5=e:1:2:participant"],
   ],
+  [
+    { joiningServers: "server.2=0.0.0.0:1:2:observer;0.0.0.0:3" },
+    ["server.1=a:1:2:participant;a:3", "server.2=0.0.0.0:1:2:observer;0.0.0.0:3"],
+  ],
 ])("applies %j", (edits, lines) => {
   expect(edit(edits)).toBe([...lines, "version=1f"].join("\n"));
 });
