@@ -147,7 +147,7 @@ export class VersionCheck {
         key,
         selector,
       });
-      if (isExpired(version, clock.wallMs())) return undefined;
+      if (versioning === "off" && isExpired(version, clock.wallMs())) return undefined;
       return {
         type: "key",
         key,

@@ -192,7 +192,7 @@ export class ObjectService {
     openWithCustomerKey(this.#options.keys, metadata.envelope, customerKey);
   }
 
-  /** Returns undefined if the key or version does not exist, or has expired. */
+  /** Returns undefined if the key or version does not exist. Only versioning outlasts expiry. */
   async lookUp(
     bucket: Bucket,
     key: string,
@@ -201,7 +201,8 @@ export class ObjectService {
     try {
       const found = await bucket.index.callByKey(indexClass.get, key, { selector });
       const { version, isCurrent, stored } = found;
-      if (isExpired(version, this.#options.clock.wallMs())) return undefined;
+      const isKept = bucket.versioning !== "off" && selector.type !== "current";
+      if (!isKept && isExpired(version, this.#options.clock.wallMs())) return undefined;
       const content = stored && {
         data: stored.data,
         details: stored.details,

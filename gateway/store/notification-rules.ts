@@ -103,7 +103,8 @@ function eventTypeOf(
   { method, versioning, selector, role, tags }: Mutation,
   subtype: RequestDetails["subtype"],
 ): EventType | undefined {
-  const addsMarker = versioning !== "off" && (selector ?? role)?.type === "current";
+  const isCurrent = method === "removeExpired" || (selector ?? role)?.type === "current";
+  const addsMarker = versioning !== "off" && isCurrent;
   const removal = addsMarker ? "DeleteMarkerCreated" : "Delete";
   switch (method) {
     case "put":

@@ -40,7 +40,13 @@ export async function listContainers(call: SwiftCall): Promise<S3Response> {
     const end = delimiter === "" ? -1 : name.indexOf(delimiter, prefix.length);
     const listed = end < 0 ? name : name.slice(0, end + delimiter.length);
     if (listed === after || (before !== "" && compareNames(listed, before) >= 0)) continue;
-    const row = { name, count: objects, bytes, last_modified: formatListingTime(createdMs) };
+    const row = {
+      name,
+      count: objects,
+      bytes,
+      last_modified: formatListingTime(createdMs),
+      storage_policy: STORAGE_POLICY,
+    };
     rows.set(listed, end < 0 ? row : { subdir: listed });
   }
   return listingResponse(

@@ -24,7 +24,8 @@ export async function preflight(incoming: SwiftRequest): Promise<S3Response> {
   const { origin, ...headers } = incoming.request.headers;
   const methods = allowedMethods(incoming.route);
   const allow = methods.join(", ");
-  if (origin === undefined) return { status: 200, headers: { allow } };
+  if (origin === undefined || incoming.route.container === "")
+    return { status: 200, headers: { allow } };
   const rule = await findRule(incoming);
   if (rule === undefined || !methods.includes(headers["access-control-request-method"] ?? "")) {
     throw unauthorized("The container does not allow this origin or method.");

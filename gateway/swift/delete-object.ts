@@ -7,6 +7,7 @@ import { deleteWithArchive } from "./archive.ts";
 import { BulkReport } from "./bulk-report.ts";
 import type { SwiftCall } from "./call.ts";
 import { removeContainer } from "./container.ts";
+import { appearsStatic } from "./get-object.ts";
 import { checkNesting, findSegment, readManifest } from "./large-objects.ts";
 import { parsePath } from "./names.ts";
 import { authorizeDelete, type FoundObject, findObject, type ObjectRef } from "./objects.ts";
@@ -27,13 +28,17 @@ export async function deleteObject(call: SwiftCall): Promise<S3Response> {
 async function deleteLargeObject(call: SwiftCall, ref: ObjectRef): Promise<S3Response> {
   const deletion = new BulkDeletion(call);
   authorizeDelete(call, ref);
-  const levels = await listSegments(call, await findObject(call, ref));
+  const path = `/${ref.bucket.name}/${ref.key}`;
+  const manifest = await findObject(call, ref);
+  if (!appearsStatic(manifest))
+    deletion.report.addFailure(path, new SwiftError(400, "The object is not a static manifest."));
+  const levels = await listSegments(call, manifest);
   // A manifest is deleted after its segments, so that a request that fails can be repeated.
   for (const paths of levels.toReversed()) {
     if (!deletion.report.hasFailures) await deletion.deletePaths(paths);
   }
   if (!deletion.report.hasFailures) {
-    await deletion.record(`/${ref.bucket.name}/${ref.key}`, () => deleteWithArchive(call, ref));
+    await deletion.record(path, () => deleteWithArchive(call, ref));
   }
   return deletion.toResponse();
 }
@@ -59,18 +64,17 @@ async function listSegments(call: SwiftCall, root: FoundObject): Promise<string[
   return levels;
 }
 
-/** The body has one URL-encoded path per line, relative to the request's account or container. */
+/** The body has one URL-encoded path per line, relative to the account whatever the request's path. */
 export async function bulkDelete(call: SwiftCall): Promise<S3Response> {
   if (call.principal.type !== "token") throw unauthorized();
-  const { container, key } = call.route;
-  if (key !== "") throw new SwiftError(400, "Send bulk-delete to an account or a container.");
+  if (call.route.key !== "")
+    throw new SwiftError(400, "Send bulk-delete to an account or a container.");
   const deletion = new BulkDeletion(call);
   const text = Buffer.from(await call.readDocument(MAX_LIST_BYTES)).toString("latin1");
   const lines = text.split("\n", 2 * MAX_DELETES + 1);
   const paths = lines
     .map((line) => decodeUri(line.trim()).replace(/^\//, ""))
-    .filter((path) => path !== "")
-    .map((path) => (container === "" ? path : `${container}/${path}`));
+    .filter((path) => path !== "");
   if (paths.length > MAX_DELETES || lines.length > 2 * MAX_DELETES) throw tooManyDeletes();
   if (paths.length === 0) deletion.report.stop(new SwiftError(400, "Invalid bulk delete."));
   // Containers come last, so that one request can empty and delete them.

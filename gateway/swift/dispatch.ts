@@ -77,7 +77,6 @@ function rejectUnsupported({ request: { method, headers }, route }: SwiftRequest
     if (UNSUPPORTED_HEADER.test(name) && headers[name]) throw unsupported(`The header ${name}`);
   }
   if (readBoolean(query.get("heartbeat"))) throw unsupported("heartbeat");
-  if (readBoolean(headers["x-detect-content-type"])) throw unsupported("X-Detect-Content-Type");
   if (operation === "ExtractArchive" && headers["if-none-match"] !== undefined) {
     throw unsupported("If-None-Match with extract-archive");
   }

@@ -66,7 +66,7 @@ function gunzip(body: Readable): Readable {
 async function storeFile(call: SwiftCall, path: string, file: TarFile, expiresAtMs?: number) {
   const { container, key } = parsePath(path);
   if (key === "") throw new SwiftError(400, "The file is not in a directory.");
-  const headers = readStoredHeaders(readFileHeaders(call, file));
+  const headers = readStoredHeaders(key, readFileHeaders(call, file));
   const existing = await findContainer(call.gateway, call.route.owner, container);
   if (existing === undefined) await ensureContainer(call, container);
   const object = {

@@ -78,7 +78,7 @@ async function storeFiles(
     const object = {
       bucket,
       key,
-      headers: readStoredHeaders({ "content-type": type }),
+      headers: readStoredHeaders(key, { "content-type": type }),
       expiresAtMs,
     };
     await putWithArchive(call, object, { source, size: undefined });

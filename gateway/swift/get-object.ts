@@ -3,6 +3,7 @@ import { createHash, randomUUID } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
+import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
@@ -78,7 +79,7 @@ export function wantsManifest({ route }: SwiftCall): boolean {
  * Swift clients compare an ETag with the MD5 of the data, except for large objects. An object from
  * an S3 multipart upload therefore appears as a static large object that has no segments.
  */
-function appearsStatic({ version: { summary, extras } }: FoundObject): boolean {
+export function appearsStatic({ version: { summary, extras } }: FoundObject): boolean {
   return extras?.largeObject !== undefined || summary.etag.includes("-");
 }
 
@@ -141,6 +142,10 @@ function objectHeaders(call: SwiftCall, object: FoundObject, etag: string): Reco
     headers["x-delete-at"] = String(Math.floor(extras.expiresAtMs / 1_000));
   }
   if (bucket.versioning !== "off") headers["x-object-version-id"] = formatVersionId(version);
+  if (!version.isNull && object.versionId === undefined) {
+    headers["content-location"] =
+      `${encodeUri(call.route.path)}?version-id=${formatVersionId(version)}`;
+  }
   // Swift quotes only the ETags that are not the MD5 of the body.
   const isQuoted = !isManifest && (isStatic || isLargeObject(object));
   Object.assign(headers, { etag: isQuoted ? quoteEtag(etag) : etag });

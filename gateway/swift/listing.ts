@@ -52,8 +52,9 @@ export function readListingQuery(query: Query): Required<ListingQuery> {
     checkKeySize(text);
     return text;
   };
-  const limit = read("limit") || String(MAX_LISTING_LIMIT);
-  if (!/^\d+$/.test(limit) || Number(limit) > MAX_LISTING_LIMIT) {
+  // Swift ignores a limit that is not a number.
+  const limit = /^\d+$/.test(read("limit")) ? Number(read("limit")) : MAX_LISTING_LIMIT;
+  if (limit > MAX_LISTING_LIMIT) {
     throw new SwiftError(412, `limit must be an integer from 0 to ${MAX_LISTING_LIMIT}.`);
   }
   const [isPath, isReverse] = [query.has("path"), readBoolean(query.get("reverse"))];
@@ -68,7 +69,7 @@ export function readListingQuery(query: Query): Required<ListingQuery> {
     delimiter: isPath ? "/" : read("delimiter"),
     after: read(isReverse ? "end_marker" : "marker"),
     before: read(isReverse ? "marker" : "end_marker"),
-    limit: Number(limit),
+    limit,
     isReverse,
     isPath,
     hasAllVersions: query.has("versions"),
@@ -97,6 +98,7 @@ export async function listEntries(
   authorizeListing(call, bucket, query);
   const entries: IndexEntry[] = [];
   if (limit === 0) return entries;
+  const hidesExpired = !query.hasAllVersions || bucket.versioning === "off";
   let scanned = 0;
   for await (const page of scanIndex(bucket, query)) {
     for (let entry of page) {
@@ -114,7 +116,7 @@ export async function listEntries(
         if (marker?.content === undefined || compareNames(name, after) <= 0) continue;
         entry = { name, version: marker.version, isCurrent: true };
       }
-      if (entry.version !== undefined && isExpired(entry.version, call.nowMs)) continue;
+      if (hidesExpired && entry.version && isExpired(entry.version, call.nowMs)) continue;
       entries.push(entry);
       if (!isReverse && entries.length === limit) return entries;
     }

@@ -1,4 +1,7 @@
 /** An object's stored headers. User metadata is stored under its S3 name, so both APIs see it. */
+
+import { extname } from "node:path/posix";
+import { lookup } from "mime-types";
 import {
   checkStoredSize,
   DYNAMIC_MANIFEST,
@@ -8,7 +11,7 @@ import {
 import { decodeUri } from "../../client/s3/protocol/uri.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
 import { type ObjectPath, parsePath } from "./names.ts";
-import { checkMetadata } from "./settings.ts";
+import { checkMetadata, readBoolean } from "./settings.ts";
 import { SwiftError } from "./swift-error.ts";
 
 export type StoredHeaders = ReadonlyMap<string, string>;
@@ -32,14 +35,16 @@ const REPLACED_HEADERS: ReadonlySet<string> = new Set([
 /** X-Delete-At has at most ten digits. */
 const MAX_EXPIRY_SECONDS = 9_999_999_999;
 
-/** Returns `inherited` with the request's headers applied. */
+/** Returns `inherited` with the request's headers applied. A missing type is guessed from the key. */
 export function readStoredHeaders(
+  key: string,
   headers: HttpRequest["headers"],
   inherited?: StoredHeaders,
 ): Map<string, string> {
   const stored = new Map(inherited);
-  const type = headers["content-type"] || stored.get("content-type") || DEFAULT_CONTENT_TYPE;
-  stored.set("content-type", type);
+  const isDetected = readBoolean(headers["x-detect-content-type"]);
+  const type = isDetected ? undefined : headers["content-type"] || stored.get("content-type");
+  stored.set("content-type", type || lookup(extname(key)) || DEFAULT_CONTENT_TYPE);
   for (const name in headers) {
     const value = headers[name] ?? "";
     if (name.startsWith(SWIFT_PREFIX)) {

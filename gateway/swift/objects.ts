@@ -14,7 +14,7 @@ import { ChunkQueue } from "../s3/body/upload-body.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { describeEncryption } from "../s3/protocol/encryption.ts";
-import { parseVersionId } from "../s3/protocol/names.ts";
+import { formatVersionId, parseVersionId, type VersionIdFields } from "../s3/protocol/names.ts";
 import { storedTags, tagMap } from "../s3/protocol/tagging.ts";
 import { keyIdOf } from "../service/encryption.ts";
 import type { ByteSource } from "../service/object-data.ts";
@@ -45,8 +45,9 @@ export interface FoundObject extends ObjectRef {
   readonly content: VersionContent;
 }
 
-export function objectNotFound(): SwiftError {
-  return new SwiftError(404, "The object does not exist.");
+function objectNotFound(marker?: VersionIdFields): SwiftError {
+  const headers = marker ? { "x-object-version-id": formatVersionId(marker) } : {};
+  return new SwiftError(404, "The object does not exist.", { headers });
 }
 
 /** Looks up a version and checks that the requester may read it. */
@@ -61,7 +62,7 @@ export async function findObject(
   const parameters = { versionId };
   if (found?.content === undefined) {
     call.authorizeMissing(bucket, action, { key, parameters, writeTo });
-    throw objectNotFound();
+    throw objectNotFound(versionId === undefined ? undefined : found?.version);
   }
   const { version, content } = found;
   call.authorize(bucket, action, {
@@ -187,6 +188,7 @@ export async function storeObject(
 ) {
   const { objects, swift } = call.gateway;
   const { bucket, key, headers, isExclusive, expiresAtMs, largeObject, encryption } = object;
+  if (key.includes("\0")) throw new SwiftError(412, "An object name cannot contain NUL.");
   const guard = authorizeWrite(call, object);
   const quota = readSwiftQuota("account", await swift.accounts.get(bucket.owner));
   const getAccount = () => ({ id: bucket.owner, quota });
@@ -257,8 +259,14 @@ export function authorizeDelete(call: SwiftCall, ref: ObjectRef): CommitGuard {
 export async function removeObject(call: SwiftCall, ref: ObjectRef) {
   const guard = authorizeDelete(call, ref);
   const selector = parseVersionId(ref.versionId);
-  const deletion = { selector, condition: undefined, owner: ref.bucket.owner };
-  const { version } = await call.gateway.objects.delete(guard, ref.key, () => deletion);
-  if (version === undefined) throw objectNotFound();
+  const { objects } = call.gateway;
+  const { bucket, key } = ref;
+  const addsMarker = bucket.versioning !== "off" && selector.type === "current";
+  const isMissing = addsMarker && !(await objects.lookUp(bucket, key, selector))?.content;
+  // While versioning is enabled, Swift records a delete marker even though it responds with 404.
+  if (isMissing && bucket.versioning !== "enabled") throw objectNotFound();
+  const deletion = { selector, condition: undefined, owner: bucket.owner };
+  const { version } = await objects.delete(guard, key, () => deletion);
+  if (version === undefined || isMissing) throw objectNotFound(version);
   return version;
 }

@@ -78,7 +78,7 @@ function readNewObject(
   return {
     bucket,
     key,
-    headers: readStoredHeaders(headers, inherited),
+    headers: readStoredHeaders(key, headers, inherited),
     expiresAtMs: readExpiry(headers, nowMs),
     isExclusive: noneMatch === "*",
   };
@@ -202,7 +202,12 @@ async function copy(
   if (largeObject === undefined) inherited.delete(STATIC_MANIFEST);
   else if (rangeHeader !== undefined) throw unsupported("Copying a range of a manifest");
   const encryption = encryptionOfCopy(source, target.bucket);
-  const object = { ...readNewObject(call, target, inherited), largeObject, encryption, source };
+  const requestedObject = readNewObject(call, target, inherited);
+  // An expiry time applies to the current object, so a copy of a specific version has none.
+  const keepsExpiry = !readBoolean(fresh) && source.versionId === undefined;
+  const expiresAtMs =
+    requestedObject.expiresAtMs ?? (keepsExpiry ? source.version.extras?.expiresAtMs : undefined);
+  const object = { ...requestedObject, expiresAtMs, largeObject, encryption, source };
   if (largeObject !== undefined && object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
   if (largeObject !== undefined) {
     call.requireFullControl("copy a static manifest", target.bucket.owner);
@@ -243,7 +248,7 @@ export async function postObject(call: SwiftCall): Promise<S3Response> {
   await objects.commit(guard, async (current) => {
     const source = await findObject(call, { bucket: current, key }, { writeTo: current });
     const { version, content } = source;
-    const headers = readStoredHeaders(call.headers, withoutReplaced(content.metadata.headers));
+    const headers = readStoredHeaders(key, call.headers, withoutReplaced(content.metadata.headers));
     const encryption = encryptionOfCopy(source, current);
     authorizeWrite(
       call,

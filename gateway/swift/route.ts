@@ -68,13 +68,15 @@ export function classifyRequest(
 ): ServiceOperation | "storage" | undefined {
   const isStorage = rawPath.startsWith(STORAGE_PATH);
   if (!isStorage && !Object.hasOwn(SERVICES, rawPath)) return undefined;
-  const { host = "", authorization } = headers;
+  const { host = "", authorization, origin } = headers;
   if (domains.length > 0 && findHostBucket(host, domains) !== undefined) return undefined;
   const website = websiteDomain();
   if (host.length > website.length && findHostBucket(host, [website]) !== undefined)
     return undefined;
   if (isStorage) return "storage";
   if (authorization !== undefined || rawQuery !== "") return undefined;
+  // With an Origin, this is the preflight of an S3 request.
+  if (method === "OPTIONS" && rawPath === "/info" && origin === undefined) return "Info";
   if (method !== "GET" && method !== "HEAD") return undefined;
   const operation = SERVICES[rawPath as keyof typeof SERVICES];
   const hasUser = (headers["x-auth-user"] ?? headers["x-storage-user"]) !== undefined;

@@ -42,7 +42,11 @@ export const SERVICE_HANDLERS: Readonly<Record<ServiceOperation, ServiceHandler>
   Authenticate: authenticate,
   Info: (gateway) => ({
     status: 200,
-    headers: { "content-type": "application/json", "access-control-allow-origin": "*" },
+    headers: {
+      "content-type": "application/json",
+      "access-control-allow-origin": "*",
+      allow: "HEAD, GET, OPTIONS",
+    },
     body: JSON.stringify(listCapabilities(gateway)),
   }),
   Healthcheck: () => ({ status: 200, body: "OK" }),

@@ -81,7 +81,7 @@ export const versionExtras = record({
 });
 export type VersionExtras = TypeOf<typeof versionExtras>;
 
-/** Reads and write conditions treat an expired version as missing. Object lock delays expiry. */
+/** A key whose current version has expired counts as missing. Object lock delays expiry. */
 export function isExpired({ extras }: IndexedVersion, nowMs: number): boolean {
   return (extras?.expiresAtMs ?? Infinity) <= nowMs && !isLocked(extras?.lock, nowMs);
 }

@@ -51,10 +51,17 @@ export const expirationMethods = {
     const { omap, versions, version } = await openForExpiry(context, request);
     const nowMs = Math.min(context.time.earliestMs, request.gatewayTimeMs);
     if (!isExpired(version, nowMs)) failWith(context, "PRECONDITION");
-    const uncoversOlder = version.sequence === versions.current?.sequence && versions.hasNoncurrent;
-    await versions.remove(version, request);
-    if (uncoversOlder) await versions.add(deleteMarkerSummary(owner), undefined, request);
-    recordEvent(omap, request, version);
+    if (omap.shard.header.versioning === "off") {
+      await versions.remove(version, request);
+      recordEvent(omap, request, version);
+    } else {
+      // Like a DELETE without a version ID, expiry only hides the current version.
+      versions.amend(version, { extras: { ...version.extras, expiresAtMs: undefined } });
+      if (version.sequence === versions.current?.sequence) {
+        const marker = await versions.add(deleteMarkerSummary(owner), undefined, request);
+        recordEvent(omap, request, marker);
+      }
+    }
     omap.shard.save();
     return {};
   },

@@ -58,16 +58,20 @@ test("keeps an object that replaces an expired one during the run", async () => 
   expect((await other.get("/bucket/key")).text).toBe("new");
 });
 
-test("does not uncover an older version", async () => {
+test("keeps every version of a versioned bucket, behind one delete marker", async () => {
   const fixture = await startBucket("key");
   const alice = fixture.caller();
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);
-  await alice.put("/bucket/key", "newer");
+  await expireAfter(fixture, "key", DAY_MS);
+  const { versionId } = await alice.put("/bucket/key", "newer");
   await expireAfter(fixture, "key", DAY_MS);
   fixture.clock.advance(2 * DAY_MS);
+  expect((await alice.get(`/bucket/key?versionId=${versionId}`)).text).toBe("newer");
+  await expire(fixture);
   await expire(fixture);
   expect((await alice.get("/bucket/key")).status).toBe(404);
-  expect((await alice.get("/bucket?versions")).all("Size")).toEqual(["3"]);
+  const versions = await alice.get("/bucket?versions");
+  expect([versions.all("Size"), versions.all("Key").length]).toEqual([["5", "3"], 3]);
 });
 
 test("G12: keeps a locked version readable and unchanged past its expiry time", async () => {
