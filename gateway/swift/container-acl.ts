@@ -6,10 +6,19 @@
  * them as they override any grant (invariant G13).
  */
 import type { Acl, Grant, Grantee } from "../s3/access/acl.ts";
+import type { Users } from "../s3/handlers/gateway.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
+import {
+  accountOfOwner,
+  isIdOrWildcard,
+  isProjectOwner,
+  parseAccount,
+  splitPair,
+} from "./names.ts";
 import type { Principal } from "./principal.ts";
-import { getContainerSettings, READ_ACL, WRITE_ACL } from "./settings.ts";
+import { domainSettingOf, getContainerSettings, READ_ACL, WRITE_ACL } from "./settings.ts";
 import { SwiftError } from "./swift-error.ts";
+import type { TempAuth } from "./temp-auth.ts";
 
 const MAX_ACL_BYTES = 8_192;
 const REFERRER = ".r:";
@@ -36,7 +45,54 @@ export function normalizeAcl(header: string, acl: string): string {
     if (header === READ_ACL && host !== "" && host !== ".") return `${REFERRER}${negation}${host}`;
     throw new SwiftError(400, `Invalid entry ${JSON.stringify(entry)} in ${header}.`);
   });
+  const isListable =
+    header === READ_ACL &&
+    entries.some((entry) => !entry.startsWith(".") || isPublicContainerAcl(entry));
+  if (entries.includes(LISTINGS) && !isListable) {
+    throw new SwiftError(
+      400,
+      `${LISTINGS} has no effect here. Put it in ${READ_ACL}, with an entry such as .r:*.`,
+    );
+  }
   return entries.join(",");
+}
+
+/** The identities that an ACL in the account of `owner` can name. */
+interface AclScope {
+  readonly owner: string;
+  readonly users: Users;
+  readonly tempAuth: TempAuth;
+  readonly hasKeystone: boolean;
+  /** The Keystone domain of the account's project, if the request's token shows it. */
+  readonly domain: string | undefined;
+}
+
+/** Throws if an entry can match no request. Keystone is not asked whether a name exists. */
+export function checkGrantees(acl: string, scope: AclScope): void {
+  const unknown = splitEntries(acl).find((entry) => !canMatch(entry, scope));
+  if (unknown === undefined) return;
+  const forms = `a user's account (AUTH_ID)${scope.hasKeystone ? " or PROJECT_ID:USER_ID" : ""}`;
+  throw new SwiftError(
+    400,
+    `The ACL entry ${JSON.stringify(unknown)} matches no user. Name ${forms}.`,
+  );
+}
+
+function canMatch(
+  entry: string,
+  { owner, users, tempAuth, hasKeystone, domain }: AclScope,
+): boolean {
+  if (entry.startsWith(".")) return true;
+  const pair = splitPair(entry);
+  if (pair !== undefined) {
+    if (pair.includes("")) return false;
+    if (domain !== undefined || (hasKeystone && pair.every(isIdOrWildcard))) return true;
+    return !isProjectOwner(owner) && tempAuth.findLogin(entry) !== undefined;
+  }
+  if (!entry.startsWith("AUTH_"))
+    return isProjectOwner(owner) ? hasKeystone && entry !== "*" : users.byId(entry) !== undefined;
+  const user = users.byId(parseAccount(entry) ?? "");
+  return user !== undefined && accountOfOwner(user.id) === entry;
 }
 
 /** Any client can send any Referer, so every referrer entry makes a container public. */
@@ -73,7 +129,10 @@ export function findGrants(bucket: Bucket, request: AclRequest): Grant[] {
   const entries = getEntries(bucket)[access === "write" ? "write" : "read"];
   if (entries.length === 0) return [];
   const grantees: Grantee[] = [];
-  const names = entries.filter((entry) => principal.isNamedBy?.(entry, bucket.owner));
+  const domain = getContainerSettings(bucket).get(
+    domainSettingOf(access === "write" ? WRITE_ACL : READ_ACL),
+  );
+  const names = entries.filter((entry) => principal.isNamedBy?.(entry, bucket.owner, domain));
   if (requesterId !== undefined && names.some((entry) => entry !== ANY_KEYSTONE_USER)) {
     grantees.push({ type: "user", id: requesterId });
   }

@@ -19,7 +19,7 @@ import { isIndexError } from "../store/operation.ts";
 import { DEFAULT_MAX_BUCKETS, tenantOf } from "../users/user.ts";
 import { STORAGE_POLICY } from "./account.ts";
 import { findContainer, type SwiftCall } from "./call.ts";
-import { isPublicContainerAcl, normalizeAcl } from "./container-acl.ts";
+import { checkGrantees, isPublicContainerAcl, normalizeAcl } from "./container-acl.ts";
 import {
   formatListingTime,
   formatTimestamp,
@@ -34,6 +34,7 @@ import { checkContainerName } from "./names.ts";
 import { DEFAULT_CONTENT_TYPE, DELETE_MARKER_TYPE } from "./object-headers.ts";
 import {
   applyChanges,
+  domainSettingOf,
   getContainerSettings,
   HISTORY_LOCATION,
   isAccessSetting,
@@ -160,10 +161,34 @@ function authorizeChanges(call: SwiftCall, changes: ContainerChanges, bucket?: B
   for (const action of actions) authorize(action);
 }
 
+/** Checks the grantees of new ACLs, and binds their Keystone names to the account's domain. */
+function resolveAcls(
+  { gateway, principal: { project }, route: { owner } }: SwiftCall,
+  changes: Settings,
+): Settings {
+  const {
+    users,
+    swift: { tempAuth, keystone },
+  } = gateway;
+  const domain = project?.owner === owner ? project.domain : undefined;
+  const resolved = new Map(changes);
+  for (const name of [READ_ACL, WRITE_ACL]) {
+    const acl = changes.get(name);
+    if (acl === undefined) continue;
+    checkGrantees(acl, { owner, users, tempAuth, domain, hasKeystone: keystone !== undefined });
+    resolved.set(domainSettingOf(name), domain ?? "");
+  }
+  return resolved;
+}
+
 /** Returns the container's new settings. Throws if they conflict with its other settings. */
-function resolveSettings({ settings, isVersioned }: ContainerChanges, bucket?: Bucket): Settings {
+function resolveSettings(
+  call: SwiftCall,
+  { settings, isVersioned }: ContainerChanges,
+  bucket?: Bucket,
+): Settings {
   const current = bucket === undefined ? NO_SETTINGS : getContainerSettings(bucket);
-  const next = applyChanges("container", current, settings);
+  const next = applyChanges("container", current, resolveAcls(call, settings));
   const hasArchive = next.has(VERSIONS_LOCATION) || next.has(HISTORY_LOCATION);
   const setsArchive = settings.has(VERSIONS_LOCATION);
   if (hasArchive && (isVersioned ?? (setsArchive && bucket?.versioning === "enabled"))) {
@@ -181,8 +206,9 @@ function resolveSettings({ settings, isVersioned }: ContainerChanges, bucket?: B
   if (acls.length > 0 && ownership === "BucketOwnerEnforced") {
     throw new SwiftError(400, "The bucket's BucketOwnerEnforced setting disables ACLs.");
   }
-  if (publicAccessBlock?.blockPublicAcls === true && acls.some(isPublicContainerAcl)) {
-    throw new SwiftError(403, "The bucket's BlockPublicAcls setting forbids public ACLs.");
+  const { blockPublicAcls, ignorePublicAcls } = publicAccessBlock ?? {};
+  if ((blockPublicAcls || ignorePublicAcls) && acls.some(isPublicContainerAcl)) {
+    throw new SwiftError(403, "The bucket's public access block disables public ACLs.");
   }
   return next;
 }
@@ -208,7 +234,7 @@ export async function ensureContainer(
   authorizeChanges(call, changes);
   const settings = new Map<BucketSetting, Uint8Array>([
     ["acl", encode(storedAcl, privateAcl(owner))],
-    ["swift", encode(storedSwiftSettings, resolveSettings(changes))],
+    ["swift", encode(storedSwiftSettings, resolveSettings(call, changes))],
   ]);
   const bucketsMax = gateway.users.byId(owner)?.bucketsMax ?? DEFAULT_MAX_BUCKETS;
   try {
@@ -240,11 +266,15 @@ async function updateContainer(call: SwiftCall, bucket: Bucket, changes: Contain
   const { settings, isVersioned } = changes;
   const guard = call.guard(bucket, (current) => {
     authorizeChanges(call, changes, current);
-    resolveSettings(changes, current);
+    resolveSettings(call, changes, current);
   });
   if (settings.size > 0) {
     await objects.commit(guard, (current) =>
-      buckets.set(current, "swift", encode(storedSwiftSettings, resolveSettings(changes, current))),
+      buckets.set(
+        current,
+        "swift",
+        encode(storedSwiftSettings, resolveSettings(call, changes, current)),
+      ),
     );
   }
   if (isVersioned === undefined) return;

@@ -4,10 +4,12 @@
  * A user with an operator role acts as the owner of the project's account, and a reseller admin as
  * the owner of every project's account. Other users have only what ACLs and policies grant them.
  */
+
+import { asHeaderValue } from "../../client/s3/protocol/object-headers.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Users } from "../s3/handlers/gateway.ts";
 import type { KeystoneConfig } from "./keystone-config.ts";
-import { isProjectId, isProjectOwner, ownerOfProject } from "./names.ts";
+import { isIdOrWildcard, isProjectId, isProjectOwner, ownerOfProject, splitPair } from "./names.ts";
 import { type Principal, resolveOwner } from "./principal.ts";
 import { SwiftError, unauthorized } from "./swift-error.ts";
 
@@ -28,9 +30,17 @@ export interface KeystoneOptions {
   readonly fetch: (url: string, init: RequestInit) => Promise<Response>;
 }
 
+/** The name of a project or user, which is unique only within the domain that has this ID. */
+interface ScopedName {
+  readonly name: string;
+  readonly domain: string;
+}
+
 interface ProjectToken {
   readonly project: string;
   readonly user: string;
+  readonly projectName: ScopedName | undefined;
+  readonly userName: ScopedName | undefined;
   /** Lowercase. */
   readonly roles: readonly string[];
   readonly expiresAtMs: number;
@@ -56,14 +66,13 @@ export class Keystone {
     throw unauthorized("The token is invalid, has expired or is not scoped to a project.");
   }
 
-  #toPrincipal({ project, user, roles }: ProjectToken): Principal {
+  #toPrincipal({ project, user, projectName, userName, roles }: ProjectToken): Principal {
     const { config, users } = this.#options;
     const projectOwner = ownerOfProject(project);
     const isOperator = roles.some((role) => config.operatorRoles.includes(role));
     const isResellerAdmin = roles.includes(config.resellerAdminRole);
     // The ID of a Kelp user cannot contain a colon.
     const name = `${project}$keystone:${user}`;
-    const aclNames = [`${project}:${user}`, `${project}:*`, `*:${user}`, "*:*"];
     return {
       type: "token",
       name,
@@ -73,8 +82,21 @@ export class Keystone {
         if (isResellerAdmin && isProjectOwner(owner)) return resolveOwner(users, owner);
         return isOperator ? actor : { ...actor, requester: { id: name, name, tenant: project } };
       },
-      isNamedBy: (entry, owner) =>
-        aclNames.includes(entry) || (owner === projectOwner && roles.includes(entry.toLowerCase())),
+      project: { owner: projectOwner, domain: projectName?.domain },
+      isNamedBy(entry, owner, domain) {
+        // A domain's administrator could otherwise choose another user's ID as a name.
+        const matches = (part: string, id: string, scoped: ScopedName | undefined) =>
+          part === "*" ||
+          part === id ||
+          (part === scoped?.name && scoped.domain === domain && !isIdOrWildcard(part));
+        if (owner === projectOwner && roles.includes(entry.toLowerCase())) return true;
+        const pair = splitPair(entry);
+        return (
+          pair !== undefined &&
+          matches(pair[0], project, projectName) &&
+          matches(pair[1], user, userName)
+        );
+      },
     };
   }
 
@@ -176,7 +198,21 @@ function readToken(response: unknown): ProjectToken | undefined {
   const names = (Array.isArray(roles) ? roles : [])
     .map((role) => readField(role, "name"))
     .filter((name) => typeof name === "string");
-  return { project, user, roles: names.map((name) => name.toLowerCase()), expiresAtMs };
+  return {
+    project,
+    user,
+    projectName: readName(read("project")),
+    userName: readName(read("user")),
+    roles: names.map((name) => name.toLowerCase()),
+    expiresAtMs,
+  };
+}
+
+function readName(entity: unknown): ScopedName | undefined {
+  const [name, domain] = [readField(entity, "name"), readField(entity, "domain", "id")];
+  if (typeof name !== "string" || typeof domain !== "string" || !/^[\w.-]{1,64}$/.test(domain))
+    return undefined;
+  return { name: asHeaderValue(name), domain };
 }
 
 function readField(json: unknown, ...path: readonly string[]): unknown {

@@ -22,6 +22,17 @@ export function isProjectId(text: string): boolean {
   return /^[0-9a-f]{32}$/.test(text);
 }
 
+/** Whether a part of a `project:user` ACL entry is "*" or an ID that Keystone generates. */
+export function isIdOrWildcard(text: string): boolean {
+  return /^(?:\*|[0-9a-f]{32}|[0-9a-f]{64})$/.test(text);
+}
+
+/** Splits `project:user` or `user:accessKey`. */
+export function splitPair(entry: string): readonly [string, string] | undefined {
+  const colon = entry.indexOf(":");
+  return colon < 0 ? undefined : [entry.slice(0, colon), entry.slice(colon + 1)];
+}
+
 export function ownerOfProject(project: string): string {
   return `${project}$${project}`;
 }
@@ -36,11 +47,17 @@ export function accountOfOwner(owner: string): string {
   return ACCOUNT_PREFIX + (isProjectId(owner) ? `$${owner}` : owner);
 }
 
-export function ownerOfAccount(account: string): string {
+/** Returns the ID of the account's owner, or undefined if the name is malformed. */
+export function parseAccount(account: string): string | undefined {
   const id = account.startsWith(ACCOUNT_PREFIX) ? account.slice(ACCOUNT_PREFIX.length) : "";
   if (isProjectId(id)) return ownerOfProject(id);
   if (id.startsWith("$") && isProjectId(id.slice(1))) return id.slice(1);
-  if (/^\w[\w.@+=,$-]{0,127}$/.test(id)) return id;
+  return /^\w[\w.@+=,$-]{0,127}$/.test(id) ? id : undefined;
+}
+
+export function ownerOfAccount(account: string): string {
+  const owner = parseAccount(account);
+  if (owner !== undefined) return owner;
   throw new SwiftError(404, "The account name must be AUTH_ followed by a user or project ID.");
 }
 

@@ -21,8 +21,13 @@ export interface Principal {
    * permission check, and throws if the credentials have been revoked (invariant G13).
    */
   resolve(owner: string, bucket?: Bucket): Actor;
-  /** Whether an entry in a container ACL of the account of `owner` names this principal. */
-  isNamedBy?(entry: string, owner: string): boolean;
+  /** The project to which a Keystone token is scoped. */
+  readonly project?: { readonly owner: string; readonly domain: string | undefined };
+  /**
+   * Whether an entry in a container ACL of the account of `owner` names this principal. Keystone
+   * names count only within `domain`.
+   */
+  isNamedBy?(entry: string, owner: string, domain: string | undefined): boolean;
   /** Throws if the credentials were revoked in a way that `resolve` cannot see without I/O. */
   revalidate?(): Promise<void>;
 }

@@ -21,6 +21,11 @@ export const VERSIONS_LOCATION = "x-versions-location";
 export const HISTORY_LOCATION = "x-history-location";
 const CONTAINER_SETTINGS = [READ_ACL, WRITE_ACL, VERSIONS_LOCATION, HISTORY_LOCATION];
 
+/** Names the setting that holds the Keystone domain of an ACL's names. No header sets or shows it. */
+export function domainSettingOf(acl: string): string {
+  return `domain-of-${acl}`;
+}
+
 type Scope = "account" | "container";
 
 export function getTempUrlKeys(scope: Scope, settings: Settings): string[] {
@@ -86,7 +91,9 @@ export function checkMetadata(prefix: string, headers: Settings): void {
 
 /** Returns the settings as response headers. */
 export function visibleSettings(settings: Settings, isOwner: boolean): Record<string, string> {
-  return Object.fromEntries([...settings].filter(([name]) => isOwner || !isAccessSetting(name)));
+  return Object.fromEntries(
+    [...settings].filter(([name]) => name.startsWith("x-") && (isOwner || !isAccessSetting(name))),
+  );
 }
 
 export function readBoolean(text = ""): boolean {

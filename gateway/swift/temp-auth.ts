@@ -10,7 +10,7 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import { identityPoliciesOf } from "../s3/access/identity-policy.ts";
 import type { Users } from "../s3/handlers/gateway.ts";
 import type { KeyHolder } from "../users/user-directory.ts";
-import { accountOfOwner, isProjectOwner } from "./names.ts";
+import { accountOfOwner, isProjectOwner, splitPair } from "./names.ts";
 import type { Principal } from "./principal.ts";
 import { unauthorized } from "./swift-error.ts";
 
@@ -28,11 +28,15 @@ export class TempAuth {
   }
 
   /** `login` is an access key, or `user:accessKey` for clients that require two parts. */
+  findLogin(login: string): KeyHolder | undefined {
+    const [name, accessKey] = splitPair(login) ?? [undefined, login];
+    const holder = this.#users.byAccessKey(accessKey);
+    return [undefined, holder?.user.name, holder?.user.id].includes(name) ? holder : undefined;
+  }
+
   issueToken(login: string, secret: string, nowMs: number): { token: string; account: string } {
-    const colon = login.indexOf(":");
-    const holder = this.#users.byAccessKey(login.slice(colon + 1));
-    const names = [holder?.user.name, holder?.user.id];
-    if (holder !== undefined && (colon < 0 || names.includes(login.slice(0, colon)))) {
+    const holder = this.findLogin(login);
+    if (holder !== undefined) {
       const expires = String(Math.floor(nowMs / 1_000) + TOKEN_LIFETIME_SECONDS);
       const mac = this.#sign(holder, expires);
       // Comparing HMACs takes the same time for a secret of any length.
@@ -67,11 +71,12 @@ export class TempAuth {
         }
         return { requester: current.user, identityPolicies: identityPoliciesOf(current) };
       },
-      // In a project's account, a bare name is a Keystone role.
+      // In a project's account, all other entries name Keystone roles, projects and users.
       isNamedBy: (entry, owner) =>
         entry.startsWith("AUTH_")
           ? entry === accountOfOwner(id)
-          : entry === id && !isProjectOwner(owner),
+          : [id, `${id}:${accessKey}`, `${name}:${accessKey}`].includes(entry) &&
+            !isProjectOwner(owner),
     };
   }
 

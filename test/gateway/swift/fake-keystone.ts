@@ -17,8 +17,8 @@ export function tokenBody(
   more: object = {},
 ): string {
   const token = {
-    project: { id: project },
-    user: { id: user },
+    project: { id: project, name: `project-${project[0]}`, domain: { id: "default" } },
+    user: { id: user, name: `user-${user}`, domain: { id: "default" } },
     roles: roles.map((name) => ({ name })),
     expires_at: "2096-01-01T00:00:00.000000Z",
   };
