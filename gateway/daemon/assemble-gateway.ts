@@ -89,6 +89,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     swift: createSwiftServices(shared, {
       index,
       secret: deriveGatewaySecret(keyring, "swiftTokens"),
+      isEnabled: () => config.values.swift,
       keystone: keystone && { config: keystone, fetch },
     }),
     documents: new DocumentBudgets(),

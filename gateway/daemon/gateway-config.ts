@@ -40,6 +40,11 @@ export const gatewayConfig = defineConfig({
     about: "The data pool of each storage class. Change it with kelp gateway class.",
     runtime: true,
   }),
+  swift: boolean({
+    about: "Whether to serve the Swift API, including TempAuth, temporary URLs and /info.",
+    default: true,
+    runtime: true,
+  }),
   trustedProxies: ipRanges({
     about:
       "Reverse proxies whose X-Forwarded-For and X-Forwarded-Proto the gateways and the admin API accept.",

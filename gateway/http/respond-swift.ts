@@ -24,6 +24,10 @@ export async function respondToSwift(
   let routed: SwiftRequest | undefined;
   let response: S3Response;
   try {
+    // Load balancers use /healthcheck for S3 too.
+    if (!gateway.swift.isEnabled() && target !== "Healthcheck") {
+      throw new SwiftError(403, "The Swift API is turned off on this cluster. Use S3.");
+    }
     const route = target === "storage" ? routeStorageRequest(request) : undefined;
     if (route !== undefined) operation = `Swift${route.operation}`;
     if (trace !== undefined) trace.route = toTracedRoute(operation, route);

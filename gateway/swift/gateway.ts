@@ -9,7 +9,7 @@ import { withPublicContainerGrant } from "./container-acl.ts";
 import { Keystone, type KeystoneOptions } from "./keystone.ts";
 import { TempAuth } from "./temp-auth.ts";
 
-export interface SwiftServices extends ContainerAcls {
+export interface SwiftServices extends ContainerAcls, Pick<SwiftOptions, "isEnabled"> {
   readonly accounts: AccountStore;
   /** Account quotas, which apply in addition to those of users and buckets. */
   readonly quotas: Quotas;
@@ -23,6 +23,8 @@ export interface SwiftGateway extends Gateway {
 }
 
 export interface SwiftOptions {
+  /** Returns the current value of the `swift` setting. */
+  isEnabled(): boolean;
   readonly index: RootedPool;
   /** The key that signs TempAuth tokens. */
   readonly secret: Uint8Array;
@@ -31,10 +33,11 @@ export interface SwiftOptions {
 
 export function createSwiftServices(
   { buckets, users, clock }: Pick<Gateway, "buckets" | "users" | "clock">,
-  { index, secret, keystone }: SwiftOptions,
+  { index, secret, keystone, isEnabled }: SwiftOptions,
 ): SwiftServices {
   return {
     withPublicContainerGrant,
+    isEnabled,
     accounts: new AccountStore(new BucketCatalog(index).ownerLists, clock),
     quotas: new Quotas(buckets, clock),
     tempAuth: new TempAuth(secret, users),

@@ -117,6 +117,7 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
       index,
       secret: KEYRING.secret(),
       keystone,
+      isEnabled: () => true,
     }),
     webhooks,
     notifier,
