@@ -121,7 +121,7 @@ describe.each([
     for (const { headers } of [created, copied, completed, retried]) {
       expect(headers).toMatchObject(reported);
     }
-    await expectBody(alice.get(`${KEY}?partNumber=3`, read), DATA.subarray(5, BLOCK_BYTES + 10));
+    await expectBody(alice.get(`${KEY}?partNumber=1`, read), DATA.subarray(5, BLOCK_BYTES + 10));
   });
 });
 

@@ -150,7 +150,8 @@ test("a delete marker hides the object and cannot be read or modified", async ()
   expect(itself.outcome).toBe("405 MethodNotAllowed");
   for (const setting of ["acl", "tagging"]) {
     expect((await alice.get(`/bucket/key?${setting}`)).outcome).toBe("404 NoSuchKey");
-    expect((await alice.put(`/bucket/key?${setting}`)).outcome).toBe("405 MethodNotAllowed");
+    const body = setting === "tagging" ? "<Tagging><TagSet/></Tagging>" : "";
+    expect((await alice.put(`/bucket/key?${setting}`, body)).outcome).toBe("405 MethodNotAllowed");
   }
   expect((await alice.get(`/bucket/key?versionId=${created.versionId}`)).text).toBe("text");
   const unknown = "0000000000000999";

@@ -60,14 +60,14 @@ test("assembles the latest upload of each listed part, and completion is idempot
   const retried = await complete(alice, id, parts);
   expect([retried.outcome, retried.one("ETag")]).toEqual(["200", etag]);
   expect((await alice.get(`${KEY}?uploadId=${id}`)).outcome).toBe("404 NoSuchUpload");
-  const part = await alice.get(`${KEY}?partNumber=9`);
-  // The parts count is the number of parts, but partNumber uses the original numbers.
+  const part = await alice.get(`${KEY}?partNumber=3`);
+  // Reads number the parts without gaps.
   expect([part.status, part.text, part.headers["x-amz-mp-parts-count"]]).toEqual([
     206,
     "the end",
     "3",
   ]);
-  expect((await alice.get(`${KEY}?partNumber=2`)).outcome).toBe("400 InvalidPart");
+  expect((await alice.get(`${KEY}?partNumber=4`)).outcome).toBe("400 InvalidPart");
 });
 
 test("a copy of a multipart object has a plain MD5 ETag", async () => {

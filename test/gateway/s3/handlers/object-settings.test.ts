@@ -61,7 +61,7 @@ test("PutObjectTagging returns NoSuchKey if the object is deleted concurrently",
     return await operate(at, steps, options);
   };
   const response = await fixture.caller().put("/bucket/key?tagging", tagging("red"));
-  expect([response.outcome, indexCalls]).toEqual(["404 NoSuchKey", 2]);
+  expect([response.outcome, indexCalls]).toEqual(["404 NoSuchKey", 3]);
   expect(fixture.errors).toEqual([]);
 });
 
