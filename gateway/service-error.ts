@@ -44,6 +44,8 @@ const SERVICE_ERRORS = {
   INDEX_BUSY: "server",
   /** The write would notify a webhook that has too many undelivered events. */
   BACKLOG_FULL: "server",
+  /** The requester has exceeded its rate limit, or its share of the gateway. */
+  THROTTLED: "client",
   /** An object that must exist is missing or truncated. */
   DATA_DAMAGED: "server",
   USER_CACHE_STALE: "server",

@@ -13,10 +13,13 @@ import staticFiles from "@fastify/static";
 import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { ConnectionTable } from "../../cluster/net/connection-table.ts";
+import { addressPrincipal, userPrincipal } from "../../cluster/net/ledger.ts";
+import { Turns } from "../../cluster/net/turns.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { resolveClient } from "../../gateway/http/client-address.ts";
 import { requireHttps, tcpSocketOf } from "../../gateway/http/https.ts";
-import { DocumentBudgets, readDocument } from "../../gateway/s3/body/upload-body.ts";
+import { readDocument } from "../../gateway/s3/body/upload-body.ts";
 import { API_ROLES, OperationContext } from "../operations/context.ts";
 import { findProblem, json, type Schema } from "../view/json-schema.ts";
 import { SHARED_SCHEMAS } from "../view/schemas.ts";
@@ -70,8 +73,8 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
       return new OperationContext(context.session, caller);
     },
   };
-  limitConnections(routes);
   serializePipelinedRequests(routes);
+  limitConnections(routes);
   await addSecurity(routes);
   addJson(routes);
   await addDashboard(app);
@@ -138,12 +141,10 @@ async function addSecurity({ app, context, access }: RouteContext): Promise<void
 }
 
 function addJson({ app, context, access }: RouteContext): void {
-  const budgets = new DocumentBudgets();
   app.removeAllContentTypeParsers();
   app.addContentTypeParser("*", async (request: FastifyRequest, source: Readable) => {
     const { headers, body: payload } = access.verifySignature(request);
-    const budget = access.findCaller(request) === undefined ? budgets.anonymous : budgets.signed;
-    const options = { headers, payload, budget, maxBytes: MAX_BODY_BYTES, clock: realClock };
+    const options = { headers, payload, maxBytes: MAX_BODY_BYTES, clock: realClock };
     const bytes = await readDocument(source, options);
     // The key, the session or the admin flag may have been revoked while the body was arriving.
     await access.authorize(request);
@@ -243,28 +244,22 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
   security: [{ signature: [] }],
 };
 
-/**
- * At the limit, a new connection replaces the oldest one that no admin has used. Refusing the new
- * one instead would let any client lock out the admins with idle connections.
- */
+/** The connection limit also bounds the memory of request bodies, which are small. */
 function limitConnections({ app, access }: RouteContext): void {
-  const all = new Set<Socket>();
-  const evictable = new Set<Socket>();
-  const forget = (socket: Socket): void => {
-    all.delete(socket);
-    evictable.delete(socket);
-  };
-  app.server.on("connection", (socket: Socket) => {
-    all.add(socket);
-    evictable.add(socket);
-    socket.once("close", () => forget(socket));
-    if (all.size <= MAX_CONNECTIONS) return;
-    const [oldest = socket] = evictable;
-    forget(oldest.destroy());
+  const table = new ConnectionTable<Socket>({
+    capacity: MAX_CONNECTIONS,
+    anonymousReserve: MAX_CONNECTIONS / 4,
+    close: (socket) => socket.destroy(),
   });
+  const turns = new Turns(realClock);
+  app.server.on("connection", (socket: Socket) => {
+    table.add(socket, socket.remoteAddress);
+    socket.once("close", () => table.delete(socket));
+  });
+  app.addHook("onRequest", async ({ ip }) => await turns.take(addressPrincipal(ip)));
   app.addHook("preParsing", async (request) => {
-    if (access.findCaller(request)?.role !== "admin") return;
-    evictable.delete(tcpSocketOf(request.socket));
+    const user = access.findCaller(request)?.user;
+    if (user !== undefined) table.assign(tcpSocketOf(request.socket), userPrincipal(user.id));
   });
 }
 

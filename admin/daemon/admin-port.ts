@@ -20,6 +20,7 @@ import type { Keyring, TlsSettings } from "../../cluster/auth/keyring.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log, LogLevel } from "../../cluster/base/log.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import { formatAddress, isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -61,14 +62,12 @@ export interface AdminPortOptions extends Omit<AdminSettings, "clusterKey" | "tl
 
 export type ToChild =
   | { readonly type: "start"; readonly settings: AdminSettings }
-  | { readonly type: "connection"; readonly id: number }
+  | { readonly type: "connection" }
   | {
       readonly type: "metrics";
       readonly page?: Awaited<ReturnType<Metrics["expose"]>> | undefined;
     };
-export type FromChild =
-  | { readonly type: "ready" | "readMetrics" }
-  | { readonly type: "accepted"; readonly id: number };
+export type FromChild = { readonly type: "ready" | "readMetrics" | "accepted" };
 
 /**
  * The port carries secrets, so it uses HTTPS with the cluster's CA unless it is on loopback or
@@ -98,7 +97,6 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
     if (child === undefined || child.hasExited) child = new AdminChild({ ...options, https });
     child.pass(socket);
   });
-  server.maxConnections = MAX_WAITING_CONNECTIONS;
   // Errors after binding come from accept(), such as EMFILE. Ignore them; the client retries.
   server.on("error", () => {});
   await once(server.listen(parseAddress(listen)), "listening").catch((cause: Error) => {
@@ -135,10 +133,15 @@ export function registerDashboard(
 class AdminChild {
   hasExited = false;
   readonly #process: ChildProcess;
-  /** Sockets that the child has not accepted yet, by connection ID. */
-  readonly #sockets = new Map<number, Socket>();
+  /** Sockets that the child has not accepted yet, oldest first. */
+  readonly #sockets = new Set<Socket>();
+  readonly #waiting = new ConnectionTable<Socket>({
+    capacity: MAX_WAITING_CONNECTIONS,
+    close: (socket) => this.#sockets.delete(socket.destroy()),
+  });
   readonly #log: Log;
-  #nextId = 0;
+  /** Sockets are sent one at a time, because one in Node's own queue could not be evicted. */
+  #sending: Socket | undefined;
   #isReady = false;
   #watchdog: NodeJS.Timeout | undefined;
 
@@ -155,12 +158,13 @@ class AdminChild {
     this.#process.on("exit", (code, signal) => this.#fail(signal ?? code));
     this.#process.on("message", (message: FromChild) => {
       if (message.type === "accepted") {
-        this.#sockets.get(message.id)?.destroy();
-        this.#sockets.delete(message.id);
+        if (this.#sending !== undefined) this.#sockets.delete(this.#sending.destroy());
+        this.#sending = undefined;
+        this.#sendNext();
         this.#restartWatchdog();
       } else if (message.type === "ready") {
         this.#isReady = true;
-        for (const [id, socket] of this.#sockets) this.#send({ type: "connection", id }, socket);
+        this.#sendNext();
       } else {
         const send = (page?: Awaited<ReturnType<Metrics["expose"]>>) =>
           this.#send({ type: "metrics", page });
@@ -178,10 +182,18 @@ class AdminChild {
   }
 
   pass(socket: Socket): void {
-    const id = this.#nextId++;
-    this.#sockets.set(id, socket);
+    this.#sockets.add(socket);
+    this.#waiting.add(socket, socket.remoteAddress);
     if (this.#sockets.size === 1) this.#restartWatchdog();
-    if (this.#isReady) this.#send({ type: "connection", id }, socket);
+    this.#sendNext();
+  }
+
+  #sendNext(): void {
+    const [socket] = this.#sockets;
+    if (!this.#isReady || this.#sending !== undefined || socket === undefined) return;
+    this.#sending = socket;
+    this.#waiting.delete(socket);
+    this.#send({ type: "connection" }, socket);
   }
 
   /** Lets the child release its volume locks, so that the next holders need not blocklist it. */

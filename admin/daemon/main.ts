@@ -34,8 +34,8 @@ async function serve(settings: AdminSettings): Promise<void> {
   const { server } = await createAdminApp(context);
   // Node enforces the header and request timeouts only after this event.
   server.emit("listening");
-  messages.on("connection", ({ id }: { id: number }, socket: Socket | undefined) => {
-    send({ type: "accepted", id });
+  messages.on("connection", (_message: ToChild, socket: Socket | undefined) => {
+    send({ type: "accepted" });
     if (socket === undefined) return; // The client has disconnected already.
     server.emit("connection", socket);
   });

@@ -9,6 +9,8 @@ import { isExpected } from "../../admin/operations/context.ts";
 import { formatPrivateKey } from "../../cluster/auth/credential.ts";
 import type { Keyring, OwnCertificate } from "../../cluster/auth/keyring.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { ConnectionTable } from "../../cluster/net/connection-table.ts";
+import { addressPrincipal } from "../../cluster/net/ledger.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import {
   frameMessage,
@@ -43,7 +45,10 @@ export class JoinServer {
   readonly #contexts = new WeakMap<OwnCertificate, SecureContext>();
   #windowEndMs = 0;
   /** Includes requests whose client has disconnected. */
-  #activeCount = 0;
+  readonly #connections = new ConnectionTable<Socket>({
+    capacity: MAX_CONNECTIONS,
+    close: (socket) => socket.destroy(),
+  });
 
   constructor(options: JoinServerOptions) {
     this.#options = options;
@@ -67,35 +72,35 @@ export class JoinServer {
   #accept(socket: Socket): void {
     socket.on("error", () => {});
     const source = socket.remoteAddress;
-    if (source === undefined || this.#activeCount >= MAX_CONNECTIONS || !this.#count(source)) {
+    if (source === undefined || !this.#count(addressPrincipal(source))) {
       socket.destroy();
       return;
     }
-    this.#activeCount += 1;
+    this.#connections.add(socket, source);
     this.#serve(socket, source)
       .catch((error: unknown) => {
         if (!isExpected(error)) this.#options.fail(error);
       })
       .finally(() => {
         socket.destroy();
-        this.#activeCount -= 1;
+        this.#connections.delete(socket);
       });
   }
 
   /** Returns false if the address has exceeded its rate. */
   #count(source: string): boolean {
-    if (performance.now() >= this.#windowEndMs) {
+    if (performance.now() >= this.#windowEndMs || this.#counts.size >= MAX_ADDRESSES_PER_WINDOW) {
       this.#counts.clear();
       this.#windowEndMs = performance.now() + WINDOW_MS;
     }
     const count = (this.#counts.get(source) ?? 0) + 1;
-    if (count === 1 && this.#counts.size >= MAX_ADDRESSES_PER_WINDOW) return false;
     this.#counts.set(source, count);
     return count <= MAX_CONNECTIONS_PER_WINDOW;
   }
 
   async #serve(plain: Socket, source: string): Promise<void> {
     const secureContext = await this.#context();
+    if (plain.destroyed) return;
     const socket = new TLSSocket(plain, { isServer: true, secureContext });
     socket.on("error", () => socket.destroy());
     const closed = new Promise((resolve) => socket.once("close", resolve));

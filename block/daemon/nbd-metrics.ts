@@ -61,7 +61,7 @@ export function addServerMetrics(metrics: Metrics, server: NbdServer): void {
   const { connections, attachments, memory, detaches } = metrics.add(NBD_SERVER_METRICS);
   connections.read((set) => set(server.connectionCount));
   attachments.read((set) => set(server.exports.attachmentCount));
-  memory.read((set) => set(server.budget.usedBytes));
+  memory.read((set) => set(server.budget.used));
   let reportedCount = 0;
   metrics.beforeScrape(() => {
     detaches.add(server.exports.detachCount - reportedCount);

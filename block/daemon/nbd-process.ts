@@ -12,6 +12,7 @@ import {
 } from "../../cluster/coordination/service-daemon.ts";
 import { limitConnections } from "../../cluster/net/limited-network.ts";
 import { tcpNetwork } from "../../cluster/net/tcp.ts";
+import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
@@ -57,7 +58,14 @@ export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdSe
   const sweep = new PendingWorkSweep({ volumes, clock, log });
   shutdown.register({ name: "pending work", phase: "stop accepting", close: () => sweep.stop() });
   const metrics = new Metrics();
-  const server = new NbdServer({ volumes, clock, log, tls, observe: addRequestMetrics(metrics) });
+  const server = new NbdServer({
+    volumes,
+    clock,
+    log,
+    tls,
+    observe: addRequestMetrics(metrics),
+    observeAdmission: addAdmissionMetrics(metrics),
+  });
   addServerMetrics(metrics, server);
   const address = await server.listen(options.listen);
   shutdown.register({ name: "NBD port", phase: "stop accepting", close: () => server.close() });

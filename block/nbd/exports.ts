@@ -8,7 +8,6 @@
 import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { BudgetGroup } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import type { Attachment } from "../volume/attachment.ts";
 import {
@@ -24,7 +23,6 @@ import type { Volumes } from "../volume/volumes.ts";
 import type { Writer } from "./barrier.ts";
 
 const MAX_OPEN_EXPORTS = 128;
-const MAX_GROUP_CONNECTIONS = 128;
 /** The largest read or write, which the protocol lets clients assume. */
 export const MAX_PAYLOAD_SIZE = 32 << 20;
 /** Lowers the maximum payload of volumes whose objects are smaller than 32 KiB. */
@@ -40,7 +38,6 @@ export interface ExportInfo {
 
 export interface OpenExport extends ExportInfo {
   readonly attachment: Attachment;
-  readonly group: BudgetGroup;
   /** The attachment's writable connections, which add and remove themselves. */
   readonly writers: Set<Writer>;
 }
@@ -50,7 +47,6 @@ type Client = string | undefined;
 interface Member {
   readonly client: Client;
   readonly channel: Pick<Channel, "signal" | "close">;
-  readonly group: BudgetGroup;
   /** Undefined until the client has been admitted. */
   info?: ExportInfo;
 }
@@ -105,10 +101,7 @@ export class Exports {
     const { volume, spec } = await this.#find(name, client);
     channel.signal.throwIfAborted();
     const shared = this.#shared.get(keyOf(volume, spec)) ?? this.#attach(volume, spec);
-    const siblings = [...shared.members].filter((each) => each.client === client);
-    if (siblings.length >= MAX_GROUP_CONNECTIONS)
-      throw new OperationError("BUSY", `${name} already has ${MAX_GROUP_CONNECTIONS} connections`);
-    const member: Member = { client, channel, group: siblings[0]?.group ?? { usedBytes: 0 } };
+    const member: Member = { client, channel };
     const leave = (): void => this.#leave(shared, member);
     shared.members.add(member);
     channel.signal.addEventListener("abort", leave);
@@ -117,7 +110,7 @@ export class Exports {
       if (attachment.volume.revision < volume.revision) await attachment.refresh();
       channel.signal.throwIfAborted();
       member.info = describeExport(attachment.volume, spec, client);
-      return { ...member.info, attachment, group: member.group, writers: shared.writers };
+      return { ...member.info, attachment, writers: shared.writers };
     } catch (error) {
       channel.signal.removeEventListener("abort", leave);
       leave();

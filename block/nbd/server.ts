@@ -4,8 +4,14 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { configError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import { MemoryBudget } from "../../cluster/net/budget.ts";
+import { Budget, REQUEST_MEMORY } from "../../cluster/net/budget.ts";
 import { Channel } from "../../cluster/net/channel.ts";
+import { ConnectionTable } from "../../cluster/net/connection-table.ts";
+import {
+  type AdmissionObserver,
+  addressPrincipal,
+  userPrincipal,
+} from "../../cluster/net/ledger.ts";
 import { isLoopbackHost, listenOn, parseAddress } from "../../cluster/net/tcp.ts";
 import type { TlsPolicy } from "../../cluster/net/tls.ts";
 import type { Volumes } from "../volume/volumes.ts";
@@ -13,7 +19,9 @@ import { Exports } from "./exports.ts";
 import { Negotiation } from "./negotiation.ts";
 import { type RequestObserver, Transmission } from "./transmission.ts";
 
-export const MAX_CONNECTIONS = 256;
+export const MAX_CONNECTIONS = 320;
+/** The part of MAX_CONNECTIONS that is left for negotiations. */
+const NEGOTIATION_RESERVE = 64;
 export const NEGOTIATION_TIMEOUT_MS = 30_000;
 /** Time that running requests have to finish when the server shuts down. */
 const DRAIN_TIMEOUT_MS = 5_000;
@@ -26,6 +34,7 @@ export interface NbdServerOptions {
   readonly tls?: TlsPolicy | undefined;
   /** Called for each reply. */
   readonly observe?: RequestObserver;
+  readonly observeAdmission?: AdmissionObserver | undefined;
 }
 
 /** Throws CONFIG_INVALID if other hosts could use the address without TLS (invariant B6). */
@@ -38,17 +47,24 @@ export function checkListenAddress(address: string, hasTls: boolean): void {
 
 export class NbdServer {
   readonly exports: Exports;
-  readonly budget: MemoryBudget;
+  readonly budget: Budget;
   readonly #options: NbdServerOptions;
   readonly #server: Server;
-  /** Oldest first. The value is undefined during negotiation. */
+  /** The value is undefined during negotiation. */
   readonly #connections = new Map<Channel, Transmission | undefined>();
+  readonly #table: ConnectionTable<Channel>;
   readonly #connectionClosed = new Waiters();
 
   constructor(options: NbdServerOptions) {
     this.#options = options;
     this.exports = new Exports(options.volumes, options.log);
-    this.budget = new MemoryBudget(options.clock);
+    this.budget = new Budget(options.clock, REQUEST_MEMORY, options.observeAdmission);
+    this.#table = new ConnectionTable({
+      capacity: MAX_CONNECTIONS,
+      anonymousReserve: NEGOTIATION_RESERVE,
+      observe: options.observeAdmission,
+      close: (channel, reason) => channel.close(reason),
+    });
     this.#server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) =>
       this.#accept(socket),
     );
@@ -81,26 +97,19 @@ export class NbdServer {
   }
 
   #accept(socket: Socket): void {
-    if (this.#connections.size >= MAX_CONNECTIONS) {
-      // Connections that never finish negotiating must not keep other clients out.
-      const [oldest] = [...this.#connections].find(([, each]) => each === undefined) ?? [];
-      if (oldest === undefined) {
-        this.#options.log.warn(`refused a connection: ${MAX_CONNECTIONS} are open`);
-        socket.destroy();
-        return;
-      }
-      oldest.close("too many connections");
-    }
+    const host = socket.remoteAddress;
     const channel = new Channel(socket);
+    this.#table.add(channel, host);
     this.#connections.set(channel, undefined);
     channel.signal.addEventListener("abort", () => {
       this.#connections.delete(channel);
+      this.#table.delete(channel);
       this.#connectionClosed.wakeAll();
     });
-    void this.#serve(channel);
+    void this.#serve(channel, host);
   }
 
-  async #serve(channel: Channel): Promise<void> {
+  async #serve(channel: Channel, host: string | undefined): Promise<void> {
     const { clock, log, tls, observe = () => {} } = this.#options;
     const { signal, remoteAddress: address } = channel;
     const deadline = clock.after(NEGOTIATION_TIMEOUT_MS, () =>
@@ -117,7 +126,11 @@ export class NbdServer {
       signal.addEventListener("abort", () =>
         log.info(`closed ${name}: ${signal.reason.message}`, { address, client }),
       );
-      const options = { clock, log, observe, budget: this.budget };
+      const owner = client === undefined ? addressPrincipal(host) : userPrincipal(client);
+      this.#table.assign(channel, owner);
+      if (signal.aborted) return;
+      // One hypervisor runs the guests of many tenants, so each export has its own share of memory.
+      const options = { clock, log, observe, budget: this.budget, principal: `${owner} ${name}` };
       const transmission = new Transmission(channel, session, options);
       if (!signal.aborted) this.#connections.set(channel, transmission);
     } catch (error) {

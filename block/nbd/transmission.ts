@@ -12,12 +12,7 @@ import { PgUnavailableError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import {
-  type BudgetAccount,
-  type BudgetGroup,
-  MAX_STALL_MS,
-  type MemoryBudget,
-} from "../../cluster/net/budget.ts";
+import { type Budget, type BudgetAccount, MAX_STALL_MS } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
@@ -50,7 +45,8 @@ export type RequestObserver = (request: Request, latencyMs: number, error?: Erro
 export interface TransmissionOptions {
   readonly clock: Clock;
   readonly log: Log;
-  readonly budget: MemoryBudget;
+  readonly budget: Budget;
+  readonly principal: string;
   readonly observe: RequestObserver;
 }
 
@@ -66,8 +62,7 @@ interface Task {
 }
 
 export class Transmission implements BudgetAccount, Writer {
-  readonly group: BudgetGroup;
-  usedBytes = 0;
+  readonly principal: string;
   readonly #channel: Channel;
   readonly #session: Session;
   readonly #options: TransmissionOptions;
@@ -93,13 +88,12 @@ export class Transmission implements BudgetAccount, Writer {
 
   /** The channel must be open. */
   constructor(channel: Channel, session: Session, options: TransmissionOptions) {
-    this.group = session.group;
+    this.principal = options.principal;
     this.#channel = channel;
     this.#session = session;
     this.#options = options;
     this.#requestOptions = { signal: channel.signal };
     this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
-    options.budget.open(this);
     setMaxListeners(0, channel.signal); // Each parked request adds one.
     channel.signal.addEventListener("abort", () => this.#onClosed());
     this.#knownAttachments = session.attachment.volume.attachments.map(({ id }) => id);
@@ -319,8 +313,9 @@ export class Transmission implements BudgetAccount, Writer {
   }
 
   #release(cost: number): void {
-    this.#options.budget.release(this, cost);
-    if (this.#closeReason === undefined || this.usedBytes > 0 || this.#parked.size > 0) return;
+    const { budget } = this.#options;
+    budget.release(this, cost);
+    if (this.#closeReason === undefined || budget.heldBy(this) > 0 || this.#parked.size > 0) return;
     this.#session.writers.delete(this);
     this.close(this.#closeReason);
   }

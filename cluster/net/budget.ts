@@ -1,38 +1,51 @@
 /**
- * Bounds the memory of requests, from before a payload is received until the reply has been sent.
+ * Admission control for a resource that requests can wait for: bytes of memory, or slots for
+ * expensive work (see ledger.ts).
  *
- * Requests are admitted in order of arrival, within three limits: for the connection, for its group
- * (such as the connections of one client), and for the process. A group also waits while its usage
- * is at least the free part of the budget. N busy groups thus converge to 1/(N+1) of the budget
- * each, and leave the same amount for a group that has been idle.
+ * A principal may use a fixed fraction of the capacity that the other principals leave, as with the
+ * dynamic thresholds of a switch's packet buffer. Busy principals thus converge to equal shares, and
+ * some capacity stays free for a principal that has been idle. Waiting principals are served
+ * round-robin, and the requests of each in order of arrival.
  *
- * While a request waits for memory that other connections hold, the connections whose clients have
- * stalled are closed. Groups within their share are exempt, unless the whole budget is in use.
+ * An account whose client has stalled is closed only while a request waits for what it holds.
  *
- * A request that waits for an unavailable PG is parked: it leaves these limits, and the memory that
- * it retains counts against a second budget of the same size.
+ * A request that waits for an unavailable PG can be parked: it leaves these limits, and the memory
+ * that it retains counts against a second budget of the same size.
  */
 import type { Clock, Timer } from "../base/clock.ts";
+import { type AdmissionObserver, Ledger } from "./ledger.ts";
 
-export const MAX_PROCESS_BYTES = 64 << 20;
-const MAX_GROUP_BYTES = 32 << 20;
-export const MAX_CONNECTION_BYTES = 20 << 20;
-/** An idle connection may start a request of this cost at once, whatever others hold. */
-const RESERVED_BYTES = 48 << 10;
-/** Time that a client has to send a payload or to read 4 MiB of replies, if others are waiting. */
+/** Time for which a client may stall while a principal with a smaller share is waiting. */
 export const MAX_STALL_MS = 5_000;
 const STALL_CHECK_MS = 1_000;
 
-export interface BudgetGroup {
-  usedBytes: number;
+export interface BudgetLimits {
+  /** Names the resource in metrics. */
+  readonly resource: string;
+  readonly capacity: number;
+  /** The fraction that a principal may use of the capacity that the others leave. */
+  readonly share: number;
+  readonly maxPerAccount?: number;
+  /** An account that holds nothing may acquire this much at once, whatever others hold. */
+  readonly allowance?: number;
+  /** Replaces MAX_STALL_MS if only the stalled client's own principal is waiting. */
+  readonly maxOwnStallMs?: number;
 }
 
-/** One connection's use of the budget. */
+/** The request memory of an NBD or NFS server, in bytes. Each connection is an account. */
+export const REQUEST_MEMORY = {
+  resource: "memory",
+  capacity: 64 << 20,
+  share: 1 / 2,
+  maxPerAccount: 20 << 20,
+  allowance: 48 << 10,
+} satisfies BudgetLimits;
+
+/** A connection or request that uses a budget. */
 export interface BudgetAccount {
-  readonly group: BudgetGroup;
-  /** Only the budget changes this. */
-  usedBytes: number;
-  /** When the oldest unfinished receive or send began. Infinity if there is none. */
+  /** Must not change while the account waits. */
+  readonly principal: string;
+  /** Since when the server has waited for the client to send or read. Infinity if it does not. */
   stalledSinceMs(): number;
   close(reason: string): void;
 }
@@ -43,133 +56,184 @@ interface Waiter {
   readonly start: () => void;
 }
 
-type Limit = "connection" | "group" | "share" | "process";
-
-export class MemoryBudget {
+export class Budget {
+  readonly limits: BudgetLimits;
   readonly #clock: Clock;
-  readonly #accounts = new Set<BudgetAccount>();
+  readonly #observe: AdmissionObserver | undefined;
+  readonly #held = new Ledger<BudgetAccount>();
+  readonly #parked = new Ledger<object>();
   readonly #closed = new WeakSet<BudgetAccount>();
-  /** At most one new request per connection, and the parked requests that are resuming. */
-  readonly #waiting = new Set<Waiter>();
-  readonly #parkedBytesByGroup = new WeakMap<BudgetGroup, number>();
-  #parkedBytes = 0;
-  #usedBytes = 0;
+  /** The waiters of each principal. The first principal is served next. */
+  readonly #queues = new Map<string, Set<Waiter>>();
+  /** The principals that wait because they have used their share. */
+  readonly #limited = new Set<string>();
+  /** A request within its share does not fit. Smaller ones must not overtake it. */
+  #isFull = false;
   #timer: Timer | undefined;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, limits: BudgetLimits, observe?: AdmissionObserver) {
+    this.limits = limits;
     this.#clock = clock;
+    this.#observe = observe;
   }
 
-  get usedBytes(): number {
-    return this.#usedBytes;
+  get used(): number {
+    return this.#held.used;
   }
 
-  get parkedBytes(): number {
-    return this.#parkedBytes;
+  get parked(): number {
+    return this.#parked.used;
   }
 
-  open(account: BudgetAccount): void {
-    this.#accounts.add(account);
+  heldBy(account: BudgetAccount): number {
+    return this.#held.heldBy(account);
   }
 
-  /** Admits the account's waiting requests at once. They must release their memory unused. */
-  close(account: BudgetAccount): void {
-    this.#accounts.delete(account);
-    this.#closed.add(account);
-    this.#admit();
+  /** Returns how much more the principal could use if its fraction were `share`. May be negative. */
+  roomFor(principal: string, share: number): number {
+    const own = this.#held.usedBy(principal);
+    return share * (this.limits.capacity - this.used + own) - own;
+  }
+
+  /**
+   * Whether the principal's new connections must be refused. Each would get an allowance, for a
+   * request that can outlive the connection.
+   */
+  isOvercommittedBy(principal: string): boolean {
+    return this.used > (this.#held.isHeavy(principal) ? 1.5 : 2) * this.limits.capacity;
   }
 
   /** If this returns false, call `wait`. */
   tryAcquire(account: BudgetAccount, cost: number): boolean {
-    const isReserved = account.usedBytes === 0 && cost <= RESERVED_BYTES;
-    if (!isReserved && (this.#waiting.size > 0 || this.#findLimit(account, cost))) return false;
-    this.#add(account, cost);
-    return true;
+    const isAdmitted =
+      this.#isWithinAllowance(account, cost) ||
+      !(this.#isFull || this.#queues.has(account.principal) || this.#findLimit(account, cost));
+    if (isAdmitted) this.charge(account, cost);
+    return isAdmitted;
   }
 
-  /** Calls `start` in a microtask, once the memory has been acquired. */
-  wait(account: BudgetAccount, cost: number, start: () => void): void {
-    this.#waiting.add({ account, cost, start });
+  /**
+   * Calls `start` in a microtask, once the cost has been acquired. Returns a function that cancels
+   * the wait, or returns false if it is too late for that.
+   */
+  wait(account: BudgetAccount, cost: number, start: () => void): () => boolean {
+    const waiter = { account, cost, start };
+    const queue = this.#queues.get(account.principal) ?? new Set();
+    this.#queues.set(account.principal, queue.add(waiter));
+    if (this.#closed.has(account)) this.#start(queue, waiter);
     this.#admit();
+    return () => {
+      const wasWaiting = queue.delete(waiter);
+      this.#admit();
+      return wasWaiting;
+    };
+  }
+
+  /** Acquires without checking any limit. Consult `roomFor` first. */
+  charge(account: BudgetAccount, cost: number): void {
+    this.#held.set(account, account.principal, this.heldBy(account) + cost);
   }
 
   release(account: BudgetAccount, cost: number): void {
-    this.#add(account, -cost);
-    if (this.#waiting.size > 0) this.#admit();
+    this.charge(account, -cost);
+    if (this.#queues.size > 0) this.#admit();
   }
 
-  canPark({ group }: BudgetAccount): boolean {
-    const groupBytes = this.#parkedBytesByGroup.get(group) ?? 0;
-    return groupBytes < MAX_GROUP_BYTES && this.#parkedBytes < MAX_PROCESS_BYTES;
+  /** Admits the account's waiting requests at once. They must release their cost unused. */
+  close(account: BudgetAccount): void {
+    this.#closed.add(account);
+    const queue = this.#queues.get(account.principal);
+    if (queue === undefined) return;
+    for (const waiter of queue) if (waiter.account === account) this.#start(queue, waiter);
+    this.#admit();
+  }
+
+  canPark({ principal }: BudgetAccount): boolean {
+    const { capacity, share } = this.limits;
+    return this.#parked.usedBy(principal) < share * capacity && this.parked < capacity;
   }
 
   /** Releases `cost`, waits for `until`, and acquires it again. Check `canPark` first. */
-  async park(account: BudgetAccount, cost: number, retainedBytes: number, until: Promise<unknown>) {
-    this.#addParked(account, retainedBytes);
+  async park(account: BudgetAccount, cost: number, retained: number, until: Promise<unknown>) {
+    const request = {};
+    this.#parked.set(request, account.principal, retained);
     this.release(account, cost);
     await until;
     await new Promise<void>((resolve) => this.wait(account, cost, resolve));
-    this.#addParked(account, -retainedBytes);
+    this.#parked.delete(request);
   }
 
-  #addParked({ group }: BudgetAccount, bytes: number): void {
-    this.#parkedBytesByGroup.set(group, (this.#parkedBytesByGroup.get(group) ?? 0) + bytes);
-    this.#parkedBytes += bytes;
-  }
-
-  #add(account: BudgetAccount, cost: number): void {
-    account.usedBytes += cost;
-    account.group.usedBytes += cost;
-    this.#usedBytes += cost;
+  #isWithinAllowance(account: BudgetAccount, cost: number): boolean {
+    return cost <= (this.limits.allowance ?? 0) && this.heldBy(account) === 0;
   }
 
   /** Returns the first limit that the request would exceed. */
-  #findLimit(account: BudgetAccount, cost: number): Limit | undefined {
-    const groupBytes = account.group.usedBytes;
-    if (exceeds(account.usedBytes, cost, MAX_CONNECTION_BYTES)) return "connection";
-    if (exceeds(groupBytes, cost, MAX_GROUP_BYTES)) return "group";
-    if (groupBytes > 0 && groupBytes >= MAX_PROCESS_BYTES - this.#usedBytes) return "share";
-    return exceeds(this.#usedBytes, cost, MAX_PROCESS_BYTES) ? "process" : undefined;
+  #findLimit(account: BudgetAccount, cost: number): "account" | "share" | "capacity" | undefined {
+    const { capacity, share, maxPerAccount = Infinity } = this.limits;
+    const own = this.#held.usedBy(account.principal);
+    if (exceeds(this.heldBy(account), cost, maxPerAccount)) return "account";
+    if (exceeds(own, cost, share * capacity)) return "share";
+    if (own > 0 && this.roomFor(account.principal, share) <= 0) return "share";
+    return exceeds(this.used, cost, capacity) ? "capacity" : undefined;
   }
 
-  /** Admits waiting requests. Returns a test for the groups whose memory others are waiting for. */
-  #admit(): (group: BudgetGroup) => boolean {
-    const fullGroups = new Set<BudgetGroup>();
-    let isFull = false;
-    let isScarce = false;
-    for (const waiter of this.#waiting) {
-      const { account, cost, start } = waiter;
-      const limit = this.#findLimit(account, cost);
-      const isReserved = account.usedBytes === 0 && cost <= RESERVED_BYTES;
-      const fits = limit === undefined && !isFull && !fullGroups.has(account.group);
-      if (isReserved || fits || this.#closed.has(account)) {
-        this.#waiting.delete(waiter);
-        this.#add(account, cost);
-        queueMicrotask(start);
-      } else if (limit === "group" || limit === "share") {
-        fullGroups.add(account.group);
-        isScarce ||= limit === "share";
-      } else if (limit === "process" && !fullGroups.has(account.group)) isFull = true;
+  #admit(): void {
+    this.#isFull = false;
+    this.#limited.clear();
+    // A principal that is served moves to the end of the map, where this loop visits it again.
+    for (const [principal, queue] of this.#queues) {
+      const waiter = this.#findAdmissible(principal, queue);
+      if (waiter !== undefined) this.#start(queue, waiter);
+      else if (queue.size > 0) continue;
+      this.#queues.delete(principal);
+      if (queue.size > 0) this.#queues.set(principal, queue);
     }
-    if (isFull || fullGroups.size > 0)
+    if (this.#isFull || this.#limited.size > 0)
       this.#timer ??= this.#clock.after(STALL_CHECK_MS, () => this.#closeStalled());
-    const shareBytes = isScarce ? MAX_PROCESS_BYTES - this.#usedBytes : Number.POSITIVE_INFINITY;
-    return (group) => isFull || fullGroups.has(group) || group.usedBytes >= shareBytes;
+  }
+
+  #findAdmissible(principal: string, queue: ReadonlySet<Waiter>): Waiter | undefined {
+    for (const waiter of queue) {
+      if (this.#isWithinAllowance(waiter.account, waiter.cost)) return waiter;
+      if (this.#isFull || this.#limited.has(principal)) {
+        if (this.limits.allowance === undefined) break;
+        continue;
+      }
+      const limit = this.#findLimit(waiter.account, waiter.cost);
+      if (limit === undefined) return waiter;
+      if (limit === "share") this.#limited.add(principal);
+      this.#isFull = limit === "capacity";
+    }
+    return undefined;
+  }
+
+  #start(queue: Set<Waiter>, waiter: Waiter): void {
+    queue.delete(waiter);
+    this.charge(waiter.account, waiter.cost);
+    queueMicrotask(waiter.start);
   }
 
   #closeStalled(): void {
     this.#timer = undefined;
-    const isContended = this.#admit();
-    const cutoffMs = this.#clock.nowMs() - MAX_STALL_MS;
-    for (const account of this.#accounts) {
-      if (account.stalledSinceMs() > cutoffMs) continue;
-      if (isContended(account.group))
-        account.close("the client is too slow, and other connections need its memory");
+    this.#admit();
+    const { resource, maxOwnStallMs = MAX_STALL_MS } = this.limits;
+    const smallestWaiting = this.#isFull
+      ? 0
+      : Math.min(...[...this.#limited].map((principal) => this.#held.usedBy(principal)));
+    const stalled = [...this.#held.shares].flatMap(({ principal, used, holders }) => {
+      const delaysOthers = used > smallestWaiting;
+      if (!delaysOthers && !this.#limited.has(principal)) return [];
+      const cutoffMs = this.#clock.nowMs() - (delaysOthers ? MAX_STALL_MS : maxOwnStallMs);
+      return [...holders.keys()].filter((account) => account.stalledSinceMs() <= cutoffMs);
+    });
+    for (const account of stalled) {
+      this.#observe?.("evicted", resource);
+      account.close(`the client is too slow, and other connections need its ${resource}`);
     }
   }
 }
 
 /** A request that is larger than a limit runs alone. */
-function exceeds(usedBytes: number, cost: number, limit: number): boolean {
-  return usedBytes > 0 && usedBytes + cost > limit;
+function exceeds(used: number, cost: number, limit: number): boolean {
+  return used > 0 && used + cost > limit;
 }

@@ -32,6 +32,17 @@ export function isInRanges(address: string, ranges: readonly IpRange[] = []): bo
   return ranges.some((range) => isInRange(address, range));
 }
 
+/** Returns the /64 network of an IPv6 address, or the IPv4 address that it maps. */
+export function networkOf(address: string): string {
+  const mapped = /^::ffff:(\d+\.[\d.]+)$/.exec(address)?.[1];
+  if (mapped !== undefined) return mapped;
+  const ip = parseIp(address);
+  if (ip === undefined) return address;
+  if (ip.isIPv4MappedAddress()) return ip.toIPv4Address().toString();
+  const groups = ip.parts.slice(0, 4).map((part) => part.toString(16));
+  return `${groups.join(":")}::/64`;
+}
+
 /** AWS considers a range public if it is wider than /8 for IPv4 or /32 for IPv6. */
 export function isBroad({ start, bits }: IpRange): boolean {
   const isV4 = bits >= IPV4_PREFIX_BITS && start.isIPv4MappedAddress();

@@ -84,7 +84,7 @@ export function addNfsMetrics(
     });
   active.read((set) => set(Number(state.isActive), { group: state.group }));
   connections.read((set) => set(state.serving?.server.connectionCount ?? 0));
-  memory.read((set) => set(state.serving?.server.budget.usedBytes ?? 0));
+  memory.read((set) => set(state.serving?.server.budget.used ?? 0));
   readEach(up, ({ openFileSystem }) => Number(openFileSystem !== undefined));
   readEach(usedBytes, ({ openFileSystem }) => openFileSystem?.usage.usedBytes);
   readEach(files, ({ openFileSystem }) => openFileSystem?.usage.inodeCount);

@@ -12,6 +12,7 @@ import {
 } from "../../cluster/coordination/service-daemon.ts";
 import { limitConnections } from "../../cluster/net/limited-network.ts";
 import { listenOn, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
+import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
@@ -69,6 +70,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   await connection.client.ready();
   const state: ServerState = { group, isActive: false, serving: undefined };
   const metrics = new Metrics();
+  const observeAdmission = addAdmissionMetrics(metrics);
   const { observe, onTenureFailure } = addNfsMetrics(metrics, state);
   let member: GroupMember | undefined;
   const httpAddress = await serveMetrics(options, {
@@ -91,7 +93,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     fail,
     onTenureFailure,
     listen: async (exports) => {
-      const server = new NfsServer({ exports, clock, log, observe });
+      const server = new NfsServer({ exports, clock, log, observe, observeAdmission });
       const port = await openPort(server, address, options.rpcbind === true);
       state.serving = { server, exports };
       return {

@@ -12,7 +12,8 @@ import { signerOf } from "./handles.ts";
 import { createNfsService } from "./procedures.ts";
 import { type Failure, MOUNT, NFS } from "./protocol.ts";
 
-export interface NfsServerOptions extends Pick<RpcServerOptions, "clock" | "log" | "observe"> {
+export interface NfsServerOptions
+  extends Pick<RpcServerOptions, "clock" | "log" | "observe" | "observeAdmission"> {
   readonly exports: ExportTable;
 }
 

@@ -13,7 +13,7 @@ import { setMaxListeners } from "node:events";
 import { EMPTY_BYTES, sizeOf, transientBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { PgUnavailableError } from "../../cluster/base/error.ts";
-import type { BudgetAccount, BudgetGroup, MemoryBudget } from "../../cluster/net/budget.ts";
+import type { Budget, BudgetAccount } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
@@ -43,7 +43,7 @@ export type CallObserver = (call: CallSummary, latencyMs: number, error?: string
 export interface ConnectionOptions {
   readonly services: readonly Service[];
   readonly clock: Clock;
-  readonly budget: MemoryBudget;
+  readonly budget: Budget;
   readonly observe?: CallObserver | undefined;
   /** Called if a handler rejects while the connection is open. */
   onFailure(call: Call, error: unknown): void;
@@ -52,8 +52,7 @@ export interface ConnectionOptions {
 export class RpcConnection implements BudgetAccount, Peer {
   readonly host: string;
   readonly signal: AbortSignal;
-  readonly group: BudgetGroup;
-  usedBytes = 0;
+  readonly principal: string;
   /** When the latest record began, or the connection was opened. */
   activeAtMs: number;
   readonly #channel: Channel;
@@ -71,15 +70,14 @@ export class RpcConnection implements BudgetAccount, Peer {
   /** Set once no more calls are accepted. */
   #closeReason: string | undefined;
 
-  constructor(channel: Channel, host: string, group: BudgetGroup, options: ConnectionOptions) {
+  constructor(channel: Channel, host: string, principal: string, options: ConnectionOptions) {
     this.host = host;
     this.signal = channel.signal;
-    this.group = group;
+    this.principal = principal;
     this.activeAtMs = options.clock.nowMs();
     this.#channel = channel;
     this.#options = options;
     this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
-    options.budget.open(this);
     setMaxListeners(0, this.signal); // Each parked call adds one.
     this.signal.addEventListener("abort", () => this.#onClosed());
     this.#expectMark();
@@ -240,8 +238,9 @@ export class RpcConnection implements BudgetAccount, Peer {
   }
 
   #release(cost: number): void {
-    this.#options.budget.release(this, cost);
-    if (this.#closeReason !== undefined && this.usedBytes === 0) this.close(this.#closeReason);
+    const { budget } = this.#options;
+    budget.release(this, cost);
+    if (this.#closeReason !== undefined && budget.heldBy(this) === 0) this.close(this.#closeReason);
   }
 
   /** Running calls keep their memory until they end. */

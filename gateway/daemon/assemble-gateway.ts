@@ -1,7 +1,6 @@
 /** Builds the services that handle requests, on top of a gateway's connections to the cluster. */
 import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
-import { XmlParseQueue } from "../../client/s3/protocol/xml-reader.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -13,10 +12,8 @@ import { SWEEP_INTERVAL_MS, sweepNotifications } from "../jobs/notification-swee
 import { Notifier } from "../jobs/notifier.ts";
 import { Authenticator } from "../s3/auth/authenticator.ts";
 import { Signers } from "../s3/auth/signers.ts";
-import { DocumentBudgets } from "../s3/body/upload-body.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import type { PublicUrl } from "../s3/protocol/request.ts";
-import { UploadBudget } from "../service/object-data.ts";
 import { ObjectService } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";
 import { KeyStore } from "../store/key-store.ts";
@@ -74,7 +71,6 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     readers,
     reportDamage: roots.reportDamage,
     keys: new KeyStore({ ...index, clock, keyring, randomBytes }),
-    uploads: new UploadBudget(),
     findClassPool: (storageClass) =>
       findClassPool({ config, map: client.map, pools }, storageClass),
   });
@@ -92,8 +88,6 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
       isEnabled: () => config.values.swift,
       keystone: keystone && { config: keystone, fetch },
     }),
-    documents: new DocumentBudgets(),
-    xmlQueue: new XmlParseQueue(),
     region,
     domains,
     websiteDomain: () => config.values.websiteDomain.toLowerCase(),

@@ -23,6 +23,7 @@ import {
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
+import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
@@ -31,7 +32,9 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { AccessLog } from "../http/access-log.ts";
+import { Admission } from "../http/admission.ts";
 import { signOrigin } from "../http/dashboard-access.ts";
+import type { RatePeers } from "../http/rate-limiter.ts";
 import { S3Server } from "../http/server.ts";
 import { CATALOG_UPDATE_INTERVAL_MS, updateCatalog } from "../jobs/catalog-update.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
@@ -61,6 +64,7 @@ const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
 
 export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions, ServiceOptions {
   readonly listen: string;
+  readonly ratePeers?: RatePeers | undefined;
   /** The certificate of the S3 port. Undefined means plain HTTP. */
   readonly https?: CertificateChoice | undefined;
 }
@@ -116,7 +120,15 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
   addCertificateMetric(metrics, certificate);
   const accessLog = await openAccessLog(options, { config, metrics });
+  const observe = addAdmissionMetrics(metrics);
+  const admission = new Admission({
+    clock: realClock,
+    users,
+    observe,
+    ratePeers: options.ratePeers,
+  });
   const server = new S3Server({
+    admission,
     gateway,
     listen: options.listen,
     certificate,

@@ -3,6 +3,7 @@
  * distributes connections and restarts workers that exit.
  */
 import cluster, { type Worker } from "node:cluster";
+import type { RatePeers, RateUsage } from "../http/rate-limiter.ts";
 import type { RunGatewayOptions } from "./gateway-process.ts";
 
 type ProcessHooks = Pick<RunGatewayOptions, "log" | "shutdown" | "fail">;
@@ -13,7 +14,18 @@ interface ReadyMessage {
   readonly line: string;
 }
 
+interface UsageMessage {
+  readonly usage: RateUsage;
+}
+
 const SHUTDOWN_MESSAGE = "end";
+
+/** The primary process relays each worker's use of the rate limits to the other workers. */
+export const OTHER_WORKERS: RatePeers = {
+  publish: (usage) => cluster.worker?.send({ usage }, () => {}),
+  subscribe: (listener) =>
+    process.on("message", ({ usage }: Partial<UsageMessage>) => usage && listener(usage)),
+};
 
 /** Called in a worker. Reports readiness to the primary process and shuts down on its request. */
 export function reportReady(line: string, { shutdown, fail }: ProcessHooks): void {
@@ -37,9 +49,13 @@ export async function startWorkers(
       const worker = cluster.fork();
       running.add(worker);
       let isReady = false;
-      worker.on("message", ({ line }: ReadyMessage) => {
+      worker.on("message", (message: ReadyMessage | UsageMessage) => {
+        if ("usage" in message) {
+          for (const other of running) if (other !== worker) other.send(message, () => {});
+          return;
+        }
         isReady = true;
-        resolve(line);
+        resolve(message.line);
       });
       worker.on("error", (error) => {
         // A worker that was never spawned emits no exit event. Other errors are failed sends.

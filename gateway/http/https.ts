@@ -46,6 +46,12 @@ export function tlsVersionOf(socket: Socket): string | undefined {
   return socket instanceof TLSSocket ? socket.getProtocol()?.replace("TLSv", "") : undefined;
 }
 
+/** Node cannot reset a TLS socket, but `destroy` omits close_notify, which marks an orderly end. */
+export function abortConnection(socket: Socket): void {
+  if (isEncrypted(socket)) socket.destroy();
+  else if (!socket.destroyed) socket.resetAndDestroy();
+}
+
 /**
  * Makes the server accept only TLS. "connection" listeners that are added later get the TCP socket,
  * before its handshake. Returns a function that aborts all handshakes in progress.

@@ -1,6 +1,7 @@
 /** The Swift request pipeline: the counterpart of respond.ts for requests that belong to Swift. */
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import { formatRequest } from "../s3/protocol/request.ts";
+import { isServiceError } from "../service-error.ts";
 import type { SwiftRequest } from "../swift/call.ts";
 import { corsHeaders } from "../swift/cors.ts";
 import { dispatch } from "../swift/dispatch.ts";
@@ -17,7 +18,7 @@ export async function respondToSwift(
   incoming: IncomingRequest,
   target: ServiceOperation | "storage",
 ): Promise<S3Response> {
-  const { request, body, ids, trace } = incoming;
+  const { request, body, ids, ticket, trace } = incoming;
   const startMs = gateway.clock.nowMs();
   const nowMs = gateway.clock.wallMs();
   let operation = target === "storage" ? "none" : `Swift${target}`;
@@ -32,7 +33,7 @@ export async function respondToSwift(
     if (route !== undefined) operation = `Swift${route.operation}`;
     if (trace !== undefined) trace.route = toTracedRoute(operation, route);
     if (incoming.isQueuedAfter503) throw new SwiftError(503, "Please reduce your request rate.");
-    routed = route && { gateway, request, route, body, nowMs, requestId: ids.requestId };
+    routed = route && { gateway, request, route, body, ticket, nowMs, requestId: ids.requestId };
     response =
       routed === undefined
         ? SERVICE_HANDLERS[target as ServiceOperation](gateway, request)
@@ -85,7 +86,7 @@ function errorResponse(
   { request, ids }: IncomingRequest,
   { status, headers, message, cause }: SwiftError,
 ): S3Response {
-  if (status >= 500 && status !== 501) {
+  if (status >= 500 && status !== 501 && !isServiceError(cause, "THROTTLED")) {
     log.error(`${formatRequest(request)}: ${message}`, { error: cause, ...ids });
   }
   if (request.method === "HEAD" || status === 304) return { status, headers };

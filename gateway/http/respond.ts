@@ -20,10 +20,12 @@ import { formatRequest, type HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
 import { stubResponse } from "../s3/protocol/unimplemented.ts";
 import { routeWebsite } from "../s3/protocol/website.ts";
+import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
 import type { SwiftGateway } from "../swift/gateway.ts";
 import { classifyRequest } from "../swift/route.ts";
+import { runBulk } from "../ticket.ts";
 import { dashboardCorsHeaders, dashboardPointer } from "./dashboard-access.ts";
 import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
 import { respondToSwift } from "./respond-swift.ts";
@@ -31,6 +33,17 @@ import { isStreamed, prefetchBody } from "./streamed-body.ts";
 
 /** How long a 503 response may wait for the lookup of its bucket's CORS rules. */
 const CORS_AFTER_503_MS = 1_000;
+
+const BULK_OPERATIONS = new Set<Route["operation"]>([
+  "ListBuckets",
+  "ListObjects",
+  "ListObjectsV2",
+  "ListObjectVersions",
+  "ListParts",
+  "ListMultipartUploads",
+  "DeleteObjects",
+  "CompleteMultipartUpload",
+]);
 
 const ANONYMOUS = {
   accessKey: undefined,
@@ -115,7 +128,7 @@ async function dispatch(
   incoming: IncomingRequest,
   route: Route,
 ): Promise<S3Response> {
-  const { request, body, trace } = incoming;
+  const { request, body, ticket, trace } = incoming;
   const { operation } = route;
   if (operation === "Preflight") return await preflight(gateway, request, route);
   const nowMs = gateway.clock.wallMs();
@@ -136,13 +149,20 @@ async function dispatch(
     route,
     identity,
     user,
+    ticket,
     body,
     nowMs,
     requestId: incoming.ids.requestId,
     trace,
   });
+  // The call must be created before any wait, while its key and policies are those just verified.
+  const delay = ticket.admit(user?.id);
+  if (delay !== undefined) await delay;
   const handler = HANDLERS[operation];
-  if (handler !== undefined) return await handler(call);
+  if (handler !== undefined) {
+    const isBulk = BULK_OPERATIONS.has(operation);
+    return await (isBulk ? runBulk(ticket, async () => handler(call)) : handler(call));
+  }
   if (hasAction(operation)) await authorizeUnimplemented(call, route);
   const stub = stubResponse(operation, route.query);
   if (stub === undefined) throw new S3Error("NotImplemented");
@@ -152,7 +172,7 @@ async function dispatch(
 /** Ignores credentials and all S3 request headers. */
 async function dispatchWebsite(
   gateway: Gateway,
-  { request: original, body, trace }: IncomingRequest,
+  { request: original, body, ticket, trace }: IncomingRequest,
   route: Route,
 ): Promise<S3Response> {
   if (route.operation === "Preflight") return await preflight(gateway, original, route);
@@ -165,10 +185,12 @@ async function dispatchWebsite(
     route,
     identity: ANONYMOUS,
     user: undefined,
+    ticket,
     body,
     nowMs,
     trace,
   };
+  await ticket.admit(undefined);
   return await serveWebsite(new ApiCall(options));
 }
 
@@ -240,7 +262,7 @@ function errorResponse(
   const s3Error = expected ?? unexpectedError(cause);
   const { status, headers } = s3Error;
   if (trace !== undefined) trace.errorCode = s3Error.code;
-  if (status >= 500 && s3Error.code !== "NotImplemented") {
+  if (status >= 500 && s3Error.code !== "NotImplemented" && !isServiceError(cause, "THROTTLED")) {
     log.error(`${formatRequest(request)}: ${s3Error.message}`, {
       error: expected ?? cause,
       ...ids,

@@ -20,9 +20,11 @@ import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { formatRequest } from "../s3/protocol/request.ts";
 import type { SwiftGateway } from "../swift/gateway.ts";
+import type { Ticket } from "../ticket.ts";
 import type { AccessEntry, AccessLog } from "./access-log.ts";
-import { isEncrypted, requireHttps } from "./https.ts";
-import type { RequestIds } from "./incoming-request.ts";
+import { type Admission, RequestTicket } from "./admission.ts";
+import { abortConnection, requireHttps } from "./https.ts";
+import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
 import { listenAt, toHttpRequest } from "./listen.ts";
 import { errorXml, respond } from "./respond.ts";
 import { isStreamed } from "./streamed-body.ts";
@@ -38,9 +40,12 @@ const IDLE_CHECK_MS = 100;
 const MAX_DRAINED_BYTES = 1 << 20;
 /** Maximum pipelined requests queued per connection. */
 const MAX_PIPELINED_REQUESTS = 100;
+/** Estimated memory of a parsed request, and of each header name or value, beyond their text. */
+const REQUEST_BYTES = 4 << 10;
+const STRING_BYTES = 64;
 /**
- * A streamed response applies backpressure only after this many bytes. Decryption yields a stripe
- * as 64 blocks, which are cheaper to send with one system call than one at a time.
+ * A streamed response applies backpressure only after this many bytes, or half of its memory.
+ * Decryption yields a stripe as 64 blocks, which are cheaper to send with one system call.
  */
 const SEND_BATCH_BYTES = 4 << 20;
 /** A queued chunk counts as at least this size. A Swift large object can have one-byte chunks. */
@@ -65,6 +70,7 @@ const HEADER_TIMEOUT_POLLS = 4;
 
 export interface S3ServerOptions {
   readonly gateway: SwiftGateway;
+  readonly admission: Admission;
   /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
   /** Serves HTTPS instead of HTTP. */
@@ -72,6 +78,12 @@ export interface S3ServerOptions {
   readonly accessLog?: AccessLog;
   readonly trustedProxies?: () => readonly IpRange[] | undefined;
   readonly timeouts?: Partial<Timeouts>;
+}
+
+interface ServedRequest extends IncomingRequest {
+  readonly body: IncomingMessage;
+  readonly ticket: RequestTicket;
+  readonly trace: AccessEntry | undefined;
 }
 
 export class S3Server {
@@ -114,6 +126,7 @@ export class S3Server {
     this.#abortHandshakes =
       certificate &&
       requireHttps(this.#app.server, { certificate, handshakeMs: headersMs, log: gateway.log });
+    this.#app.server.on("connection", (socket) => options.admission.track(socket));
     // Handle requests in the first hook, before Fastify validates method, type or length.
     // The response is hijacked, because Fastify would rewrite the Content-Type of stored objects.
     this.#app.addHook("onRequest", ({ raw, originalUrl }, reply) => {
@@ -170,10 +183,13 @@ export class S3Server {
    * execute in order. Node assigns the socket to the response at that point. It keeps parsing
    * requests meanwhile, so a client that queues too many is disconnected.
    */
-  async #waitForEarlierRequests(socket: Socket, response: ServerResponse): Promise<void> {
+  async #waitForEarlierRequests(socket: Socket, response: ServerResponse, target: string) {
     const queued = (this.#pipelined.get(socket) ?? 0) + 1;
     this.#pipelined.set(socket, queued);
     if (queued > MAX_PIPELINED_REQUESTS) socket.destroy();
+    const { rawHeaders } = response.req;
+    const bytes = rawHeaders.reduce((sum, text) => sum + text.length + STRING_BYTES, target.length);
+    this.#options.admission.retain(socket, REQUEST_BYTES + bytes, response, "socket");
     await once(response, "socket");
     this.#pipelined.set(socket, (this.#pipelined.get(socket) ?? 1) - 1);
   }
@@ -194,19 +210,33 @@ export class S3Server {
   ): Promise<void> {
     const { socket } = raw;
     const isPipelined = out.socket === null;
-    if (isPipelined) await this.#waitForEarlierRequests(socket, out);
+    if (isPipelined) await this.#waitForEarlierRequests(socket, out, target);
     const isQueuedAfter503 = this.#socketsAfter503.delete(socket) && isPipelined;
     const request = toHttpRequest(raw, target, this.#options.trustedProxies?.());
     if (entry !== undefined) entry.remoteAddress = request.remoteAddress;
-    const response = await respond(this.#options.gateway, {
-      request,
-      body: raw,
-      ids,
-      isQueuedAfter503,
-      trace: entry,
-    });
-    if (entry !== undefined) entry.response = response;
-    if (response.status === 503) this.#socketsAfter503.add(socket);
+    const { gateway, admission } = this.#options;
+    const ticket = new RequestTicket(admission, raw, request);
+    try {
+      const incoming = { request, body: raw, ids, ticket, isQueuedAfter503, trace: entry };
+      const response = await respond(gateway, incoming);
+      if (entry !== undefined) entry.response = response;
+      if (response.status === 503) this.#socketsAfter503.add(socket);
+      const delay = ticket.beforeResponse(response);
+      if (delay !== undefined) await delay;
+      const sending = this.#send(incoming, response, out, socket);
+      if (sending !== undefined) await sending;
+    } finally {
+      ticket.end(out);
+    }
+  }
+
+  /** Returns a promise unless the whole response has been passed to the socket. */
+  #send(
+    { request, body: raw, ids, ticket, trace: entry }: ServedRequest,
+    response: S3Response,
+    out: ServerResponse,
+    socket: Socket,
+  ): Promise<void> | undefined {
     const { status, body } = response;
     const headers = buildHeaders(response, ids, request.method);
     const mustClose = hasLargeUnreadBody(raw);
@@ -216,7 +246,7 @@ export class S3Server {
     if (isStreamed(body)) {
       this.#setSendTimeout(out, socket);
       this.#streamedResponses.set(socket, out);
-      return await sendStream(out, status, headers, body, entry);
+      return sendStream(out, { status, headers, body }, ticket, entry);
     }
     out.writeHead(status, headers);
     if (entry !== undefined && request.method !== "HEAD" && !socket.destroyed) {
@@ -229,10 +259,13 @@ export class S3Server {
       (raw.headers.expect === undefined || raw.readableDidRead)
     ) {
       out.write(body);
-      await drainRequest(raw, this.#timeouts.lingerMs);
-      out.end();
-    } else out.end(body);
+      ticket.end(out);
+      this.#setSendTimeout(out, socket);
+      return drainRequest(raw, this.#timeouts.lingerMs).then(() => void out.end());
+    }
+    out.end(body);
     if (socket.writableLength > 0) this.#setSendTimeout(out, socket);
+    return undefined;
   }
 }
 
@@ -289,18 +322,18 @@ function buildHeaders(
 /** Stops reading `body` if the client disconnects. */
 export async function sendStream(
   out: ServerResponse,
-  status: number,
-  headers: string[],
-  body: AsyncIterable<Uint8Array>,
+  { status, headers, body }: { status: number; headers: string[]; body: AsyncIterable<Uint8Array> },
+  ticket: Ticket,
   entry: AccessEntry | undefined,
 ): Promise<void> {
   let batchBytes = 0;
   try {
     for await (const chunk of body) {
       if (!out.headersSent) out.writeHead(status, headers);
+      await ticket.pace(chunk.byteLength);
       if (entry !== undefined && !out.destroyed) entry.bytesOut += chunk.byteLength;
       batchBytes += Math.max(chunk.byteLength, MIN_CHUNK_COST_BYTES);
-      if (!out.write(chunk) && batchBytes >= SEND_BATCH_BYTES) {
+      if (!out.write(chunk) && batchBytes >= Math.min(SEND_BATCH_BYTES, ticket.heldBytes / 2)) {
         batchBytes = 0;
         await untilWritable(out);
       }
@@ -317,12 +350,6 @@ export async function sendStream(
     // an orderly close for the end of the body.
     if (out.socket !== null) abortConnection(out.socket);
   }
-}
-
-/** Node cannot reset a TLS socket, but `destroy` omits close_notify, which marks an orderly end. */
-function abortConnection(socket: Socket): void {
-  if (isEncrypted(socket)) socket.destroy();
-  else if (!socket.destroyed) socket.resetAndDestroy();
 }
 
 function untilWritable(out: ServerResponse): Promise<void> {

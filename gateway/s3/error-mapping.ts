@@ -34,6 +34,7 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   CLUSTER_FULL: { code: "ServiceUnavailable", keepsMessage: true },
   INDEX_BUSY: { code: "SlowDown" },
   BACKLOG_FULL: { code: "SlowDown", keepsMessage: true },
+  THROTTLED: { code: "SlowDown", keepsMessage: true },
   DATA_DAMAGED: { code: "InternalError", keepsMessage: true },
   USER_CACHE_STALE: { code: "ServiceUnavailable", keepsMessage: true },
 };

@@ -31,11 +31,14 @@ import {
   stripesIdInPool,
   writeStripe,
 } from "../store/stripes.ts";
+import { MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
 import type { User } from "../users/user.ts";
 import { type DataKey, encryptedSize } from "./data-key.ts";
 
 /** A slow upload renews its intent at this interval to keep it from expiring. */
 const INTENT_RENEW_MS = 5 * 60_000;
+/** Chunks that an upload may be writing while it receives the next one, if memory is plentiful. */
+const MAX_WRITES_IN_FLIGHT = 3;
 /**
  * An intent covers at most this many times the stripes that have been started. The collector deletes
  * every stripe that an intent covers, so the declared length must not decide their number.
@@ -45,7 +48,6 @@ const INTENT_GROWTH = 4;
 export interface DataOptions {
   readonly stripes: StripePool;
   readonly quotas: Quotas;
-  readonly uploads: UploadBudget;
   /** Finds the owner of a bucket, whose quota applies. */
   readonly users: { byId(id: string): Pick<User, "id" | "quota"> | undefined };
   readonly clock: Clock;
@@ -63,6 +65,7 @@ export interface ByteSource {
 /** The state of one write, from its quota reservation to its commit. */
 export interface PendingWrite {
   readonly options: DataOptions;
+  readonly ticket: Ticket;
   readonly bucket: Bucket;
   readonly key: string;
   /** The pool of the storage class. Undefined for the default data pool. */
@@ -74,13 +77,13 @@ export interface PendingWrite {
 
 /** Runs a write that adds `objects` objects, charged to the quotas of the bucket and its owner. */
 export function withQuota<T>(
-  { options, bucket, key, pool }: Omit<PendingWrite, "reserve" | "intents">,
+  { options, ticket, bucket, key, pool }: Omit<PendingWrite, "reserve" | "intents">,
   objects: number,
   run: (write: PendingWrite) => Promise<T>,
 ): Promise<T> {
   const getOwner = () => options.users.byId(bucket.owner);
   const result = options.quotas.withBucketReservation(bucket, getOwner, objects, (reserve) => {
-    const write: PendingWrite = { options, bucket, key, pool, reserve, intents: [] };
+    const write: PendingWrite = { options, ticket, bucket, key, pool, reserve, intents: [] };
     return run(write).catch(async (error: unknown) => {
       // If the cluster is unavailable, the cleanup would only delay the response.
       if (!isClusterError(error) && !isServiceError(error, "INDEX_BUSY")) {
@@ -134,8 +137,14 @@ export async function storeBody(
   dataKey?: DataKey,
 ): Promise<ObjectData> {
   await write.reserve(size ?? 0);
+  // Wait for memory before reading, so that a waiting upload buffers nothing.
+  if ((size ?? Infinity) > MAX_INLINE_BYTES) await write.ticket.reserve(0, MIN_TRANSFER_BYTES);
   const first = await source.next(MAX_INLINE_BYTES + 1);
-  if (sizeOf(first) <= MAX_INLINE_BYTES) return { type: "inline", bytes: concatBytes(...first) };
+  if (sizeOf(first) <= MAX_INLINE_BYTES) {
+    const delay = write.ticket.pace(sizeOf(first));
+    if (delay !== undefined) await delay;
+    return { type: "inline", bytes: concatBytes(...first) };
+  }
   const { id, size: storedBytes } = await storeStripes(write, source, { first, size, dataKey });
   return { type: "striped", segments: [{ stripes: id, size: storedBytes, part: 0 }] };
 }
@@ -156,15 +165,18 @@ export async function storeStripes(
 ): Promise<WrittenStripes> {
   // `storeBody` has already reserved the quota of a whole object.
   if (body.first === undefined) await write.reserve(body.size ?? 0);
-  return await write.options.uploads.withUpload(() => writeStripes(write, source, body));
+  await write.ticket.reserve(MIN_TRANSFER_BYTES);
+  return await writeStripes(write, source, body).finally(() =>
+    write.ticket.release(MIN_TRANSFER_BYTES),
+  );
 }
 
 async function writeStripes(
-  { options, bucket, key, pool, reserve, intents }: PendingWrite,
+  { options, ticket, bucket, key, pool, reserve, intents }: PendingWrite,
   source: ByteSource,
   { first = [], size, dataKey, part = 0 }: StripedBody,
 ): Promise<WrittenStripes> {
-  const { newId, stripes, clock, uploads } = options;
+  const { newId, stripes, clock } = options;
   const id = stripesIdInPool(newId(), pool);
   const declaredCount = stripeCount(size ?? Infinity);
   const countFor = (started: number) =>
@@ -180,14 +192,24 @@ async function writeStripes(
   intents.push({ id, writes });
   for (let prefetched = first; ; ) {
     const offset = storedBytes % STRIPE_BYTES;
-    const chunkSize = Math.min(uploads.chunkBytes, STRIPE_BYTES - offset);
+    const unread = Math.max(1, (size ?? Infinity) - storedBytes);
+    const wanted = Math.ceil(unread / MIN_TRANSFER_BYTES) * MIN_TRANSFER_BYTES;
+    const loan = ticket.borrow(Math.min(wanted, STRIPE_BYTES - offset));
+    // Without a loan, the chunk uses the reserved memory, which the previous one must leave first.
+    while (loan === 0 && writes.length > 0) await writes.shift();
+    const chunkSize = loan || MIN_TRANSFER_BYTES;
     const data = [...prefetched, ...(await source.next(chunkSize - sizeOf(prefetched)))];
     // Encryption marks the last block, so it must know whether more data follows.
     prefetched = dataKey === undefined ? [] : await source.next(1);
     // Wait for a free write slot, or for all writes at the end of the body.
-    const maxInFlight = data.length === 0 ? 0 : uploads.maxWritesInFlight - 1;
+    const isPlentiful = ticket.spareBytes >= MAX_WRITES_IN_FLIGHT * STRIPE_BYTES;
+    const maxInFlight = data.length > 0 && isPlentiful ? MAX_WRITES_IN_FLIGHT - 1 : 0;
     while (writes.length > maxInFlight) await writes.shift();
-    if (data.length === 0) return { id, size: storedBytes };
+    if (data.length === 0) {
+      ticket.release(loan);
+      return { id, size: storedBytes };
+    }
+    await ticket.pace(sizeOf(data));
     const index = Math.floor(storedBytes / STRIPE_BYTES);
     if (index >= count || clock.nowMs() - renewedAtMs > INTENT_RENEW_MS) {
       count = countFor(index + 1);
@@ -199,7 +221,7 @@ async function writeStripes(
     storedBytes += sizeOf(data);
     if (size === undefined) await reserve(storedBytes);
     const at = { id, index, offset: encrypted === undefined ? offset : encryptedSize(offset) };
-    const write = writeStripe(stripes, at, encrypted ?? data);
+    const write = writeStripe(stripes, at, encrypted ?? data).finally(() => ticket.release(loan));
     // Avoids an unhandled rejection until a later iteration awaits the write.
     write.catch(() => {});
     writes.push(write);
@@ -215,10 +237,11 @@ export function readRange(
   pool: StripePool,
   { data, dataKey }: { readonly data: ObjectData; readonly dataKey?: DataKey | undefined },
   range: ByteRange,
+  ticket: Ticket,
 ): Uint8Array | AsyncGenerator<Uint8Array> {
   return data.type === "inline"
     ? data.bytes.subarray(range.offset, range.offset + range.length)
-    : readStripes(pool, data.segments, range, dataKey);
+    : readStripes({ ticket, ...pool }, data.segments, range, dataKey);
 }
 
 /** Reads a range of a stored object as the body of a copy, and feeds it to `hashers`. */
@@ -244,45 +267,5 @@ export class CopyReader implements ByteSource {
     const bytes = concatBytes(...this.#buffered);
     this.#buffered = bytes.byteLength > size ? [bytes.subarray(size)] : [];
     return bytes.byteLength === 0 ? [] : [bytes.subarray(0, size)];
-  }
-}
-
-const MAX_BUFFERED_BYTES = 64 << 20;
-const MAX_WRITES_PER_UPLOAD = 3;
-/**
- * Minimum write size. It equals the OSDs' extent size, so plaintext writes stay extent-aligned. It
- * must be a multiple of the encryption block size.
- */
-export const MIN_CHUNK_BYTES = 256 << 10;
-
-/**
- * Divides a memory budget among concurrent uploads. When there are few, each writes several
- * stripes at once; when there are many, each writes one smaller chunk at a time.
- * Uploads never wait for memory, because a slow client could then stall all the others.
- */
-export class UploadBudget {
-  #count = 0;
-
-  /** Counts `work` as an active upload while it runs. */
-  async withUpload<T>(work: () => Promise<T>): Promise<T> {
-    this.#count += 1;
-    try {
-      return await work();
-    } finally {
-      this.#count -= 1;
-    }
-  }
-
-  /** How many chunks an upload may be writing while it receives the next one. */
-  get maxWritesInFlight(): number {
-    const stripes = Math.floor(MAX_BUFFERED_BYTES / Math.max(1, this.#count) / STRIPE_BYTES);
-    return Math.max(1, Math.min(stripes - 1, MAX_WRITES_PER_UPLOAD));
-  }
-
-  /** The current write size, at which every upload can buffer at least two chunks. */
-  get chunkBytes(): number {
-    const share = MAX_BUFFERED_BYTES / (2 * Math.max(1, this.#count));
-    const extents = Math.max(1, Math.floor(share / MIN_CHUNK_BYTES));
-    return Math.min(STRIPE_BYTES, extents * MIN_CHUNK_BYTES);
   }
 }

@@ -39,6 +39,7 @@ import type { EventSource } from "../store/notification-rules.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
 import type { StripePool } from "../store/stripes.ts";
+import { MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
 import type { DataKey } from "./data-key.ts";
 import {
   checkBinding,
@@ -89,6 +90,7 @@ export interface CommitGuard extends EventSource {
    * re-created with the same name.
    */
   readonly boundBucket: Bucket;
+  readonly ticket: Ticket;
   /** Throws unless the request is still allowed. Called before each commit attempt. */
   reauthorize(current: Bucket): void;
 }
@@ -225,6 +227,7 @@ export class ObjectService {
    * (invariant G7), so the caller must start iterating over a streamed body.
    */
   async read<Selection extends ReadableContent & { readonly range: ByteRange }>(
+    ticket: Ticket,
     select: () => Promise<Selection>,
   ): Promise<{ selection: Selection; body: Uint8Array | AsyncIterable<Uint8Array> }> {
     const { readers } = this.#options;
@@ -238,7 +241,7 @@ export class ObjectService {
     const content = needsKeyCheck(selection)
       ? await this.#unseal(selection).catch(abort)
       : selection;
-    const body = readRange(this.#stripesOf(selection, select), content, selection.range);
+    const body = readRange(this.#stripesOf(selection, select), content, selection.range, ticket);
     return { selection, body: body instanceof Uint8Array ? body : readers.endAfter(read, body) };
   }
 
@@ -248,6 +251,7 @@ export class ObjectService {
    * `put` or `putPart`. The bytes are always copied: no two versions share a stripe.
    */
   copy<Source extends ReadableContent, T>(
+    ticket: Ticket,
     findSource: () => Promise<Source>,
     write: (source: Source, open: OpenRange) => Promise<T>,
   ): Promise<T> {
@@ -255,10 +259,11 @@ export class ObjectService {
     return readers.withRead(async (read) => {
       const source = await findSource();
       readers.pin(read, source.data);
+      if (source.data.type === "striped") await ticket.reserve(0, 2 * MIN_TRANSFER_BYTES);
       const content = needsKeyCheck(source) ? await this.#unseal(source) : source;
       return await write(source, (range, hashers) => ({
         source: new CopyReader(
-          readRange(this.#stripesOf(source, findSource), content, range),
+          readRange(this.#stripesOf(source, findSource), content, range, ticket),
           hashers,
         ),
         size: range.length,
@@ -279,26 +284,30 @@ export class ObjectService {
     const options = this.#options;
     const { key } = target;
     const pool = this.resolveStorageClass(target.storageClass);
-    return withQuota({ options, bucket: guard.boundBucket, key, pool }, 1, async (write) => {
-      const creating = this.#createCipher(write.bucket, target);
-      const cipher = creating && (await creating);
-      const data = await storeBody(write, body.source, body.size, cipher?.dataKey);
-      const newVersion = await describe();
-      await write.reserve(newVersion.size);
-      let sealed: { data: ObjectData; envelope?: Envelope } = cipher
-        ? sealData(cipher, data)
-        : { data };
-      const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
-        // Default encryption may have been enabled since the write began (invariant G15).
-        const late = sealed.envelope ? undefined : this.#createCipher(current, target);
-        if (late !== undefined) sealed = sealLate(await late, data);
-        const entry = this.#toIndexEntry(target, newVersion, current, sealed.envelope);
-        const input = { data: sealed.data, ...entry };
-        return options.buckets.mutate(current, indexClass.put, key, input, guard);
-      });
-      this.#splitIfNeeded(write.bucket, key, splitNeed);
-      return { newVersion, version, modifiedAtMs, envelope: sealed.envelope };
-    });
+    return withQuota(
+      { options, ticket: guard.ticket, bucket: guard.boundBucket, key, pool },
+      1,
+      async (write) => {
+        const creating = this.#createCipher(write.bucket, target);
+        const cipher = creating && (await creating);
+        const data = await storeBody(write, body.source, body.size, cipher?.dataKey);
+        const newVersion = await describe();
+        await write.reserve(newVersion.size);
+        let sealed: { data: ObjectData; envelope?: Envelope } = cipher
+          ? sealData(cipher, data)
+          : { data };
+        const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
+          // Default encryption may have been enabled since the write began (invariant G15).
+          const late = sealed.envelope ? undefined : this.#createCipher(current, target);
+          if (late !== undefined) sealed = sealLate(await late, data);
+          const entry = this.#toIndexEntry(target, newVersion, current, sealed.envelope);
+          const input = { data: sealed.data, ...entry };
+          return options.buckets.mutate(current, indexClass.put, key, input, guard);
+        });
+        this.#splitIfNeeded(write.bucket, key, splitNeed);
+        return { newVersion, version, modifiedAtMs, envelope: sealed.envelope };
+      },
+    );
   }
 
   /**
@@ -311,13 +320,14 @@ export class ObjectService {
 
   /** Records a multipart upload, which counts towards quotas from now on. Call it within `commit`. */
   async beginUpload(
+    ticket: Ticket,
     current: Bucket,
     key: string,
     upload: Omit<StartedUpload, "createdMs"> & { readonly upload: string },
   ): Promise<void> {
     const options = this.#options;
     const { objects, bytes } = usageOfUpload(upload.details);
-    await withQuota({ options, bucket: current, key }, objects, async ({ reserve }) => {
+    await withQuota({ options, ticket, bucket: current, key }, objects, async ({ reserve }) => {
       await reserve(bytes);
       await options.buckets.mutate(current, indexClass.beginUpload, key, upload);
     });
@@ -333,21 +343,25 @@ export class ObjectService {
     const options = this.#options;
     const { key, upload, number } = target;
     const pool = this.resolveStorageClass(target.storageClass);
-    return withQuota({ options, bucket: guard.boundBucket, key, pool }, 0, async (write) => {
-      const dataKey = await this.#openUpload(write.bucket, target);
-      const striped = { size: body.size, dataKey, part: number };
-      const { id: stripes, size } = await storeStripes(write, body.source, striped);
-      const newPart = await describe();
-      const { etag, checksum } = newPart;
-      const tag = dataKey?.sign("part", [{ stripes, size, part: number }]);
-      const part = { size, etag, checksum: encode(partMetadata, { checksum, tag }), stripes };
-      await write.reserve(size);
-      const { modifiedAtMs } = await this.commit(guard, (current) => {
-        checkUploadEncrypted(current, target);
-        return options.buckets.mutate(current, indexClass.putPart, key, { upload, number, part });
-      });
-      return { newPart, modifiedAtMs };
-    });
+    return withQuota(
+      { options, ticket: guard.ticket, bucket: guard.boundBucket, key, pool },
+      0,
+      async (write) => {
+        const dataKey = await this.#openUpload(write.bucket, target);
+        const striped = { size: body.size, dataKey, part: number };
+        const { id: stripes, size } = await storeStripes(write, body.source, striped);
+        const newPart = await describe();
+        const { etag, checksum } = newPart;
+        const tag = dataKey?.sign("part", [{ stripes, size, part: number }]);
+        const part = { size, etag, checksum: encode(partMetadata, { checksum, tag }), stripes };
+        await write.reserve(size);
+        const { modifiedAtMs } = await this.commit(guard, (current) => {
+          checkUploadEncrypted(current, target);
+          return options.buckets.mutate(current, indexClass.putPart, key, { upload, number, part });
+        });
+        return { newPart, modifiedAtMs };
+      },
+    );
   }
 
   /** Commits the listed parts of a multipart upload as the current version of its key. */

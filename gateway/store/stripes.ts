@@ -16,6 +16,7 @@ import { type ByteRange, splitRange } from "../../client/striping.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import { ServiceError } from "../service-error.ts";
+import { MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
 import { failureToError, isNotFound, type OsdClient, removeObject } from "./operation.ts";
 
 export interface StripePool {
@@ -103,22 +104,54 @@ export async function removeStripes(
   }
 }
 
-/** Streams a byte range, reading one chunk ahead. */
+interface ChunkRead {
+  readonly chunks: Promise<Iterable<Uint8Array>>;
+  /** The borrowed memory, or 0 if the chunk uses the reserved memory. */
+  readonly loan: number;
+}
+
+/**
+ * Streams a byte range. While the ticket lends memory, it reads up to a stripe at a time, and one
+ * chunk ahead. Otherwise it reads one small chunk at a time.
+ */
 export async function* readStripes(
-  pool: StripePool,
+  pool: StripePool & { readonly ticket: Ticket },
   segments: readonly Segment[],
   range: ByteRange,
   format = PLAINTEXT,
 ): AsyncGenerator<Uint8Array> {
-  let pending: Promise<Iterable<Uint8Array>> | undefined;
-  for (const stripeRange of mapToStripes(segments, range)) {
-    const previous = pending;
-    pending = readStripeRange(pool, stripeRange, format);
-    // Avoids an unhandled rejection if the consumer stops before this read is awaited.
-    pending.catch(() => {});
-    if (previous !== undefined) for (const chunk of await previous) yield chunk;
+  if (range.length === 0) return;
+  const { ticket } = pool;
+  const reads: ChunkRead[] = [];
+  async function* drainTo(count: number): AsyncGenerator<Uint8Array> {
+    for (let [read] = reads; read !== undefined && reads.length > count; [read] = reads) {
+      for (const chunk of await read.chunks) yield chunk;
+      reads.shift();
+      ticket.release(read.loan);
+    }
   }
-  if (pending !== undefined) for (const chunk of await pending) yield chunk;
+  const startRead = (stripe: StripeRange, skipped: number): number => {
+    const loan = ticket.borrow(stripe.length - skipped);
+    const length = loan || Math.min(stripe.length - skipped, MIN_TRANSFER_BYTES);
+    const [offset, segmentOffset] = [stripe.offset + skipped, stripe.segmentOffset + skipped];
+    const chunks = readStripeRange(pool, { ...stripe, offset, segmentOffset, length }, format);
+    // Avoids an unhandled rejection if the consumer stops before this read is awaited.
+    chunks.catch(() => {});
+    reads.push({ chunks, loan });
+    return length;
+  };
+  await ticket.reserve(MIN_TRANSFER_BYTES);
+  try {
+    for (const stripe of mapToStripes(segments, range)) {
+      for (let skipped = 0; skipped < stripe.length; ) {
+        skipped += startRead(stripe, skipped);
+        yield* drainTo(reads.at(-1)?.loan === 0 ? 0 : 1);
+      }
+    }
+    yield* drainTo(0);
+  } finally {
+    ticket.release(reads.reduce((sum, { loan }) => sum + loan, MIN_TRANSFER_BYTES));
+  }
 }
 
 export function* mapToStripes(

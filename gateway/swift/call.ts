@@ -10,12 +10,13 @@ import { type AccessRequest, authorizeMissing, decide, isAllowed } from "../s3/a
 import type { RequestContext } from "../s3/access/condition-keys.ts";
 import { accessDenied, authorizeIdentity } from "../s3/access/identity-policy.ts";
 import type { OperationParameters } from "../s3/access/operation-parameters.ts";
-import { readDocument } from "../s3/body/upload-body.ts";
+import { readDocument, reserveDocument } from "../s3/body/upload-body.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { findPublicUrl, type HttpRequest, isSecureRequest } from "../s3/protocol/request.ts";
 import type { CommitGuard } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { RequestDetails } from "../store/notification-rules.ts";
+import type { Ticket } from "../ticket.ts";
 import { tenantOf } from "../users/user.ts";
 import { type AclRequest, findGrants } from "./container-acl.ts";
 import type { SwiftGateway } from "./gateway.ts";
@@ -46,6 +47,7 @@ export interface SwiftRequest {
   readonly request: HttpRequest;
   readonly route: SwiftRoute;
   readonly body: Readable;
+  readonly ticket: Ticket;
   readonly nowMs: number;
   readonly requestId: string;
 }
@@ -62,18 +64,20 @@ export class SwiftCall {
   readonly request: HttpRequest;
   readonly route: SwiftRoute;
   readonly body: Readable;
+  readonly ticket: Ticket;
   readonly nowMs: number;
   readonly requestId: string;
   readonly principal: Principal;
 
   constructor(
-    { gateway, request, route, body, nowMs, requestId }: SwiftRequest,
+    { gateway, request, route, body, ticket, nowMs, requestId }: SwiftRequest,
     principal: Principal,
   ) {
     this.gateway = gateway;
     this.request = request;
     this.route = route;
     this.body = body;
+    this.ticket = ticket;
     this.nowMs = nowMs;
     this.requestId = requestId;
     this.principal = principal;
@@ -143,14 +147,14 @@ export class SwiftCall {
       requestId: this.requestId,
       subtype: EVENT_SUBTYPES[this.route.operation],
     });
-    return { boundBucket: bucket, reauthorize: check, describeRequest };
+    return { boundBucket: bucket, ticket: this.ticket, reauthorize: check, describeRequest };
   }
 
   /** Reads a small body into memory. */
-  readDocument(maxBytes: number): Promise<Uint8Array> {
-    const { clock, documents } = this.gateway;
-    const budget = this.principal.type === "anonymous" ? documents.anonymous : documents.signed;
-    return readDocument(this.body, { headers: {}, payload: UNSIGNED, maxBytes, budget, clock });
+  async readDocument(maxBytes: number): Promise<Uint8Array> {
+    const { clock } = this.gateway;
+    await reserveDocument(this.ticket, this.headers, maxBytes);
+    return await readDocument(this.body, { headers: {}, payload: UNSIGNED, maxBytes, clock });
   }
 
   /** Yields to the event loop. Loops over objects need it, because policies take time to evaluate. */

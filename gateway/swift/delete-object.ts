@@ -8,7 +8,7 @@ import { BulkReport } from "./bulk-report.ts";
 import type { SwiftCall } from "./call.ts";
 import { removeContainer } from "./container.ts";
 import { appearsStatic } from "./get-object.ts";
-import { checkNesting, findSegment, readManifest } from "./large-objects.ts";
+import { checkNesting, findSegment, manifestBytes, readManifest } from "./large-objects.ts";
 import { parsePath } from "./names.ts";
 import { authorizeDelete, type FoundObject, findObject, type ObjectRef } from "./objects.ts";
 import { ignoreMissing, SwiftError, toSwiftError, unauthorized } from "./swift-error.ts";
@@ -59,6 +59,7 @@ async function listSegments(call: SwiftCall, root: FoundObject): Promise<string[
       const nested = await findSegment(call, root.bucket.owner, segment.name).catch(ignoreMissing);
       if (nested !== undefined) await visit(nested, depth + 1);
     }
+    call.ticket.release(manifestBytes(manifest));
   };
   await visit(root, 0);
   return levels;

@@ -1,5 +1,6 @@
 /** Authenticates a request to an account, and passes it to the handler of its operation. */
 import type { RequestTrace, S3Response } from "../s3/handlers/call.ts";
+import { runBulk } from "../ticket.ts";
 import { headAccount, listContainers, postAccount } from "./account.ts";
 import { SwiftCall, type SwiftRequest } from "./call.ts";
 import {
@@ -40,6 +41,13 @@ const HANDLERS = {
   ExtractArchive: extractArchive,
 };
 
+const BULK_OPERATIONS = new Set<keyof typeof HANDLERS>([
+  "ListContainers",
+  "ListObjects",
+  "BulkDelete",
+  "ExtractArchive",
+]);
+
 /** Matches the headers that request an unsupported feature. Only writes are rejected for them. */
 const UNSUPPORTED_HEADER =
   /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|account-quota-|if-delete-at|amz-)|if-match|if-unmodified-since)/;
@@ -55,7 +63,12 @@ export async function dispatch(incoming: SwiftRequest, trace?: RequestTrace): Pr
     trace.user = { name };
     trace.signer = holder && { holder };
   }
-  return await HANDLERS[operation](new SwiftCall(incoming, principal));
+  const delay = incoming.ticket.admit(principal.userId);
+  if (delay !== undefined) await delay;
+  const handle = () => HANDLERS[operation](new SwiftCall(incoming, principal));
+  const isBulk =
+    BULK_OPERATIONS.has(operation) || incoming.route.query.get("multipart-manifest") === "put";
+  return await (isBulk ? runBulk(incoming.ticket, handle) : handle());
 }
 
 function authenticate(incoming: SwiftRequest): Principal | Promise<Principal> {
@@ -65,7 +78,7 @@ function authenticate(incoming: SwiftRequest): Principal | Promise<Principal> {
   if (!token) return ANONYMOUS;
   const { tempAuth, keystone } = gateway.swift;
   if (token.startsWith(TOKEN_PREFIX)) return tempAuth.verifyToken(token, nowMs);
-  if (keystone !== undefined) return keystone.verifyToken(token);
+  if (keystone !== undefined) return keystone.verifyToken(token, incoming.ticket);
   throw unauthorized("The token is not a TempAuth token, and Keystone is not configured.");
 }
 

@@ -33,6 +33,7 @@ export async function postForm(incoming: SwiftRequest): Promise<S3Response> {
   const text = [route.path, redirect, ...limits, expires].join("\n");
   const principal = await findSigner(incoming, read("signature"), [text]);
   if (principal === undefined) throw unauthorized("FormPost: Invalid Signature");
+  await incoming.ticket.admit(principal.userId);
   const [maxBytes = 0, maxCount = 0] = limits.map(Number);
   try {
     await storeFiles(new SwiftCall(incoming, principal), form, { maxBytes, maxCount });

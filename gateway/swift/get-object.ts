@@ -43,7 +43,7 @@ interface PreparedRead {
 }
 
 export async function getObject(call: SwiftCall): Promise<S3Response> {
-  const { selection, body } = await call.gateway.objects.read(async () => {
+  const { selection, body } = await call.gateway.objects.read(call.ticket, async () => {
     const object = await findTarget(call);
     const isPlain = !isLargeObject(object) && !call.route.query.has("multipart-manifest");
     const content = isPlain ? storedContent(call, object) : await selectContent(call, object);

@@ -8,6 +8,7 @@
 import { asHeaderValue } from "../../client/s3/protocol/object-headers.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Users } from "../s3/handlers/gateway.ts";
+import type { Ticket } from "../ticket.ts";
 import type { KeystoneConfig } from "./keystone-config.ts";
 import { isIdOrWildcard, isProjectId, isProjectOwner, ownerOfProject, splitPair } from "./names.ts";
 import { type Principal, resolveOwner } from "./principal.ts";
@@ -17,7 +18,6 @@ const MAX_CACHED_TOKENS = 10_000;
 /** Invalid tokens have their own cache, so that they cannot evict valid ones. */
 const MAX_REJECTED_TOKENS = 1_000;
 const REJECTION_TTL_MS = 10_000;
-export const MAX_CONCURRENT_VALIDATIONS = 64;
 const MAX_RESPONSE_BYTES = 1 << 20;
 const REQUEST_TIMEOUT_MS = 5_000;
 /** Delay before a failed login is repeated. Keystone may lock out a user after a few failures. */
@@ -59,9 +59,10 @@ export class Keystone {
   }
 
   /** Throws a 401 error for an invalid token, and a 503 error if Keystone is unavailable. */
-  async verifyToken(text: string): Promise<Principal> {
+  async verifyToken(text: string, ticket: Ticket): Promise<Principal> {
     const { clock } = this.#options;
-    const token = this.#valid.get(text, clock.nowMs()) ?? (await this.#validateOnce(text));
+    const token =
+      this.#valid.get(text, clock.nowMs()) ?? (await this.#validateInSlot(text, ticket));
     if (token !== undefined && clock.wallMs() < token.expiresAtMs) return this.#toPrincipal(token);
     throw unauthorized("The token is invalid, has expired or is not scoped to a project.");
   }
@@ -76,6 +77,7 @@ export class Keystone {
     return {
       type: "token",
       name,
+      userId: projectOwner,
       isResellerAdmin,
       resolve(owner) {
         const actor = resolveOwner(users, projectOwner);
@@ -100,15 +102,24 @@ export class Keystone {
     };
   }
 
+  /**
+   * A token that was valid before is charged to its project instead of the client's address, so
+   * that guessed tokens from that address cannot delay it.
+   */
+  async #validateInSlot(text: string, ticket: Ticket): Promise<ProjectToken | undefined> {
+    const nowMs = this.#options.clock.nowMs();
+    if (!/^[!-~]{1,2048}$/.test(text) || this.#rejected.get(text, nowMs)) return undefined;
+    const previous = this.#valid.get(text, -Infinity);
+    const userId = previous && ownerOfProject(previous.project);
+    return await (this.#validations.get(text) ??
+      ticket.run("keystone", () => this.#validateOnce(text), userId));
+  }
+
   /** Concurrent requests with the same token share one validation. */
   async #validateOnce(text: string): Promise<ProjectToken | undefined> {
     const { clock, config } = this.#options;
-    if (!/^[!-~]{1,2048}$/.test(text) || this.#rejected.get(text, clock.nowMs())) return undefined;
-    const pending = this.#validations.get(text);
-    if (pending !== undefined) return await pending;
-    if (this.#validations.size >= MAX_CONCURRENT_VALIDATIONS) {
-      throw new SwiftError(503, "Too many tokens are being validated. Try again.");
-    }
+    const known = this.#validations.get(text) ?? this.#valid.get(text, clock.nowMs());
+    if (known !== undefined) return await known;
     const validation = this.#validate(text).catch((cause: unknown) => {
       throw new SwiftError(503, "Keystone cannot validate the token. Try again.", { cause });
     });

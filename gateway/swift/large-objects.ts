@@ -9,6 +9,7 @@ import { createHash } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import type { IndexedVersion } from "../../client/class/bucket-index/index-values.ts";
 import type { ByteRange } from "../../client/striping.ts";
+import { MIN_TRANSFER_BYTES } from "../ticket.ts";
 import type { SwiftCall } from "./call.ts";
 import { listEntries } from "./listing.ts";
 import { parsePath } from "./names.ts";
@@ -21,6 +22,9 @@ export const MAX_DYNAMIC_SEGMENTS = 10_000;
 const MAX_NESTING = 10;
 /** Smaller chunks are copied, because a slice keeps its whole buffer alive until it is sent. */
 const MIN_SHARED_CHUNK_BYTES = 64 << 10;
+
+/** Estimated memory of a listed segment, beyond its name. */
+const SEGMENT_BYTES = 200;
 
 /** An element of a stored manifest, in the format that `multipart-manifest=get` returns. */
 export interface ObjectSegment {
@@ -69,7 +73,9 @@ export async function openContent(call: SwiftCall, object: FoundObject): Promise
   }
   const { container, key: prefix } = manifest;
   const parent = await call.container(container, bucket.owner);
-  const entries = await listEntries(call, parent, { prefix, limit: MAX_DYNAMIC_SEGMENTS + 1 });
+  const query = { prefix, limit: MAX_DYNAMIC_SEGMENTS + 1 };
+  await call.ticket.reserve(0, 2 * MIN_TRANSFER_BYTES);
+  const entries = await call.ticket.run("bulk", () => listEntries(call, parent, query));
   if (entries.length > MAX_DYNAMIC_SEGMENTS) {
     throw new SwiftError(409, `The object has more than ${MAX_DYNAMIC_SEGMENTS} segments.`);
   }
@@ -78,6 +84,9 @@ export async function openContent(call: SwiftCall, object: FoundObject): Promise
     const { etag, size } = describeVersion(version);
     return { name: `/${container}/${name}`, hash: etag, bytes: size };
   });
+  await call.ticket.reserve(
+    segments.reduce((sum, { name }) => sum + name.length + SEGMENT_BYTES, 0),
+  );
   const read = (range: ByteRange) => readSegments(call, { object, segments, depth: 0 }, range);
   return { ...describeSegments(segments), read };
 }
@@ -91,6 +100,7 @@ function staticContent(call: SwiftCall, object: FoundObject, depth: number): Con
     async *read(range) {
       const segments = await readManifest(call, object);
       yield* readSegments(call, { object, segments, depth }, range);
+      call.ticket.release(manifestBytes(object));
     },
   };
 }
@@ -100,10 +110,20 @@ export function checkNesting(depth: number): void {
   throw new SwiftError(409, `Large objects are nested more than ${MAX_NESTING} deep.`);
 }
 
-/** The JSON needs no validation: a version is marked as a manifest only if the gateway wrote it. */
+/** The memory of a parsed manifest, and of the data segment that is being sent. */
+export function manifestBytes({ version }: FoundObject): number {
+  return version.extras?.largeObject === undefined ? 0 : 2 * version.summary.size;
+}
+
+/**
+ * Reserves `manifestBytes`. The JSON needs no validation: a version is marked as a manifest only if
+ * the gateway wrote it.
+ */
 export async function readManifest(call: SwiftCall, object: FoundObject): Promise<Segment[]> {
   if (object.version.extras?.largeObject === undefined) return [];
-  return JSON.parse((await buffer(readStored(call, object))).toString());
+  await call.ticket.reserve(manifestBytes(object), MIN_TRANSFER_BYTES);
+  const read = async () => JSON.parse((await buffer(readStored(call, object))).toString());
+  return await (object.content.data.type === "inline" ? read() : call.ticket.run("bulk", read));
 }
 
 /** Returns the size and ETag of the concatenation. */

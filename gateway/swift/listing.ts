@@ -31,6 +31,8 @@ export const MAX_LISTING_LIMIT = 10_000;
 export const MAX_SCANNED_ENTRIES = 50_000;
 /** A lookup of one key counts as this many scanned entries. */
 const LOOKUP_COST = 10;
+/** Estimated memory of a listed entry. */
+const ENTRY_BYTES = 1 << 10;
 
 export interface ListingQuery {
   readonly prefix: string;
@@ -100,7 +102,7 @@ export async function listEntries(
   if (limit === 0) return entries;
   const hidesExpired = !query.hasAllVersions || bucket.versioning === "off";
   let scanned = 0;
-  for await (const page of scanIndex(bucket, query)) {
+  for await (const page of reservePages(call, scanIndex(bucket, query), limit)) {
     for (let entry of page) {
       const { name } = entry;
       if (before !== "" && compareNames(name, before) >= 0) return toPage(entries, query);
@@ -123,6 +125,25 @@ export async function listEntries(
     if (entries.length > limit) entries.splice(0, entries.length - limit);
   }
   return toPage(entries, query);
+}
+
+/** Reserves memory for up to `limit` entries while a listing is being collected. */
+async function* reservePages<Page extends readonly unknown[]>(
+  { ticket }: SwiftCall,
+  pages: AsyncIterable<Page>,
+  limit: number,
+): AsyncGenerator<Page> {
+  let count = 0;
+  try {
+    for await (const page of pages) {
+      const added = Math.min(page.length, limit - count);
+      await ticket.reserve(added * ENTRY_BYTES);
+      count += added;
+      yield page;
+    }
+  } finally {
+    ticket.release(count * ENTRY_BYTES);
+  }
 }
 
 export function authorizeListing(call: SwiftCall, bucket: Bucket, listing: ListingQuery): void {

@@ -87,11 +87,11 @@ function rejectCustomerKeyObject({ metadata }: VersionContent): void {
  * garbage collection only if the read began before the lookup (invariant G7).
  */
 export async function* readStored(
-  { gateway: { objects } }: SwiftCall,
+  { gateway: { objects }, ticket }: SwiftCall,
   { bucket, key, version }: FoundObject,
   range: ByteRange = { offset: 0, length: version.summary.size },
 ): AsyncGenerator<Uint8Array> {
-  const { body } = await objects.read(async () => {
+  const { body } = await objects.read(ticket, async () => {
     const found = await objects.lookUp(bucket, key, {
       type: "sequence",
       sequence: version.sequence,

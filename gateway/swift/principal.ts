@@ -14,6 +14,8 @@ export interface Principal {
   readonly type: "anonymous" | "token" | "signature";
   /** For the access log. */
   readonly name?: string;
+  /** The user whose share of the gateway and whose rate limit apply. */
+  readonly userId?: string;
   readonly holder?: KeyHolder;
   readonly isResellerAdmin?: boolean;
   /**

@@ -14,10 +14,11 @@ import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
+import { MIN_TRANSFER_BYTES } from "../ticket.ts";
 import { putWithArchive } from "./archive.ts";
 import { type SwiftCall, UNSIGNED } from "./call.ts";
 import { toByteRange, wantsManifest } from "./get-object.ts";
-import { describeSegments, openContent, storedContent } from "./large-objects.ts";
+import { describeSegments, manifestBytes, openContent, storedContent } from "./large-objects.ts";
 import { authorizeListing, MAX_LISTING_LIMIT } from "./listing.ts";
 import { receiveManifest } from "./manifest.ts";
 import { accountOfOwner, type ObjectPath, ownerOfAccount, readObjectHeader } from "./names.ts";
@@ -213,6 +214,7 @@ async function copy(
     call.requireFullControl("copy a static manifest", target.bucket.owner);
   }
   await authorizeSegments(call, object);
+  await call.ticket.reserve(0, 2 * MIN_TRANSFER_BYTES + manifestBytes(source));
   const content = copiesManifest ? storedContent(call, source) : await openContent(call, source);
   const requested = readRange(rangeHeader, content.size);
   if (rangeHeader !== undefined && requested === undefined) {

@@ -63,6 +63,7 @@ export class TempAuth {
     return {
       type: "token",
       name,
+      userId: id,
       holder,
       resolve: () => {
         const current = this.#users.byAccessKey(accessKey);

@@ -73,6 +73,7 @@ export async function findSigner(
   if (accountKey !== undefined) {
     return {
       type: "signature",
+      userId: owner,
       resolve: () => resolveOwner(gateway.users, owner),
       async revalidate() {
         if ((await readAccountKeys()).includes(accountKey)) return;
@@ -85,6 +86,7 @@ export async function findSigner(
   if (signed === undefined || key === undefined) return undefined;
   return {
     type: "signature",
+    userId: owner,
     resolve(_owner, bucket) {
       const isCovered =
         bucket?.id === signed.id &&

@@ -8,6 +8,7 @@ import { ownerOfProject } from "../../gateway/swift/names.ts";
 import { SwiftError } from "../../gateway/swift/swift-error.ts";
 import { UserIndex } from "../../gateway/users/user-directory.ts";
 import { CONFIG_TEXT, FakeKeystone, tokenBody } from "../gateway/swift/fake-keystone.ts";
+import { UNLIMITED_TICKET } from "../gateway/unlimited-ticket.ts";
 import { mutateJson } from "./mutate.ts";
 import type { Target } from "./runner.ts";
 
@@ -17,7 +18,7 @@ async function readResponse(text: string): Promise<void> {
   const { config, fetch, tokens } = new FakeKeystone();
   tokens.set("token", text);
   const keystone = new Keystone({ config, fetch, users: new UserIndex(), clock: realClock });
-  (await keystone.verifyToken("token")).resolve(ownerOfProject(PROJECT));
+  (await keystone.verifyToken("token", UNLIMITED_TICKET)).resolve(ownerOfProject(PROJECT));
 }
 
 const READERS = [

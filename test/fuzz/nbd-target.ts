@@ -88,7 +88,7 @@ export async function startNbdTarget(onFailure: (reason: string) => void): Promi
     for (const client of clients) client.close();
     for (const server of [plain, secure]) {
       await server.close();
-      const { usedBytes } = server.budget;
+      const usedBytes = server.budget.used;
       if (usedBytes !== 0) onFailure(`the NBD server did not release ${usedBytes} bytes`);
     }
   };

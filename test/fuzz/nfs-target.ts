@@ -59,7 +59,7 @@ export async function startNfsTarget(onFailure: (reason: string) => void): Promi
   const stop = async (): Promise<void> => {
     await server.close();
     await (await exported.opened).close();
-    const { usedBytes } = server.budget;
+    const usedBytes = server.budget.used;
     if (usedBytes !== 0) onFailure(`the NFS server did not release ${usedBytes} bytes`);
   };
   return { targets: [target], stop };

@@ -1,6 +1,7 @@
 /** Generates the metrics reference from the daemons' declarations. */
 import { Registry } from "prom-client";
 import { NBD_REQUEST_METRICS, NBD_SERVER_METRICS } from "../../block/daemon/nbd-metrics.ts";
+import { ADMISSION_METRICS } from "../../cluster/runtime/admission-metrics.ts";
 import { gauge, type Metric } from "../../cluster/runtime/metrics.ts";
 import { NFS_REQUEST_METRICS, NFS_SERVER_METRICS } from "../../fs/daemon/nfs-metrics.ts";
 import {
@@ -48,6 +49,12 @@ ${renderTable([...Object.values(NBD_REQUEST_METRICS), ...Object.values(NBD_SERVE
 ## NFS servers
 
 ${renderTable([...Object.values(NFS_REQUEST_METRICS), ...Object.values(NFS_SERVER_METRICS)])}
+
+## Admission control
+
+Monitors, gateways, NBD servers and NFS servers export these.
+
+${renderTable(Object.values(ADMISSION_METRICS))}
 `;
 }
 

@@ -13,7 +13,7 @@ import { usageError } from "../../../cluster/base/operation-error.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
-import { reportReady, startWorkers } from "../../../gateway/daemon/workers.ts";
+import { OTHER_WORKERS, reportReady, startWorkers } from "../../../gateway/daemon/workers.ts";
 import { type PublicUrl, parsePublicUrl } from "../../../gateway/s3/protocol/request.ts";
 import { readKeystoneConfig } from "../../../gateway/swift/keystone-config.ts";
 import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
@@ -140,6 +140,7 @@ async function run(flags: Flags, version: string): Promise<void> {
       accessLogFile: flags.accessLogFile,
       domains: domain.map((each) => each.toLowerCase()),
       publicUrls: publicUrl,
+      ratePeers: cluster.isWorker ? OTHER_WORKERS : undefined,
       keystone,
       region,
       dayMs: lifecycleDay,

@@ -14,6 +14,7 @@ import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
+import type { Ticket } from "../../ticket.ts";
 import { ChunkDecoder, incompleteBody } from "../auth/chunked-body.ts";
 import type { PayloadMode } from "../auth/payload-mode.ts";
 import type { HttpRequest } from "../protocol/request.ts";
@@ -311,32 +312,30 @@ export class ChunkQueue {
 /** Time limit for a whole document. The stall timeout alone lets a client trickle it for days. */
 export const DOCUMENT_TIMEOUT_MS = 60_000;
 
-/** Unit of budget accounting. A document shorter than one block is not counted. */
+/** A document is read in blocks of this size. One block needs no reservation. */
 const BLOCK_BYTES = 32 << 10;
 
-/** Memory available to the documents that a gateway is receiving. */
-export interface DocumentBudget {
-  freeBytes: number;
-}
-
-/** Anonymous requests have a separate budget, so that they cannot starve signed ones. */
-export class DocumentBudgets {
-  readonly anonymous: DocumentBudget = { freeBytes: 16 << 20 };
-  readonly signed: DocumentBudget = { freeBytes: 128 << 20 };
+export async function reserveDocument(
+  ticket: Ticket,
+  headers: HttpRequest["headers"],
+  maxBytes: number,
+): Promise<void> {
+  const isChunked = headers["transfer-encoding"] !== undefined;
+  const bytes = isChunked ? maxBytes : Math.min(Number(headers["content-length"] ?? 0), maxBytes);
+  if (bytes > BLOCK_BYTES) await ticket.reserve(bytes);
 }
 
 export interface DocumentOptions {
   readonly headers: HttpRequest["headers"];
   readonly payload: PayloadMode;
   readonly maxBytes: number;
-  readonly budget: DocumentBudget;
   readonly clock: Clock;
 }
 
-/** Reads a small XML or JSON body into memory. Throws SlowDown if the budget is exhausted. */
+/** Reads a small XML or JSON body into memory. */
 export async function readDocument(
   source: Readable,
-  { headers, payload, maxBytes, budget, clock }: DocumentOptions,
+  { headers, payload, maxBytes, clock }: DocumentOptions,
 ): Promise<Uint8Array> {
   const body = new UploadBody(source, {
     payload,
@@ -347,26 +346,20 @@ export async function readDocument(
   });
   const timer = clock.after(DOCUMENT_TIMEOUT_MS, () => body.abandon(new S3Error("RequestTimeout")));
   const blocks: Uint8Array[] = [];
-  let reservedBytes = 0;
+  let size = 0;
   try {
     for (;;) {
-      const block = concatBytes(
-        ...(await body.next(Math.min(BLOCK_BYTES, maxBytes + 1 - reservedBytes))),
-      );
-      if (reservedBytes + block.byteLength > maxBytes)
-        throw new S3Error("MaxMessageLengthExceeded");
+      const block = concatBytes(...(await body.next(Math.min(BLOCK_BYTES, maxBytes + 1 - size))));
+      if (size + block.byteLength > maxBytes) throw new S3Error("MaxMessageLengthExceeded");
       blocks.push(block);
       if (block.byteLength < BLOCK_BYTES) break;
-      if (budget.freeBytes < BLOCK_BYTES) throw new S3Error("SlowDown");
-      budget.freeBytes -= BLOCK_BYTES;
-      reservedBytes += BLOCK_BYTES;
+      size += BLOCK_BYTES;
     }
   } catch (error) {
     body.abandon();
     throw error;
   } finally {
     timer.cancel();
-    budget.freeBytes += reservedBytes;
   }
   await body.finish();
   return concatBytes(...blocks);

@@ -6,13 +6,19 @@
 import type { Readable } from "node:stream";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { encodeUri } from "../../../client/s3/protocol/uri.ts";
-import { MAX_XML_BYTES, type XmlElement } from "../../../client/s3/protocol/xml-reader.ts";
+import {
+  MAX_XML_BYTES,
+  parseXmlInSlices,
+  SLICE_LENGTH,
+  type XmlElement,
+} from "../../../client/s3/protocol/xml-reader.ts";
 import { encodeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { RequestDetails } from "../../store/notification-rules.ts";
+import type { Ticket } from "../../ticket.ts";
 import type { User } from "../../users/user.ts";
 import type { Acl } from "../access/acl.ts";
 import { toAclHeaders } from "../access/acl-headers.ts";
@@ -39,7 +45,7 @@ import {
 import { type OperationParameters, readParameters } from "../access/operation-parameters.ts";
 import type { Identity } from "../auth/authenticator.ts";
 import { SESSION_TOKEN, type Signer } from "../auth/signers.ts";
-import { readDocument } from "../body/upload-body.ts";
+import { readDocument, reserveDocument } from "../body/upload-body.ts";
 import {
   findPublicUrl,
   type HttpRequest,
@@ -77,6 +83,7 @@ export interface ApiCallOptions {
   /** Undefined for anonymous requests. */
   readonly user: User | undefined;
   readonly body: Readable;
+  readonly ticket: Ticket;
   readonly nowMs: number;
   readonly requestId?: string;
   readonly trace?: RequestTrace | undefined;
@@ -118,6 +125,10 @@ export class ApiCall implements CommitGuard {
 
   get gateway(): Gateway {
     return this.options.gateway;
+  }
+
+  get ticket(): Ticket {
+    return this.options.ticket;
   }
 
   get headers(): HttpRequest["headers"] {
@@ -310,16 +321,18 @@ export class ApiCall implements CommitGuard {
     maxBytes = MAX_SMALL_DOCUMENT_BYTES,
     headers = this.headers,
   ): Promise<Uint8Array> {
-    const { body, identity, user } = this.options;
-    const { clock, documents } = this.gateway;
-    const budget = user === undefined ? documents.anonymous : documents.signed;
-    return await readDocument(body, { headers, payload: identity.body, maxBytes, budget, clock });
+    const { body, identity, ticket } = this.options;
+    const { clock } = this.gateway;
+    await reserveDocument(ticket, headers, maxBytes);
+    return await readDocument(body, { headers, payload: identity.body, maxBytes, clock });
   }
 
   /** Reads and parses an XML body that may be large. */
   async readXml(maxBytes = MAX_XML_BYTES, headers = this.headers): Promise<XmlElement> {
     const bytes = await this.readDocument(maxBytes, headers);
-    return await this.gateway.xmlQueue.parse(bytes, () => this.nextTurn());
+    const parse = () => parseXmlInSlices(bytes, () => this.nextTurn());
+    if (bytes.byteLength <= SLICE_LENGTH) return await parse();
+    return await this.ticket.run("xml", () => this.nextTurn().then(parse));
   }
 
   /** Yields to the event loop. Concurrent callers resume in separate turns. */

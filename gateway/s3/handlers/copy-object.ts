@@ -29,6 +29,7 @@ export async function copyObject(call: ApiCall): Promise<S3Response> {
     throw new S3Error("InvalidRequest", "CopyObject cannot copy a range. Use UploadPartCopy.");
   await call.bucket();
   return await call.gateway.objects.copy(
+    call.ticket,
     () => findCopySource(call),
     (source, open) => copyToObject(call, source, open),
   );

@@ -1,6 +1,5 @@
 /** The dependencies and configuration that all S3 handlers share. */
 
-import type { XmlParseQueue } from "../../../client/s3/protocol/xml-reader.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { ObjectService } from "../../service/object-service.ts";
@@ -12,7 +11,6 @@ import type { WebhookStore } from "../../webhooks/webhook-store.ts";
 import type { Accounts, Acl } from "../access/acl.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { Signers } from "../auth/signers.ts";
-import type { DocumentBudgets } from "../body/upload-body.ts";
 import type { PublicUrl } from "../protocol/request.ts";
 
 export interface Users extends Accounts {
@@ -38,8 +36,6 @@ export interface Gateway {
   readonly swift: ContainerAcls;
   readonly buckets: Buckets;
   readonly objects: ObjectService;
-  readonly documents: DocumentBudgets;
-  readonly xmlQueue: XmlParseQueue;
   readonly quotas: Quotas;
   readonly webhooks: WebhookStore;
   readonly users: Users;

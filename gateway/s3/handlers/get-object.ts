@@ -32,7 +32,9 @@ import { expirationHeaders } from "./stored-settings.ts";
 type InspectObject = (object: FoundObject) => void;
 
 export async function getObject(call: ApiCall, inspect?: InspectObject): Promise<S3Response> {
-  const { selection, body } = await call.gateway.objects.read(() => prepareRead(call, inspect));
+  const { selection, body } = await call.gateway.objects.read(call.ticket, () =>
+    prepareRead(call, inspect),
+  );
   const { status, headers } = selection.response;
   return { status, headers, body };
 }

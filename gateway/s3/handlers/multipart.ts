@@ -101,7 +101,7 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
       tags: encode(storedTags, tags),
     };
     const input = { upload, owner: acl.owner, storageClass, details };
-    await gateway.objects.beginUpload(current, key, input);
+    await gateway.objects.beginUpload(call.ticket, current, key, input);
     return envelope;
   });
   const initiated = { bucket: bucket.name, key, uploadId: upload };
@@ -187,6 +187,7 @@ export async function uploadPartCopy(call: ApiCall): Promise<S3Response> {
   const number = requirePartNumber(call);
   const upload = await findUpload(call);
   return await gateway.objects.copy(
+    call.ticket,
     () => findCopySource(call),
     async (source, open) => {
       const { size } = source.version.summary;
@@ -290,11 +291,11 @@ export async function abortMultipartUpload(call: ApiCall): Promise<S3Response> {
 }
 
 export async function completeMultipartUpload(call: ApiCall): Promise<S3Response> {
-  const requested = readCompletedParts(await call.readXml(MAX_XML_BYTES, withoutChecksum(call)));
   const found = await findUpload(call).catch((error: unknown) => {
     if (!isServiceError(error, "UPLOAD_NOT_FOUND")) throw error;
     return undefined;
   });
+  const requested = readCompletedParts(await call.readXml(MAX_XML_BYTES, withoutChecksum(call)));
   // This may be a retry of a request that has already completed the upload.
   if (found === undefined) return await respondIfCompleted(call);
   const { bucket, id, record, metadata } = found;

@@ -38,6 +38,7 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
   });
   const call = callFromForm(original, identity, { fields, key });
   if (trace !== undefined) trace.user = call.options.user;
+  await call.ticket.admit(call.options.user?.id);
   rejectUnsupportedHeaders(call.options.request);
   const tagging = fields.get("tagging");
   const tags = tagging === undefined ? [] : readTagging(tagging, MAX_OBJECT_TAGS);

@@ -59,14 +59,13 @@ const ACTIONS: Readonly<Record<StsAction, Action>> = {
 
 /** The signature covers the body's hash, so the body is read before authentication. */
 export async function readStsRequest(
-  { documents, clock }: Gateway,
+  { clock }: Gateway,
   { request, body }: { readonly request: HttpRequest; readonly body: Readable },
 ): Promise<StsRequest> {
   const bytes = await readDocument(body, {
     headers: request.headers,
     payload: { type: "unsigned" },
     maxBytes: MAX_BODY_BYTES,
-    budget: documents.anonymous,
     clock,
   });
   if (!isUtf8(bytes)) throw invalid("The request body is not valid UTF-8.");

@@ -35,8 +35,7 @@ async function setUp() {
     async sendPausedWrite() {
       const { budget } = server;
       const account = {
-        group: { usedBytes: 0 },
-        usedBytes: 0,
+        principal: "other",
         stalledSinceMs: () => 0,
         close() {},
       };
@@ -44,7 +43,7 @@ async function setUp() {
       const waiting = vi.spyOn(budget, "wait");
       old.send({ command: write, data: OLD });
       await until(() => expect(waiting).toHaveBeenCalled());
-      return () => budget.release(account, account.usedBytes);
+      return () => budget.release(account, budget.heldBy(account));
     },
     /** Writes NEW on a new connection, and calls `unblock` once that could have finished. */
     async reconnect(unblock: () => void) {
@@ -54,7 +53,7 @@ async function setUp() {
       await advanceUntil(written, 20);
     },
     async readBack() {
-      await until(() => expect(server.budget.usedBytes).toBe(0));
+      await until(() => expect(server.budget.used).toBe(0));
       return (await observer.read(0, 3)).data.toString();
     },
   };

@@ -30,7 +30,7 @@ export async function startServer(options: Pick<NbdServerOptions, "tls" | "obser
     objects.resume();
     for (const client of clients) client.close();
     await server.close();
-    await until(() => expect(server.budget.usedBytes).toBe(0));
+    await until(() => expect(server.budget.used).toBe(0));
   });
   const connect = async (flags?: number): Promise<NbdClient> => {
     const client = await NbdClient.connect(address, flags);

@@ -3,7 +3,7 @@ import { describe, expect, test, vi } from "vitest";
 import { MAX_STATUS_OBJECTS } from "../../../block/nbd/commands.ts";
 import { MAX_PAYLOAD_SIZE } from "../../../block/nbd/exports.ts";
 import { CHUNK, COMMAND, COMMAND_FLAG, ERRNO } from "../../../block/nbd/protocol.ts";
-import { MAX_CONNECTION_BYTES, MAX_STALL_MS } from "../../../cluster/net/budget.ts";
+import { MAX_STALL_MS, REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { CLOSED, encodeRequest, type NbdClient, type NbdRequest } from "./nbd-client.ts";
 import { DISK_SIZE, OBJECT_SIZE, startServer, until } from "./server-fixture.ts";
 
@@ -171,7 +171,7 @@ describe("disconnection", () => {
     objects.resume();
     if (last.length > 0) expect((await client.nextReply()).error).toBe(0);
     await expect(client.receive(1)).rejects.toThrow(CLOSED);
-    await until(() => expect(server.budget.usedBytes).toBe(0));
+    await until(() => expect(server.budget.used).toBe(0));
     expect((await other.read(0, 4)).data.toString()).toBe(expected);
   });
 
@@ -201,8 +201,8 @@ describe("memory", () => {
     const length = 16 << 20;
     client.send({ command: write, data }, { command: read, length }, { command: read, length });
     client.send(...requests);
-    await until(() => expect(server.budget.usedBytes).toBeGreaterThan(0));
-    expect(server.budget.usedBytes).toBeLessThanOrEqual(MAX_CONNECTION_BYTES);
+    await until(() => expect(server.budget.used).toBeGreaterThan(0));
+    expect(server.budget.used).toBeLessThanOrEqual(REQUEST_MEMORY.maxPerAccount);
     objects.resume();
     const cookies = new Set<number>();
     while (cookies.size < requests.length + 3) cookies.add((await client.nextReply()).cookie);
@@ -232,7 +232,7 @@ describe("memory", () => {
     await other.read(0, 1);
     const payload = command === write ? data : Buffer.alloc(0);
     stalled.send({ command, length: MAX_PAYLOAD_SIZE, data: payload });
-    await until(() => expect(server.budget.usedBytes).toBeGreaterThan(MAX_PAYLOAD_SIZE));
+    await until(() => expect(server.budget.used).toBeGreaterThan(MAX_PAYLOAD_SIZE));
     clock.advance(10 * MAX_STALL_MS);
     expect((await other.read(0, 4_096)).error).toBe(0);
     expect(server.connectionCount).toBe(2);

@@ -27,19 +27,19 @@ test("requests for an unavailable PG delay no others, and succeed once it is bac
   const { server, client, outage, untilParked } = await setUp();
   client.send(...Array(8).fill({ command: read, length: 4 << 20 }));
   await untilParked(9);
-  expect(server.budget.usedBytes).toBe(0);
+  expect(server.budget.used).toBe(0);
   expect((await client.write(1 << 20, Buffer.alloc(1 << 20))).error).toBeFalsy();
   outage.end();
   for (let count = 0; count < 9; count++) expect((await client.nextReply()).error).toBeFalsy();
   expect((await client.read(OBJECT_SIZE - 3, 6)).data.toString()).toBe("oldold");
-  expect(server.budget.parkedBytes).toBe(0);
+  expect(server.budget.parked).toBe(0);
 });
 
 test("a parked write does not delay a snapshot, and is dropped with its connection", async () => {
   const { server, volumes, client } = await setUp();
   await volumes.snapshot("disk", "first");
   client.close();
-  await until(() => expect(server.budget.parkedBytes).toBe(0));
+  await until(() => expect(server.budget.parked).toBe(0));
 });
 
 test("a new connection waits for a parked write only where it overlaps", async () => {

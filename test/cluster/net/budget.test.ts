@@ -1,32 +1,32 @@
 import { expect, test } from "vitest";
-import { MAX_PROCESS_BYTES, MAX_STALL_MS, MemoryBudget } from "../../../cluster/net/budget.ts";
+import {
+  Budget,
+  type BudgetLimits,
+  MAX_STALL_MS,
+  REQUEST_MEMORY,
+} from "../../../cluster/net/budget.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 
 const MIB = 1 << 20;
 
-function setUp() {
+function setUp(limits: BudgetLimits = REQUEST_MEMORY) {
   const clock = new FakeClock();
-  const budget = new MemoryBudget(clock);
+  const budget = new Budget(clock, limits);
+  let count = 0;
   /** Opens a connection that requests `cost` bytes. */
-  const request = (cost: number, group = { usedBytes: 0 }, stalls = false) => {
-    let admittedAtMs = Infinity;
-    let usedBytes = 0;
+  const request = (cost: number, principal = `lone ${count++}`, stalls = false) => {
+    const openedAtMs = clock.nowMs();
     const account = {
-      group,
-      get usedBytes() {
-        return usedBytes;
+      principal,
+      get usedBytes(): number {
+        return budget.heldBy(account);
       },
-      set usedBytes(value) {
-        usedBytes = value;
-        admittedAtMs = clock.nowMs();
-      },
-      stalledSinceMs: () => (stalls ? admittedAtMs : Infinity),
+      stalledSinceMs: () => (stalls ? openedAtMs : Infinity),
       close: () => {
         budget.close(account);
         budget.release(account, account.usedBytes);
       },
     };
-    budget.open(account);
     if (!budget.tryAcquire(account, cost)) budget.wait(account, cost, () => {});
     return account;
   };
@@ -35,9 +35,9 @@ function setUp() {
 
 test("one client's connections leave room for other clients", () => {
   const { budget, request } = setUp();
-  const group = { usedBytes: 0 };
+  const group = "client";
   for (let count = 0; count < 100; count++) request(16 * MIB, group);
-  expect(budget.usedBytes).toBe(MAX_PROCESS_BYTES / 2);
+  expect(budget.used).toBe(REQUEST_MEMORY.capacity / 2);
   expect(request(16 * MIB).usedBytes).toBe(16 * MIB);
 });
 
@@ -63,7 +63,7 @@ test.each([2, 8, 24])(
   "%i clients with many stalled connections leave room for another",
   (length) => {
     const { clock, request } = setUp();
-    const groups = Array.from({ length }, () => ({ usedBytes: 0 }));
+    const groups = Array.from({ length }, (_, index) => `client ${index}`);
     for (const group of groups)
       for (let count = 0; count < 600 / length; count++) request(MIB, group, true);
     clock.advance(2 * MAX_STALL_MS);
@@ -78,7 +78,7 @@ test.each([2, 8, 24])(
 
 test("a stalled connection is closed for a waiting group only if it exceeds its share", () => {
   const { clock, request } = setUp();
-  const group = { usedBytes: 0 };
+  const group = "client";
   const accounts = [
     request(30 * MIB, undefined, true),
     request(20 * MIB, group),
@@ -88,4 +88,31 @@ test("a stalled connection is closed for a waiting group only if it exceeds its 
   expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([30, 20, 0, 1]);
   clock.advance(MAX_STALL_MS);
   expect(accounts.map(({ usedBytes }) => usedBytes / MIB)).toEqual([0, 20, 1, 1]);
+});
+
+test("a stalled connection is kept while nothing waits, and longer for its own principal", () => {
+  const { clock, request } = setUp({
+    resource: "",
+    capacity: 10,
+    share: 0.9,
+    maxOwnStallMs: 90_000,
+  });
+  const stalled = request(9, "client", true);
+  clock.advance(60_000);
+  const waiting = request(1, "client");
+  clock.advance(20_000);
+  expect([stalled.usedBytes, waiting.usedBytes]).toEqual([9, 0]);
+  clock.advance(20_000);
+  expect([stalled.usedBytes, waiting.usedBytes]).toEqual([0, 1]);
+});
+
+test("waiting principals are served round-robin", () => {
+  const { request } = setUp({ resource: "", capacity: 1, share: 0.75 });
+  const accounts = [..."aaaabb"].map((principal) => request(1, principal));
+  const order = accounts.map(() => {
+    const running = accounts.find(({ usedBytes }) => usedBytes > 0);
+    running?.close();
+    return running?.principal;
+  });
+  expect(order.join("")).toBe("aababa");
 });

@@ -15,7 +15,7 @@ export async function startNfsServer() {
   const address = await server.listen("127.0.0.1:0");
   onTestFinished(async () => {
     await server.close();
-    expect(server.budget.usedBytes).toBe(0);
+    expect(server.budget.used).toBe(0);
   });
   const mount = async (path: string, options?: MountOptions): Promise<NfsClient> => {
     const client = await NfsClient.mount(address, path, options);

@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { MAX_PROCESS_BYTES } from "../../../cluster/net/budget.ts";
+import { REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { PgOutage } from "../../support/pg-outage.ts";
 import { startNfsServer } from "./server-fixture.ts";
 
@@ -26,16 +26,16 @@ test("calls for an unavailable PG delay no others, and succeed once it is back",
   outage.end();
   await written;
   for (const data of await Promise.all(reads)) expect(DATA.equals(data)).toBe(true);
-  expect(server.budget.parkedBytes).toBe(0);
+  expect(server.budget.parked).toBe(0);
 });
 
 test("drops the calls that cannot be parked, and disconnects once the PG is back", async () => {
   const { server, client, stuck, healthy, outage } = await setUp();
   const writes = Promise.allSettled(Array.from({ length: 70 }, () => client.write(stuck, 0, DATA)));
   await client.write(healthy, 0, DATA);
-  expect(server.budget.parkedBytes).toBeLessThan(MAX_PROCESS_BYTES);
+  expect(server.budget.parked).toBeLessThan(REQUEST_MEMORY.capacity);
   outage.end();
   await writes;
-  await vi.waitFor(() => expect(server.budget.usedBytes + server.budget.parkedBytes).toBe(0));
+  await vi.waitFor(() => expect(server.budget.used + server.budget.parked).toBe(0));
   expect(server.connectionCount).toBe(0);
 });

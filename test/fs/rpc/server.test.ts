@@ -4,15 +4,11 @@ import { connect as connectTcp } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
-import { MAX_CONNECTION_BYTES, MAX_STALL_MS } from "../../../cluster/net/budget.ts";
+import { MAX_STALL_MS, REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { record } from "../../../cluster/wire/codec.ts";
 import { MAX_RECORD_SIZE } from "../../../fs/rpc/connection.ts";
 import { encodeResult, LAST_FRAGMENT, payload } from "../../../fs/rpc/message.ts";
-import {
-  MAX_CONNECTIONS,
-  MAX_UNAUTHORIZED_CONNECTIONS,
-  RpcServer,
-} from "../../../fs/rpc/server.ts";
+import { MAX_CONNECTIONS, RpcServer, UNAUTHORIZED_RESERVE } from "../../../fs/rpc/server.ts";
 import { createService } from "../../../fs/rpc/service.ts";
 import { empty, uint } from "../../../fs/rpc/xdr.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
@@ -54,7 +50,7 @@ async function start() {
     gate.release();
     for (const client of clients) client.close();
     await server.close();
-    expect(server.budget.usedBytes).toBe(0);
+    expect(server.budget.used).toBe(0);
   });
   const connect = async (localAddress = "127.0.0.1") => {
     const client = new RpcClient(address, { localAddress });
@@ -151,8 +147,8 @@ test("stops reading a connection whose results fill its memory", async () => {
   const { server, client, gate, connect } = await start();
   const calls = fetchMany(client, 30);
   await ping(await connect());
-  await expect.poll(() => server.budget.usedBytes).toBeGreaterThan(MAX_CONNECTION_BYTES - MIB);
-  expect(server.budget.usedBytes).toBeLessThanOrEqual(MAX_CONNECTION_BYTES);
+  await expect.poll(() => server.budget.used).toBeGreaterThan(REQUEST_MEMORY.maxPerAccount - MIB);
+  expect(server.budget.used).toBeLessThanOrEqual(REQUEST_MEMORY.maxPerAccount);
   gate.release();
   await calls;
 });
@@ -167,7 +163,7 @@ test("charges a host for the running calls of its closed connections", async () 
   const wait = vi.spyOn(server.budget, "wait");
   fetchMany(await connect("127.0.0.2"), 30).catch(() => {});
   await expect.poll(() => wait).toHaveBeenCalled();
-  expect(server.budget.usedBytes).toBeLessThanOrEqual(32 * MIB);
+  expect(server.budget.used).toBeLessThanOrEqual(32 * MIB);
 });
 
 test("closes connections that read no replies when others need the memory", async () => {
@@ -186,36 +182,33 @@ test("closes connections that read no replies when others need the memory", asyn
 test("unauthorized hosts can exhaust neither connections nor memory", async () => {
   const { server, client, gate, connect } = await start();
   gate.release();
-  for (let count = 0; count < MAX_UNAUTHORIZED_CONNECTIONS + 5; count++)
+  for (let count = 0; count < MAX_CONNECTIONS + 5; count++)
     (await connect(STRANGER)).socket.write(words(LAST_FRAGMENT + MIB));
-  expect(server.connectionCount).toBe(MAX_UNAUTHORIZED_CONNECTIONS + 1);
+  expect(server.connectionCount).toBe(MAX_CONNECTIONS);
   await fetchMany(client, 4);
 });
 
-test("evicts unauthorized connections, and then the idlest of the host with the most", async () => {
+test("evicts the idlest connection of the host with the most", async () => {
   const { server, client, connect } = await start();
   const [busy, idle] = [await connect("127.0.0.2"), await connect("127.0.0.2")];
-  while (server.connectionCount < MAX_CONNECTIONS - 1) {
-    const length = Math.min(64, MAX_CONNECTIONS - 1 - server.connectionCount);
+  const limit = MAX_CONNECTIONS - UNAUTHORIZED_RESERVE;
+  while (server.connectionCount < limit) {
+    const length = Math.min(64, limit - server.connectionCount);
     await Promise.all(Array.from({ length }, () => connect("127.0.0.2")));
   }
-  const stranger = await connect(STRANGER);
   await ping(busy);
-  for (const evicted of [stranger, idle]) {
-    await connect();
-    await expect(ping(evicted)).rejects.toThrow("closed");
-  }
-  await expect(connect(STRANGER)).rejects.toThrow("closed");
+  await connect();
+  await expect(ping(idle)).rejects.toThrow("closed");
   await Promise.all([ping(client), ping(busy)]);
-  expect(server.connectionCount).toBe(MAX_CONNECTIONS);
+  expect(server.connectionCount).toBe(limit);
 });
 
-test("refuses connections while abandoned calls overcommit the memory", async () => {
-  const { server, client, connect } = await start();
-  const abandoned = { group: { usedBytes: 0 }, usedBytes: 0, stalledSinceMs: () => 0, close() {} };
+test("refuses the connections of a host whose abandoned calls overcommit the memory", async () => {
+  const { server, connect } = await start();
+  const abandoned = { principal: "127.0.0.1", stalledSinceMs: () => 0, close() {} };
   server.budget.tryAcquire(abandoned, 97 * MIB);
   await expect(connect()).rejects.toThrow("closed");
-  await ping(client);
+  await connect("127.0.0.2");
   server.budget.release(abandoned, 97 * MIB);
   await connect();
 });

@@ -3,7 +3,6 @@
 import { randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import type { ReportDamage } from "../../../client/damage.ts";
-import { XmlParseQueue } from "../../../client/s3/protocol/xml-reader.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
@@ -13,10 +12,8 @@ import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
 import { Signers } from "../../../gateway/s3/auth/signers.ts";
-import { DocumentBudgets } from "../../../gateway/s3/body/upload-body.ts";
 import type { S3Response } from "../../../gateway/s3/handlers/call.ts";
 import type { Gateway } from "../../../gateway/s3/handlers/gateway.ts";
-import { UploadBudget } from "../../../gateway/service/object-data.ts";
 import {
   ObjectService,
   type ObjectServiceOptions,
@@ -37,11 +34,15 @@ import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
 import { createMemoryMarker } from "../store/fake-cluster.ts";
+import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 
 export const KEYRING = { secret: () => Buffer.alloc(32, "secret") };
 const HOST = "s3.test";
 export const WEBSITE_DOMAIN = "website.test";
-export const REQUEST_IDS = { ids: { requestId: "request", hostId: "host" } };
+export const REQUEST_IDS = {
+  ids: { requestId: "request", hostId: "host" },
+  ticket: UNLIMITED_TICKET,
+};
 export const DAY_MS = 86_400_000;
 
 export interface AssemblyOptions<Client extends OsdClient & PoolListing["client"]> {
@@ -101,7 +102,6 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
     reportDamage,
     keys: new KeyStore({ ...index, clock, keyring: KEYRING, randomBytes }),
-    uploads: new UploadBudget(),
     readers: new ReadTracker({ client, clock, pool: pools.index, name, log }),
     users,
     clock,
@@ -121,8 +121,6 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
     }),
     webhooks,
     notifier,
-    documents: new DocumentBudgets(),
-    xmlQueue: new XmlParseQueue(),
     authenticator: new Authenticator({ findKey: signers.find.bind(signers) }),
     signers,
     region: "us-east-1",

@@ -9,6 +9,7 @@ import type { CertificateSource } from "../../../cluster/auth/https-certificate.
 import type { IpRange } from "../../../cluster/net/ip-range.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { AccessLog } from "../../../gateway/http/access-log.ts";
+import { Admission } from "../../../gateway/http/admission.ts";
 import { S3Server, type Timeouts } from "../../../gateway/http/server.ts";
 import type { HttpRequest } from "../../../gateway/s3/protocol/request.ts";
 import { GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
@@ -32,6 +33,7 @@ export class HttpFixture extends GatewayFixture<typeof realClock> {
     super(realClock);
     this.#server = new S3Server({
       gateway: this.gateway,
+      admission: new Admission({ clock: realClock, users: this.gateway.users }),
       listen: "127.0.0.1:0",
       timeouts,
       certificate,

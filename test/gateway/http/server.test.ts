@@ -8,6 +8,7 @@ import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { listenAt, toHttpRequest } from "../../../gateway/http/listen.ts";
 import { sendStream } from "../../../gateway/http/server.ts";
 import { chunkedBody, httpRequest, signV4 } from "../s3/auth/signer.ts";
+import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 import { HttpFixture, headerText } from "./http-fixture.ts";
 
 const ALICE = { accessKey: "alice", secretKey: "alice" };
@@ -244,14 +245,15 @@ test("queues a limited number of tiny chunks for a client that does not read", a
   async function* chunks(): AsyncGenerator<Uint8Array> {
     while (++count < 10_000) yield new Uint8Array(32);
   }
-  void sendStream(out, 200, [], chunks(), undefined);
+  void sendStream(out, { status: 200, headers: [], body: chunks() }, UNLIMITED_TICKET, undefined);
   await setImmediate();
   expect(count).toBeLessThan(10_000);
 });
 
 test("does not end a response while its last batch is queued", async () => {
   const out = new ServerResponse(new IncomingMessage(new Socket()));
-  void sendStream(out, 200, [], Readable.from([new Uint8Array(1 << 20)]), undefined);
+  const body = Readable.from([new Uint8Array(1 << 20)]);
+  void sendStream(out, { status: 200, headers: [], body }, UNLIMITED_TICKET, undefined);
   await setImmediate();
   expect([out.headersSent, out.writableEnded]).toEqual([true, false]);
 });

@@ -8,10 +8,8 @@ import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import {
   type ByteSource,
-  MIN_CHUNK_BYTES,
   storeBody,
   storeStripes,
-  UploadBudget,
   withQuota,
 } from "../../../gateway/service/object-data.ts";
 import {
@@ -23,6 +21,7 @@ import {
 import { EXTENT_BYTES } from "../../../osd/store/object-data.ts";
 import { setQuota, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, FakeClient, FakeClock, FakeCluster } from "../store/fake-cluster.ts";
+import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 
 /** A source of `size` zero bytes. */
 function zeros(size: number): ByteSource {
@@ -51,7 +50,14 @@ async function start() {
   return {
     fixture,
     operations,
-    write: { options: gateway, bucket, key: "key", reserve: async () => {}, intents: [] },
+    write: {
+      options: gateway,
+      ticket: UNLIMITED_TICKET,
+      bucket,
+      key: "key",
+      reserve: async () => {},
+      intents: [],
+    },
   };
 }
 
@@ -121,9 +127,10 @@ test("a slow upload renews its intent", async () => {
   expect(operations.filter((each) => each !== "stripe").length).toBeGreaterThan(1);
 });
 
-test("writes smaller chunks when many uploads are active", async () => {
+test("writes and reads single extents when it cannot borrow memory", async () => {
   const { write, operations } = await start();
-  const { stripes, uploads } = write.options;
+  const ticket = { ...UNLIMITED_TICKET, spareBytes: 0, borrow: () => 0 };
+  const stripes = { ticket, ...write.options.stripes };
   const body = randomBytes(createPrng(1), STRIPE_BYTES + 1_000_000);
   let at = 0;
   const source: ByteSource = {
@@ -133,11 +140,7 @@ test("writes smaller chunks when many uploads are active", async () => {
       return chunk.byteLength === 0 ? [] : [chunk];
     },
   };
-  const storeAmong = (others: number): ReturnType<typeof storeBody> =>
-    others === 0
-      ? storeBody(write, source, body.byteLength)
-      : uploads.withUpload(() => storeAmong(others - 1));
-  const stored = await storeAmong(100);
+  const stored = await storeBody({ ...write, ticket }, source, body.byteLength);
   if (stored.type !== "striped") throw new Error("expected striped data");
   // 4 MiB and a million bytes, in chunks of 256 KiB.
   expect(operations.filter((each) => each === "stripe")).toHaveLength(16 + 4);
@@ -145,6 +148,7 @@ test("writes smaller chunks when many uploads are active", async () => {
   const read: Uint8Array[] = [];
   for await (const chunk of readStripes(stripes, stored.segments, range)) read.push(chunk);
   expect(Buffer.concat(read).equals(body)).toBe(true);
+  expect(read[0]?.byteLength).toBe(EXTENT_BYTES);
 });
 
 test("an upload writes three stripes at once and returns only when all are stored", async () => {
@@ -168,23 +172,6 @@ test("an upload writes three stripes at once and returns only when all are store
     blocked.shift()?.();
   }
   expect((await storing).size).toBe(5 * STRIPE_BYTES);
-});
-
-test("UploadBudget shrinks the chunk size as uploads are added", async () => {
-  const budget = new UploadBudget();
-  const sizes: number[] = [budget.chunkBytes];
-  const begin = async (remaining: number): Promise<void> => {
-    sizes.push(budget.chunkBytes);
-    if (remaining > 0) await budget.withUpload(() => begin(remaining - 1));
-  };
-  await budget.withUpload(() => begin(299));
-  const [alone, of64, of300] = [sizes[1], sizes[64], sizes[300]];
-  expect([alone, of300]).toEqual([STRIPE_BYTES, MIN_CHUNK_BYTES]);
-  expect(2 * 64 * (of64 ?? 0)).toBeLessThanOrEqual(64 << 20);
-  // A partly written extent would have to be rewritten.
-  for (const size of [...sizes, STRIPE_BYTES]) expect(size % EXTENT_BYTES).toBe(0);
-  await expect(budget.withUpload(() => Promise.reject(new Error("x")))).rejects.toThrow("x");
-  expect(budget.chunkBytes).toBe(sizes[0]);
 });
 
 test("maps a byte range to consecutive ranges that each lie in one stripe", () => {
@@ -216,7 +203,7 @@ test("maps a byte range to consecutive ranges that each lie in one stripe", () =
 
 test("a missing or short stripe fails the read", async () => {
   const client = new FakeClient(new FakeCluster(new FakeClock()));
-  const pool = { client, pool: DATA_POOL };
+  const pool = { client, pool: DATA_POOL, ticket: UNLIMITED_TICKET };
   await writeStripe(pool, { id: "a", index: 0, offset: 0 }, [Buffer.from("fo")]);
   await writeStripe(pool, { id: "a", index: 0, offset: 2 }, [Buffer.from("ur")]);
   const read = async (size: number) => {

@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
 import { Secret } from "../../../cluster/config/config-value.ts";
-import { MAX_CONCURRENT_VALIDATIONS } from "../../../gateway/swift/keystone.ts";
 import { parseKeystoneConfig } from "../../../gateway/swift/keystone-config.ts";
 import { callerTo } from "../http/assembled-gateway.ts";
 import { startFixture } from "../s3/handlers/gateway-fixture.ts";
@@ -105,10 +104,7 @@ test.each([
 test("responds with 503 while Keystone is down, and TempAuth keeps working", async () => {
   const { fixture, keystone, gateway, as } = start();
   keystone.state = "hanging";
-  const waiting = Array.from({ length: MAX_CONCURRENT_VALIDATIONS }, (_, index) =>
-    statusOf(as(`token${index}`).head("/")),
-  );
-  expect(await statusOf(as("operator").head("/"))).toBe(503);
+  const waiting = Array.from({ length: 3 }, (_, index) => statusOf(as(`token${index}`).head("/")));
   expect(await statusOf((await logIn(gateway, "alice")).head("/"))).toBe(204);
   fixture.clock.advance(5_000);
   expect(new Set(await Promise.all(waiting))).toEqual(new Set([503]));

@@ -62,8 +62,8 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     name: "reclaim/commits-before-stripes-are-stored",
     invariant: "G4: an upload commits only after all its stripes are stored.",
     file: "gateway/service/object-data.ts",
-    find: "data.length === 0 ? 0 : uploads",
-    replace: "data.length === 0 ? 1 : uploads",
+    find: "data.length > 0 && isPlentiful",
+    replace: "isPlentiful",
     killedBy: {
       test: "test/gateway/service/object-data.test.ts",
       title: "returns only when all are stored",

@@ -7,7 +7,6 @@ import {
   parseXmlInSlices,
   readXml,
   requiredText,
-  XmlParseQueue,
 } from "../../../../client/s3/protocol/xml-reader.ts";
 import {
   element,
@@ -62,31 +61,6 @@ test("yields between input slices, which may split entities, line ends and surro
   const { text } = await parseXmlInSlices(document, async () => void pauses++);
   expect(text).toBe("&\n\u{1f600}".repeat(40_000));
   expect(pauses).toBe(10);
-});
-
-const LARGE = Buffer.from(`<a>${"x".repeat(100_000)}</a>`);
-
-test("does not interleave the slices of large documents", async () => {
-  const queue = new XmlParseQueue();
-  const order: string[] = [];
-  const parse = (name: string) => queue.parse(LARGE, async () => void order.push(name));
-  await Promise.all([parse("a"), parse("b")]);
-  expect(order.join("")).toBe("aaaabbbb");
-});
-
-test("a full queue rejects only large documents, and recovers after parse errors", async () => {
-  const queue = new XmlParseQueue();
-  const parse = (bytes: Uint8Array) =>
-    queue
-      .parse(bytes, async () => {})
-      .then(
-        () => "parsed",
-        ({ code }) => code,
-      );
-  const malformed = Array(16).fill(Buffer.alloc(MAX_XML_BYTES));
-  const outcomes = await Promise.all([...malformed, LARGE, Buffer.from("<a/>")].map(parse));
-  expect(outcomes.slice(-3)).toEqual(["MalformedXML", "SlowDown", "parsed"]);
-  expect(await parse(LARGE)).toBe("parsed");
 });
 
 test("writes the declaration, the namespace and the elements in order", () => {

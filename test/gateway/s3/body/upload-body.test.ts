@@ -264,7 +264,6 @@ function readSmallDocument(
     headers,
     payload,
     maxBytes: 10,
-    budget: { freeBytes: 0 },
     clock: realClock,
   });
 }
@@ -288,7 +287,6 @@ test("a document that arrives too slowly times out, even if the body never stall
     headers: {},
     payload,
     maxBytes: 100,
-    budget: { freeBytes: 0 },
     clock,
   });
   while (clock.nowMs() < DOCUMENT_TIMEOUT_MS) {
@@ -298,27 +296,4 @@ test("a document that arrives too slowly times out, even if the body never stall
   }
   source.end();
   await expect(document).rejects.toMatchObject({ code: "RequestTimeout" });
-});
-
-test("documents being received share a memory budget, from which small documents are exempt", async () => {
-  const budget = { freeBytes: 64 << 10 };
-  const receive = (source: Readable) =>
-    readDocument(source, {
-      headers: {},
-      payload: { type: "unsigned" },
-      maxBytes: 1 << 20,
-      budget,
-      clock: realClock,
-    });
-  const complete = (size: number) => receive(Readable.from([Buffer.alloc(size)]));
-  const slow = new PassThrough();
-  const unfinished = receive(slow);
-  slow.write(Buffer.alloc(70_000));
-  await expect.poll(() => budget.freeBytes).toBe(0);
-
-  await expect(complete(40_000)).rejects.toMatchObject({ code: "SlowDown" });
-  expect(await complete(1_000)).toHaveLength(1_000);
-  slow.destroy(new Error("connection reset"));
-  await expect(unfinished).rejects.toThrow();
-  expect(await complete(64 << 10)).toHaveLength(64 << 10);
 });

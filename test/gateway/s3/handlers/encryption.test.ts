@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../../client/class/bucket-index/index-values.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
@@ -63,7 +63,8 @@ test("reads every range around the boundaries of blocks and stripes", async () =
 
 test("encrypts a body of unknown length that ends with a small chunk of a busy gateway", async () => {
   const { fixture, alice } = await start();
-  const { uploads } = fixture.gateway;
+  const borrow = vi.spyOn(REQUEST_IDS.ticket, "borrow").mockReturnValue(0);
+  onTestFinished(() => borrow.mockRestore());
   const body = DATA.subarray(0, 8 * BLOCK_BYTES)
     .toString("latin1")
     .replace(/[^a-z]/g, "x");
@@ -72,11 +73,7 @@ test("encrypts a body of unknown length that ends with a small chunk of a busy g
   const form = `${field('"key"', "key")}${field(`"${SSE}"`, "AES256")}${field('"file"; filename="f"', body)}--B--\r\n`;
   await alice.put("/bucket?acl", "", { "x-amz-acl": "public-read-write" });
   const headers = { "content-type": "multipart/form-data; boundary=B" };
-  const postAmong = (others: number): ReturnType<S3Caller["post"]> =>
-    others === 0
-      ? fixture.caller("").post("/bucket", form, headers)
-      : uploads.withUpload(() => postAmong(others - 1));
-  expect((await postAmong(200)).headers).toMatchObject(S3);
+  expect((await fixture.caller("").post("/bucket", form, headers)).headers).toMatchObject(S3);
   await expectBody(alice.get(KEY), Buffer.from(body));
 });
 

@@ -1,0 +1,45 @@
+/**
+ * A request's claim on the gateway's resources, as handlers see it. http/admission.ts implements
+ * it, and releases whatever the request still holds when it ends. Refusals are THROTTLED errors.
+ */
+
+/**
+ * The memory with which an upload or download can always proceed, and the unit of loans. It equals
+ * the OSDs' extent size, so plaintext writes stay extent-aligned. It must be a multiple of the
+ * encryption block size.
+ */
+export const MIN_TRANSFER_BYTES = 256 << 10;
+/** Covers a typical request or response document with 1,000 entries. */
+const BULK_BYTES = 1 << 20;
+
+export type WorkKind = "bulk" | "xml" | "keystone";
+
+export interface Ticket {
+  /** The memory that the request has reserved or borrowed. */
+  readonly heldBytes: number;
+  /** The most that `borrow` would lend now. */
+  readonly spareBytes: number;
+  /**
+   * Charges the request to a user, or else to the client's address, and applies the user's rate
+   * limit. Returns a promise only if the request must wait.
+   */
+  admit(userId: string | undefined): Promise<void> | undefined;
+  /**
+   * Reserves memory that the request needs. Only the first call waits, so that requests cannot
+   * deadlock (invariant R12); it also sets aside `laterBytes` for the calls that are to follow.
+   */
+  reserve(bytes: number, laterBytes?: number): Promise<void>;
+  /** Borrows optional memory, for larger chunks. Returns the amount, which may be zero. */
+  borrow(maxBytes: number): number;
+  release(bytes: number): void;
+  /** Counts bytes against the user's bandwidth limit. Returns a promise only if they exceed it. */
+  pace(bytes: number): Promise<void> | undefined;
+  /** Runs expensive work in a slot that is charged to `userId`, or else like the request. */
+  run<T>(kind: WorkKind, work: () => Promise<T>, userId?: string): Promise<T>;
+}
+
+/** Runs an operation on many keys or parts, such as a listing. */
+export async function runBulk<T>(ticket: Ticket, work: () => Promise<T>): Promise<T> {
+  await ticket.reserve(0, BULK_BYTES);
+  return await ticket.run("bulk", work);
+}
