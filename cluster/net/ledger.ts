@@ -21,7 +21,11 @@ export function addressPrincipal(host = ""): string {
   return host.includes(":") ? networkOf(host) : host;
 }
 
-export type AdmissionObserver = (outcome: "refused" | "evicted", resource: string) => void;
+export type AdmissionObserver = (
+  outcome: "refused" | "evicted",
+  resource: string,
+  count?: number,
+) => void;
 
 export interface Share<Holder> {
   readonly principal: string;

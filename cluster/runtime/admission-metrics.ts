@@ -17,5 +17,5 @@ export const ADMISSION_METRICS = {
 
 export function addAdmissionMetrics(metrics: Metrics): AdmissionObserver {
   const counters = metrics.add(ADMISSION_METRICS);
-  return (outcome, resource) => counters[outcome].add(1, { resource });
+  return (outcome, resource, count = 1) => counters[outcome].add(count, { resource });
 }

@@ -28,9 +28,10 @@ import { abortConnection, tcpSocketOf } from "./https.ts";
 import { RateLimiter, type RatePeers } from "./rate-limiter.ts";
 import { isStreamed } from "./streamed-body.ts";
 
+const DEFAULT_MEMORY_BYTES = 128 << 20;
 const CONNECTIONS = { capacity: 4_096, anonymousReserve: 512 };
 /** Kernels and proxies buffer megabytes, so a slow client can appear to stall for many seconds. */
-const MEMORY = { resource: "memory", capacity: 128 << 20, share: 0.8, maxOwnStallMs: 30_000 };
+const MEMORY = { resource: "memory", share: 0.8, maxOwnStallMs: 30_000 };
 const BORROW_SHARE = 0.5;
 const GROWTH_SHARE = 0.9;
 /** Memory that a connection may use without a charge. It covers an inline object and its headers. */
@@ -46,6 +47,7 @@ export interface AdmissionOptions {
   readonly clock: Clock;
   readonly users: { byId(id: string): Pick<User, "rateLimit"> | undefined };
   readonly observe?: AdmissionObserver | undefined;
+  readonly memoryBytes?: number;
   readonly ratePeers?: RatePeers | undefined;
 }
 
@@ -68,7 +70,7 @@ export class Admission {
   readonly #bySocket = new WeakMap<Socket, Connection>();
 
   constructor(options: AdmissionOptions) {
-    const { clock, observe, ratePeers } = options;
+    const { clock, observe, ratePeers, memoryBytes = DEFAULT_MEMORY_BYTES } = options;
     const slots = (resource: WorkKind, capacity: number) =>
       new Budget(clock, { resource, capacity, share: 0.75 });
     this.options = options;
@@ -78,7 +80,7 @@ export class Admission {
       close: ({ socket }) => socket.destroy(),
       idleSinceMs: ({ ticket, idleSinceMs }) => (ticket === undefined ? idleSinceMs : Infinity),
     });
-    this.memory = new Budget(clock, MEMORY, observe);
+    this.memory = new Budget(clock, { capacity: memoryBytes, ...MEMORY }, observe);
     // An element tree can take 80 times the memory of its text, so only one is built at a time.
     this.slots = { bulk: slots("bulk", 8), xml: slots("xml", 1), keystone: slots("keystone", 64) };
     this.turns = new Turns(clock);

@@ -8,7 +8,8 @@
  * - Output to a client is coalesced into one write per event loop iteration.
  * - When the loop's queue is full, events wait here in order and their connections are paused, so
  *   at most one chunk per connection is held.
- * - Connections are limited per address and in total.
+ * - Connections are limited per address and in total. At the total limit, the address with the
+ *   most connections gives way to others.
  * - Part of the total is reserved for the cluster's daemons. A client's identity is unknown when it
  *   connects, so a connection over the limits for ordinary clients is accepted provisionally, and
  *   closed unless it proves in time that it belongs to the cluster.
@@ -19,6 +20,12 @@
 import { readFile } from "node:fs/promises";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import {
+  type AdmissionObserver,
+  addressPrincipal,
+  CLUSTER,
+  Ledger,
+} from "../../cluster/net/ledger.ts";
 import type {
   ByteStream,
   Listener,
@@ -38,18 +45,17 @@ import { startWithProtocolSwitch } from "./protocol-switch.ts";
 
 export const MAX_CONNECTIONS = 20_000;
 /**
- * Limit on partially received packets across all connections. Above it, connections with a large
- * partial packet are closed.
+ * Limit on partially received packets across all connections. Above it, the address that holds the
+ * most loses its largest.
  */
 const MAX_PARTIAL_BYTES = 256 << 20;
-const LARGE_PARTIAL_BYTES = 64 << 10;
 const PASSWORD_SIZE = 16;
 const DRAIN_REPORT_BYTES = 256 << 10;
 const MAX_CONNECTION_ID = 2 ** 32 - 1;
 const REJECTION_LOG_INTERVAL_MS = 1_000;
 /** Time that a provisional connection has to authenticate. */
 export const PROVISIONAL_TIMEOUT_MS = 5_000;
-/** Maximum provisional connections. At the limit, a new one displaces the oldest. */
+/** Maximum provisional connections. At the limit, the address with the most loses its oldest. */
 const MAX_PROVISIONAL = 256;
 
 export interface ClientPortOptions {
@@ -68,6 +74,7 @@ export interface ClientPortOptions {
   readonly acceptFramed?: ((stream: ByteStream) => void) | undefined;
   /** If absent, a certificate gives no x509 identity. */
   readonly x509?: X509Options | undefined;
+  readonly observe?: AdmissionObserver | undefined;
   /** Defaults to MAX_PARTIAL_BYTES. */
   readonly maxPartialBytes?: number;
   /** Submits an event to the core's loop. Returns false if its queue is full. */
@@ -84,7 +91,8 @@ export interface ClientPortOptions {
 
 interface Connection {
   readonly id: number;
-  readonly host: string;
+  /** The principal of the address. */
+  readonly principal: string;
   readonly stream: ByteStream;
   readonly decoder: PacketDecoder;
   /** The first packet has arrived, so later bytes cannot be a four-letter command. */
@@ -95,8 +103,8 @@ interface Connection {
   isPausedByQueue: boolean;
   buffered: Uint8Array[];
   bufferedBytes: number;
-  /** Bytes received of an incomplete packet. */
-  partialBytes: number;
+  /** Set while the connection is provisional. */
+  deadline: Timer | undefined;
   /** The core's current estimate of the unsent bytes. */
   reportedBytes: number;
 }
@@ -104,16 +112,17 @@ interface Connection {
 export class ClientPort {
   readonly #options: ClientPortOptions;
   readonly #connections = new Map<number, Connection>();
-  readonly #perHost = new Map<string, number>();
-  /** Provisional connections with their deadlines, oldest first. */
-  readonly #provisional = new Map<Connection, Timer>();
+  /** All connections by exact address, as ZooKeeper counts them for maxClientCnxns. */
+  readonly #perHost = new Ledger<Connection>();
+  readonly #admitted = new Ledger<Connection>();
+  readonly #provisional = new Ledger<Connection>();
+  readonly #partialBytes = new Ledger<Connection>();
   readonly #listeners: Listener[] = [];
   #nextId = 1;
   #unflushed: Connection[] = [];
   /** Events waiting for capacity in the loop's queue. */
   #waitingEvents: ServerEvent[] = [];
   readonly #pausedByQueue = new Set<Connection>();
-  #partialBytes = 0;
   #rejectedCount = 0;
   #rejectionLoggedAtMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
@@ -178,7 +187,8 @@ export class ClientPort {
 
   #accept(stream: ByteStream): void {
     const { host } = splitAddress(stream.remoteAddress);
-    const exceededLimit = this.#checkPublicLimits(host);
+    const principal = addressPrincipal(host);
+    const exceededLimit = this.#checkPublicLimits(host, principal);
     const reason = this.#findRejectionReason(exceededLimit);
     if (reason !== undefined) {
       this.#reject(stream, reason);
@@ -186,7 +196,7 @@ export class ClientPort {
     }
     const connection: Connection = {
       id: this.#nextId,
-      host,
+      principal,
       stream,
       decoder: new PacketDecoder(this.#options.juteMaxBuffer),
       isInitialized: false,
@@ -195,17 +205,18 @@ export class ClientPort {
       isPausedByQueue: false,
       buffered: [],
       bufferedBytes: 0,
-      partialBytes: 0,
+      deadline: undefined,
       reportedBytes: 0,
     };
     this.#nextId += 1;
     this.#connections.set(connection.id, connection);
-    this.#perHost.set(host, (this.#perHost.get(host) ?? 0) + 1);
-    if (exceededLimit !== undefined) {
-      const deadline = this.#options.clock.after(PROVISIONAL_TIMEOUT_MS, () =>
+    this.#perHost.set(connection, host, 1);
+    if (exceededLimit === undefined) this.#admitted.set(connection, principal, 1);
+    else {
+      this.#provisional.set(connection, principal, 1);
+      connection.deadline = this.#options.clock.after(PROVISIONAL_TIMEOUT_MS, () =>
         this.#confirmOrClose(connection, exceededLimit),
       );
-      this.#provisional.set(connection, deadline);
     }
     this.#submit({
       type: "clientOpened",
@@ -226,17 +237,46 @@ export class ClientPort {
   }
 
   /** Describes the limit that one more connection would exceed without reserved capacity. */
-  #checkPublicLimits(host: string): string | undefined {
+  #checkPublicLimits(host: string, principal: string): string | undefined {
     const { maxConnectionsPerAddress: perAddress, hasReservedCapacity } = this.#options;
     const total = Math.ceil(
       this.#maxConnections * (hasReservedCapacity === undefined ? 1 : PUBLIC_SHARE),
     );
-    if (this.#connections.size - this.#provisional.size >= total)
-      return `connection limit of ${total} reached`;
-    if (perAddress > 0 && (this.#perHost.get(host) ?? 0) >= perAddress) {
+    if (perAddress > 0 && this.#perHost.usedBy(host) >= perAddress) {
       return `limit of ${perAddress} connections per address reached (maxClientCnxns)`;
     }
-    return undefined;
+    const fits =
+      this.#connections.size - this.#provisional.used < total || this.#evictFor(principal);
+    return fits ? undefined : `connection limit of ${total} reached`;
+  }
+
+  /** Closes the newest connection of an address with a larger share. False if there is none. */
+  #evictFor(principal: string): boolean {
+    for (;;) {
+      const victim = this.#admitted.findVictim(({ id }) => id);
+      if (victim === undefined) return false;
+      if (this.#admitted.usedBy(victim.principal) <= this.#admitted.usedBy(principal) + 1)
+        return false;
+      this.#admitted.delete(victim);
+      if (this.#isFromCluster(victim)) continue;
+      this.#evict(victim, "connections");
+      return true;
+    }
+  }
+
+  #isFromCluster({ id }: Connection): boolean {
+    return this.#options.hasReservedCapacity?.(id) === true;
+  }
+
+  #evict(connection: Connection, resource: string): void {
+    const { stream } = connection;
+    this.#options.observe?.("evicted", resource);
+    this.#warn(
+      stream,
+      `closing client connection: other clients need its share of the ${resource}`,
+    );
+    stream.destroy();
+    this.#onClosed(connection);
   }
 
   #findRejectionReason(exceededLimit: string | undefined): string | undefined {
@@ -252,9 +292,9 @@ export class ClientPort {
   #freeSlot(): boolean {
     while (
       this.#connections.size >= this.#maxConnections ||
-      this.#provisional.size >= MAX_PROVISIONAL
+      this.#provisional.used >= MAX_PROVISIONAL
     ) {
-      const [oldest] = this.#provisional.keys();
+      const oldest = this.#provisional.findVictim();
       if (oldest === undefined) return false;
       this.#confirmOrClose(oldest, "the remaining connections are reserved for the cluster");
     }
@@ -262,20 +302,25 @@ export class ClientPort {
   }
 
   #confirmOrClose(connection: Connection, reason: string): void {
-    this.#provisional.get(connection)?.cancel();
+    connection.deadline?.cancel();
     this.#provisional.delete(connection);
-    if (this.#options.hasReservedCapacity?.(connection.id) === true) return;
+    if (this.#isFromCluster(connection)) return;
     this.#reject(connection.stream, reason);
     this.#onClosed(connection); // Frees the slot now; the stream reports its close later.
   }
 
   #reject(stream: ByteStream, reason: string): void {
     this.#rejectedCount += 1;
+    this.#options.observe?.("refused", "connections");
     stream.destroy();
+    this.#warn(stream, `rejected client connection: ${reason}`);
+  }
+
+  #warn(stream: ByteStream, message: string): void {
     const nowMs = this.#options.clock.nowMs();
     if (nowMs - this.#rejectionLoggedAtMs < REJECTION_LOG_INTERVAL_MS) return;
     this.#rejectionLoggedAtMs = nowMs;
-    this.#options.log.warn(`rejected client connection: ${reason}`, {
+    this.#options.log.warn(message, {
       address: stream.remoteAddress,
       rejectedCount: this.#rejectedCount,
     });
@@ -336,29 +381,21 @@ export class ClientPort {
   /** Enforces the limit on partial packets, which the core cannot see. */
   #trackPartialBytes(connection: Connection): void {
     const bytes = connection.ignoresInput ? 0 : connection.decoder.bufferedBytes;
-    this.#partialBytes += bytes - connection.partialBytes;
-    connection.partialBytes = bytes;
-    const { maxPartialBytes = MAX_PARTIAL_BYTES, log } = this.#options;
-    if (this.#partialBytes <= maxPartialBytes || bytes < LARGE_PARTIAL_BYTES) return;
-    connection.ignoresInput = true;
-    this.#trackPartialBytes(connection);
-    log.warn("closing client connection: too many large packets are being received at once", {
-      address: connection.stream.remoteAddress,
-    });
-    connection.stream.destroy();
+    const principal = bytes > 0 && this.#isFromCluster(connection) ? CLUSTER : connection.principal;
+    this.#partialBytes.set(connection, principal, bytes);
+    while (this.#partialBytes.used > (this.#options.maxPartialBytes ?? MAX_PARTIAL_BYTES)) {
+      this.#evict(this.#partialBytes.findVictim() ?? connection, "memory");
+    }
   }
 
   #onClosed(connection: Connection): void {
     if (!this.#connections.delete(connection.id)) return;
-    this.#provisional.get(connection)?.cancel();
-    this.#provisional.delete(connection);
+    connection.deadline?.cancel();
     connection.ignoresInput = true;
-    this.#trackPartialBytes(connection);
     connection.buffered = [];
     this.#pausedByQueue.delete(connection);
-    const count = (this.#perHost.get(connection.host) ?? 1) - 1;
-    if (count > 0) this.#perHost.set(connection.host, count);
-    else this.#perHost.delete(connection.host);
+    for (const ledger of [this.#perHost, this.#admitted, this.#provisional, this.#partialBytes])
+      ledger.delete(connection);
     this.#submit({ type: "clientClosed", client: connection.id });
   }
 

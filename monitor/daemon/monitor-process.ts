@@ -20,10 +20,12 @@ import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
+import type { AdmissionObserver } from "../../cluster/net/ledger.ts";
 import { Messenger } from "../../cluster/net/messenger.ts";
 import { type ByteStream, type StreamNetwork, withTls } from "../../cluster/net/stream.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
+import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
@@ -169,9 +171,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const { config, version, log, shutdown, fail } = options;
   const { cfg, member } = config;
   const members = cfg.servers.length === 0 ? [member.id] : cfg.servers.map(({ id }) => id);
-  const ensemble = cfg.servers.length === 0 ? "standalone" : `members ${members.join(", ")}`;
-  log.info(`starting ${monitorName(member.id)} (${ensemble})`, { version, store: cfg.storeDir });
-  for (const warning of cfg.warnings) log.warn(warning);
+  logStart(options, members);
   const keyring = options.keyring ?? (await loadKeyring(cfg, log));
   const settings = buildTreeSettings(cfg, keyring);
   const server = await buildServerOptions(cfg, keyring);
@@ -213,7 +213,10 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
     maxOpenFiles,
     rejectedCount: () => clients.rejectedCount,
   });
+  const metrics = new Metrics();
+  const observe = addAdmissionMetrics(metrics);
   const clients = new ClientPort({
+    observe,
     network: keyring === undefined ? network : withTls(network, new ClientPortTlsPolicy(keyring)),
     clock: realClock,
     log,
@@ -237,9 +240,16 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   shutdown.register({ name: "monitor", phase: "drain", close: () => monitor.close() });
   shutdown.register({ name: "client port", phase: "stop accepting", close: () => clients.close() });
   await peers.open(monitor.state.replica.consensus.membership);
-  const http = await openHttp(cfg, { monitor, clients, shutdown });
+  const http = await openHttp(cfg, { monitor, clients, shutdown, metrics, observe });
   await openAdminServer(options, monitor, serverInfo);
   return { monitor, ...http, ...(await openClientPorts(clients, member, secureNetwork)) };
+}
+
+function logStart({ config, version, log }: RunOptions, members: readonly number[]): void {
+  const { cfg, member } = config;
+  const ensemble = cfg.servers.length === 0 ? "standalone" : `members ${members.join(", ")}`;
+  log.info(`starting ${monitorName(member.id)} (${ensemble})`, { version, store: cfg.storeDir });
+  for (const warning of cfg.warnings) log.warn(warning);
 }
 
 async function openSecureNetwork(
@@ -501,14 +511,19 @@ function memberOnlyNetwork(network: StreamNetwork, cfg: ZooCfg, log: Log): Strea
 
 async function openHttp(
   cfg: ZooCfg,
-  parts: { readonly monitor: Monitor; readonly clients: ClientPort; readonly shutdown: Shutdown },
+  parts: {
+    readonly monitor: Monitor;
+    readonly clients: ClientPort;
+    readonly metrics: Metrics;
+    readonly observe: AdmissionObserver;
+    readonly shutdown: Shutdown;
+  },
 ): Promise<Pick<RunningMonitor, "httpAddress" | "metrics">> {
   if (cfg.http === undefined) return { httpAddress: undefined, metrics: undefined };
-  const { monitor, clients, shutdown } = parts;
-  const metrics = new Metrics();
+  const { monitor, clients, shutdown, metrics, observe } = parts;
   metrics.addProcessMetrics();
   metrics.beforeScrape(
-    addServerMetrics(metrics, monitor.state.server, () => clients.rejectedCount),
+    addServerMetrics(metrics, monitor.state.server, () => clients.rejectedCount, observe),
   );
   const http = formatAddress(cfg.http.host, cfg.http.port);
   const whyNotReady = () => monitor.whyNotServing;

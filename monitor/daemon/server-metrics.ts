@@ -1,4 +1,6 @@
 /** Prometheus metrics of the ZooKeeper server, read from its state. */
+
+import type { AdmissionObserver } from "../../cluster/net/ledger.ts";
 import { counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import { usedBytes } from "../tree/quota.ts";
 import type { ServerState } from "../zookeeper/server-state.ts";
@@ -66,6 +68,7 @@ export function addServerMetrics(
   metrics: Metrics,
   state: ServerState,
   rejectedCount: () => number,
+  observe?: AdmissionObserver,
 ): () => void {
   const instruments = metrics.add(SERVER_METRICS);
   const { counts } = state;
@@ -88,6 +91,7 @@ export function addServerMetrics(
     trackCounter(instruments.authFailed, () => counts.authFailures),
     trackCounter(instruments.slowClosed, () => counts.slowClientsClosed),
     trackCounter(instruments.applied, () => counts.entriesApplied),
+    trackCounter({ add: (by) => observe?.("evicted", "memory", by) }, () => counts.evictions),
     trackCounter(instruments.rejected, rejectedCount),
     ...Object.entries({ read: readLatency, write: writeLatency }).flatMap(([kind, latency]) => [
       trackCounter({ add: (by) => instruments.requests.add(by, { kind }) }, () => latency.count),

@@ -1,35 +1,32 @@
 /**
  * Flow control and closing of client connections.
  *
- * Pending requests are limited per connection and in total. At a limit the server stops reading
- * from the socket, and TCP backpressure throttles the client.
+ * Pending requests are limited per connection and per principal. At a limit the server stops
+ * reading from the socket, and TCP backpressure throttles the client.
  */
+
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { chargeMemory, isThrottled } from "./admission.ts";
 import { javaHex } from "./java-format.ts";
 import { hasLocalSession } from "./read-only.ts";
 import { type PendingRequest, requestBytes } from "./request-queue.ts";
 import type { Client, ServerState } from "./server-state.ts";
 
-/**
- * Whether another request may be queued. A client with an empty queue may always queue one, unless
- * the global byte limit is reached.
- */
-export function canQueueRequest(
-  { limits, outstanding, requestBytes }: ServerState,
-  { requests }: Client,
-): boolean {
-  if (requestBytes >= limits.requestBytes) return false;
+/** Whether another request may be queued. A client with an empty queue may always queue one. */
+export function canQueueRequest(state: ServerState, client: Client): boolean {
+  const { requests } = client;
   if (requests.length === 0) return true;
   return (
-    requests.length < limits.requestsPerConnection &&
-    requests.bytes < limits.requestBytesPerConnection &&
-    outstanding < limits.requests
+    requests.length < state.limits.requestsPerConnection &&
+    requests.bytes < state.limits.requestBytesPerConnection &&
+    !isThrottled(state, client)
   );
 }
 
 export function enqueueRequest(state: ServerState, client: Client, request: PendingRequest): void {
   client.requests.push(request);
   state.outstanding += 1;
-  state.requestBytes += requestBytes(request);
+  chargeMemory(state, client);
 }
 
 /** Replaces the client's backlog of unprocessed packets. */
@@ -38,38 +35,25 @@ export function setBacklog(
   client: Client,
   packets: readonly Uint8Array[],
 ): void {
-  const bytes = packets.reduce((sum, packet) => sum + packet.byteLength, 0);
-  state.backlogBytes += bytes - client.backlogBytes;
   client.backlog = packets;
-  client.backlogBytes = bytes;
+  client.backlogBytes = packets.reduce((sum, body) => sum + requestBytes({ body }), 0);
+  chargeMemory(state, client);
 }
 
-/**
- * Pauses all connections at the global byte limit, and resumes them at half of it. Pausing only the
- * active senders would let every other connection add one more packet. Runs at the end of each
- * step.
- */
-export function updateGlobalThrottle(state: ServerState, nowMs: number): void {
-  const { limits, requestBytes, backlogBytes } = state;
-  const usedBytes = requestBytes + backlogBytes;
-  if (!state.isThrottled && usedBytes >= limits.requestBytes) {
-    state.isThrottled = true;
-    for (const client of state.clients.values()) pauseClient(state, client);
-  } else if (state.isThrottled && usedBytes <= limits.requestBytes / 2) {
-    state.isThrottled = false;
-    for (const client of state.clients.values()) {
-      if (!client.isPaused || client.backlog.length > 0) continue;
-      touchSession(state, client, nowMs);
-      resumeClient(state, client);
-    }
+/** Closes the largest connections of the largest principals until the memory is within its limit. */
+export function evictOverLimit(state: ServerState): void {
+  while (state.memory.used > state.limits.maxClientBytes) {
+    const client = assertDefined(state.memory.findVictim(), "a client that holds memory");
+    state.counts.evictions += 1;
+    destroyClient(state, client, "other clients need the memory that it holds", "warn");
   }
 }
 
 export function dequeueRequest(state: ServerState, client: Client): void {
   const { requests } = client;
-  const { bytes, forwardedBytes } = requests;
+  const { forwardedBytes } = requests;
   requests.shift();
-  state.requestBytes -= bytes - requests.bytes;
+  chargeMemory(state, client);
   state.forwardedBytes -= forwardedBytes - requests.forwardedBytes;
   state.outstanding -= 1;
   state.shouldRetryThrottled = true;
@@ -93,7 +77,7 @@ export function touchSession(state: ServerState, client: Client, nowMs: number):
 }
 
 export function resumeClient(state: ServerState, client: Client): void {
-  if (!client.isPaused || client.ignoresInput || state.isThrottled) return;
+  if (!client.isPaused || client.ignoresInput) return;
   client.isPaused = false;
   state.effects.push({ type: "resume", client: client.id });
 }
@@ -138,7 +122,6 @@ export function releaseClient(state: ServerState, client: Client): void {
     state.clientsBySession.delete(client.session);
   state.watches.removeConnection(client.id);
   state.outstanding -= client.requests.length;
-  state.requestBytes -= client.requests.bytes;
   state.forwardedBytes -= client.requests.forwardedBytes;
   state.throttledWriters.delete(client);
   state.shouldRetryThrottled = true;
@@ -155,6 +138,7 @@ export function releaseClient(state: ServerState, client: Client): void {
 
 /** Removes the connection from the server. */
 export function removeClient(state: ServerState, client: Client): void {
+  state.memory.delete(client);
   if (!state.clients.delete(client.id)) return;
   state.unsentBytes -= client.unsentBytes;
   client.unsentBytes = 0;

@@ -6,15 +6,22 @@
  * over the limit stay in their connection's queue, and connections are served round-robin.
  */
 import type { EntryOf } from "../tree/batch.ts";
+import { principalOf } from "./admission.ts";
 import { type PendingRequest, requestBytes } from "./request-queue.ts";
 import type { Client, ServerState } from "./server-state.ts";
+
+/** The write of a light principal skips the queue, and may exceed the limit by this factor. */
+const OVERTAKING_SHARE = 1.04;
 
 /** Forwards a newly received write, unless it must wait. */
 export function forwardNewWrite(state: ServerState, client: Client, request: PendingRequest): void {
   if (client.syncCount > 0 || client.expensiveReadCount > 0) return;
   // Queue behind clients that are already waiting, or a large write could starve.
-  if (state.throttledWriters.size > 0 || !forward(state, client, request))
-    state.throttledWriters.add(client);
+  if (state.throttledWriters.size === 0 && forward(state, client, request)) return;
+  const mayOvertake =
+    client.requests.length === 1 && !state.memory.isHeavy(principalOf(state, client));
+  if (mayOvertake && forward(state, client, request, OVERTAKING_SHARE)) return;
+  state.throttledWriters.add(client);
 }
 
 /**
@@ -71,10 +78,10 @@ function forwardUntilFull(state: ServerState, client: Client): boolean {
 }
 
 /** Returns false if the in-flight limit is reached. */
-function forward(state: ServerState, client: Client, request: PendingRequest): boolean {
+function forward(state: ServerState, client: Client, request: PendingRequest, share = 1): boolean {
   const { limits, forwardedBytes } = state;
   const bytes = requestBytes(request);
-  if (forwardedBytes > 0 && forwardedBytes + bytes > limits.forwardedBytes) return false;
+  if (forwardedBytes > 0 && forwardedBytes + bytes > share * limits.forwardedBytes) return false;
   client.requests.markForwarded(request);
   state.forwardedBytes += bytes;
   state.entriesToForward.push(buildRequestEntry(state, client, request));

@@ -26,6 +26,7 @@ import { findZnode } from "../tree/access.ts";
 import type { Identity, TriggerType } from "../tree/batch.ts";
 import { type ReadOutcome, type ReadRequest, read } from "../tree/read.ts";
 import { MZXID, PZXID } from "../tree/znode.ts";
+import { chargeVisits } from "./admission.ts";
 import { endClient } from "./connection.ts";
 import { formatUserName } from "./credentials.ts";
 import { encodeEvent, writeEvent, writeReply } from "./output.ts";
@@ -66,7 +67,7 @@ export function executeLocal(
 function readTree(state: ServerState, client: Client, request: LocalRequest): LocalResponse {
   const { op, body, identities } = request;
   const outcome = read(state.tree, { op, body, identities, session: client.session });
-  state.visitedCount += outcome.visitedCount ?? 0;
+  if (outcome.visitedCount !== undefined) chargeVisits(state, client, outcome.visitedCount);
   if (outcome.watch === undefined) return outcome;
   const { kind, path } = outcome.watch;
   const table = kind === "child" ? "child" : "data";

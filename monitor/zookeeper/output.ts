@@ -14,6 +14,7 @@ import {
   XIDS,
 } from "../../cluster/zookeeper/protocol/records.ts";
 import type { TriggerType } from "../tree/batch.ts";
+import { chargeMemory } from "./admission.ts";
 import { destroyClient } from "./connection.ts";
 import type { Client, Output, ServerState } from "./server-state.ts";
 
@@ -104,7 +105,7 @@ export function flushOutputs(state: ServerState): void {
     releaseWriter(state, output);
     if (!state.clients.has(client.id)) continue;
     setUnsent(state, client, client.unsentBytes + output.bytes);
-    if (isTooSlow(state, client)) {
+    if (client.unsentBytes > state.limits.maxOutputBytes) {
       closeSlowClient(state, client);
       continue;
     }
@@ -116,11 +117,7 @@ export function flushOutputs(state: ServerState): void {
 export function setUnsent(state: ServerState, client: Client, bytes: number): void {
   state.unsentBytes += bytes - client.unsentBytes;
   client.unsentBytes = bytes;
-}
-
-function isTooSlow({ limits, unsentBytes }: ServerState, client: Client): boolean {
-  if (client.unsentBytes > limits.maxOutputBytes) return true;
-  return unsentBytes > limits.maxTotalOutputBytes && client.unsentBytes > limits.pauseOutputBytes;
+  chargeMemory(state, client);
 }
 
 function closeSlowClient(state: ServerState, client: Client): void {

@@ -204,13 +204,3 @@ export function isExpensiveRead(op: number): boolean {
     op === OPCODES.getEphemerals || op === OPCODES.getAllChildrenNumber || op === OPCODES.multiRead
   );
 }
-
-interface VisitBudget {
-  readonly limits: { readonly visitsPerTick: number };
-  readonly visitedCount: number;
-}
-
-/** Whether this operation must wait for the next tick's budget. */
-export function isReadThrottled({ limits, visitedCount }: VisitBudget, op: number): boolean {
-  return visitedCount >= limits.visitsPerTick && isExpensiveRead(op);
-}

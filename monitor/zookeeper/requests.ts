@@ -16,6 +16,7 @@ import {
   XIDS,
 } from "../../cluster/zookeeper/protocol/records.ts";
 import { lastZxid } from "../tree/state.ts";
+import { isReadThrottled, mustPause } from "./admission.ts";
 import {
   canQueueRequest,
   dequeueRequest,
@@ -34,7 +35,7 @@ import { executeLocal } from "./local-requests.ts";
 import { isOutputFull, writeReply } from "./output.ts";
 import { hasLocalSession } from "./read-only.ts";
 import type { PendingRequest, RequestKind } from "./request-queue.ts";
-import { isExpensiveRead, isReadThrottled, isWrite, routeOf } from "./request-queue.ts";
+import { isExpensiveRead, isWrite, routeOf } from "./request-queue.ts";
 import { evaluateSaslToken } from "./sasl.ts";
 import type { Client, ServerState } from "./server-state.ts";
 import { addLatency } from "./server-state.ts";
@@ -60,8 +61,10 @@ export function processPackets(
   if (client.backlog.length === 0 && client.phase === "open") {
     processedCount = processUntilFull(state, client, packets, nowMs);
   }
-  if (client.ignoresInput || processedCount === packets.length) return;
-  setBacklog(state, client, [...client.backlog, ...packets.slice(processedCount)]);
+  if (client.ignoresInput) return;
+  if (processedCount < packets.length)
+    setBacklog(state, client, [...client.backlog, ...packets.slice(processedCount)]);
+  if (!mustPause(state, client)) return;
   if (client.phase === "open") state.backloggedClients.add(client);
   pauseClient(state, client);
 }
@@ -88,7 +91,7 @@ export function processBacklogs(state: ServerState, nowMs: number): void {
       setBacklog(state, client, backlog.slice(processedCount));
       touchSession(state, client, nowMs);
     }
-    if (client.backlog.length > 0) state.backloggedClients.add(client);
+    if (mustPause(state, client)) state.backloggedClients.add(client);
     else resumeClient(state, client);
   }
 }
@@ -189,7 +192,7 @@ function handleWithoutQuorum(state: ServerState, client: Client, parsed: ParsedR
 }
 
 function handleLocal(state: ServerState, client: Client, parsed: ParsedRequest): void {
-  if (client.requests.length > 0 || isReadThrottled(state, parsed.op)) {
+  if (client.requests.length > 0 || isReadThrottled(state, client, parsed.op)) {
     enqueueRequest(state, client, createPendingRequest("local", client, parsed));
     if (isExpensiveRead(parsed.op)) client.expensiveReadCount += 1;
     if (client.requests.length === 1) state.throttledReaders.add(client);
@@ -315,7 +318,7 @@ function drainQueue(state: ServerState, client: Client, nowMs: number): void {
     const first = client.requests.first();
     if (first === undefined || first.kind === "write" || first.kind === "sync") return;
     if (first.kind === "local") {
-      if (isReadThrottled(state, first.op)) {
+      if (isReadThrottled(state, client, first.op)) {
         state.throttledReaders.add(client);
         return;
       }

@@ -12,15 +12,18 @@
  * Limits apply to pending requests (connection.ts), writes in flight (forwarding.ts), unsent output
  * (output.ts), watches (watch-table.ts) and identities (credentials.ts).
  */
+
+import { Ledger } from "../../cluster/net/ledger.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 import type { Identity } from "../tree/batch.ts";
+import { isReadThrottled, isThrottled, principalOf } from "./admission.ts";
 import {
   destroyClient,
   endClient,
+  evictOverLimit,
   releaseClient,
   removeClient,
   touchSession,
-  updateGlobalThrottle,
 } from "./connection.ts";
 import {
   forwardHeldWrites,
@@ -250,36 +253,26 @@ function tick(state: ServerState, lateMs: number, nowMs: number): void {
   state.lastScanAtMs = nowMs;
   if (state.isServing) resendOverdue(state, nowMs);
   for (const client of state.clients.values()) {
-    if (state.isThrottled && client.isPaused) checkPausedClient(state, client, nowMs);
+    // The pings of a throttled client wait unread, so it counts as alive while it reads responses.
+    if (client.isPaused && isThrottled(state, client) && !isOutputFull(state, client))
+      touchSession(state, client, nowMs);
     closeIfIdle(state, client, nowMs);
   }
 }
 
-/** Resets the visit budget and resumes deferred expensive reads, round-robin. */
+/** Resets the visit budget and resumes deferred expensive reads, round-robin by principal. */
 function resumeExpensiveReads(state: ServerState, nowMs: number): void {
-  state.visitedCount = 0;
-  for (const client of [...state.throttledReaders]) {
-    if (state.visitedCount >= state.limits.visitsPerTick) return;
-    state.throttledReaders.delete(client);
+  const { throttledReaders } = state;
+  if (state.visits.used > 0) state.visits = new Ledger();
+  for (const client of [...throttledReaders]) {
+    if (isReadThrottled(state, client, client.requests.first()?.op ?? 0)) continue;
+    throttledReaders.delete(client);
     sendReadyResponses(state, client, nowMs);
   }
-}
-
-/**
- * Under the global throttle no pings are read, so paused clients count as alive. A client that has
- * pending requests but does not read its responses is closed, because the memory it holds would
- * keep all other clients paused.
- */
-function checkPausedClient(state: ServerState, client: Client, nowMs: number): void {
-  if (client.phase === "ending") return;
-  const hasPendingRequests = client.requests.length > 0 || client.backlog.length > 0;
-  if (hasPendingRequests && isOutputFull(state, client)) {
-    const reason =
-      "the client is not reading its responses, and the server's request memory is full";
-    state.counts.slowClientsClosed += 1;
-    destroyClient(state, client, reason, "warn");
-  } else {
-    touchSession(state, client, nowMs);
+  for (const client of [...throttledReaders]) {
+    if (state.visits.usedBy(principalOf(state, client)) === 0) continue;
+    throttledReaders.delete(client);
+    throttledReaders.add(client);
   }
 }
 
@@ -304,8 +297,8 @@ function takeEffects(state: ServerState, nowMs: number): readonly ServerEffect[]
     if (state.throttledWriters.size > 0) forwardThrottledWrites(state);
     if (state.backloggedClients.size > 0) processBacklogs(state, nowMs);
   }
-  updateGlobalThrottle(state, nowMs);
   flushOutputs(state);
+  evictOverLimit(state);
   for (const { client, mode } of state.pendingCloses)
     state.effects.push({ type: mode, client: client.id });
   if (state.entriesToForward.length > 0)

@@ -2,6 +2,8 @@
  * The state of the ZooKeeper server: its connections with their sessions, pending requests and
  * watches.
  */
+
+import { Ledger } from "../../cluster/net/ledger.ts";
 import type { Writer } from "../../cluster/wire/writer.ts";
 import type { Entry, Identity } from "../tree/batch.ts";
 import { allowedShare } from "../tree/quota.ts";
@@ -16,26 +18,23 @@ export interface ServerLimits {
   readonly requestsPerConnection: number;
   /** Maximum bytes of pending requests per connection. One request is always allowed. */
   readonly requestBytesPerConnection: number;
-  /**
-   * Maximum bytes of pending requests and backlogs in total. At the limit, all connections pause
-   * until usage halves.
-   */
-  readonly requestBytes: number;
-  /**
-   * ZooKeeper's globalOutstandingLimit. Above it, each connection may have only one pending
-   * request.
-   */
+  /** Total memory of requests, backlogs and output at which heavy principals are throttled. */
+  readonly throttleBytes: number;
+  /** Total memory above which connections are evicted. */
+  readonly maxClientBytes: number;
+  /** ZooKeeper's globalOutstandingLimit. Above it, heavy principals are throttled. */
   readonly requests: number;
   /** Maximum bytes of writes in flight to the leader. One write is always allowed. */
   readonly forwardedBytes: number;
-  /** Znodes that expensive reads may visit per tick. The last read may exceed it. */
+  /**
+   * Znodes that one principal's expensive reads may visit per tick. The last read may exceed it.
+   * Principals other than the cluster share twice as many.
+   */
   readonly visitsPerTick: number;
   /** Unsent bytes at which responses to a client are paused. */
   readonly pauseOutputBytes: number;
   /** Unsent bytes above which a client is disconnected. */
   readonly maxOutputBytes: number;
-  /** Total unsent bytes above which clients over `pauseOutputBytes` are disconnected. */
-  readonly maxTotalOutputBytes: number;
   /** Maximum watch memory per connection, and in total. */
   readonly watchBytesPerConnection: number;
   readonly watchBytes: number;
@@ -46,13 +45,13 @@ export interface ServerLimits {
 const SERVER_LIMITS: ServerLimits = {
   requestsPerConnection: 1_024,
   requestBytesPerConnection: 8 << 20,
-  requestBytes: 64 << 20,
+  throttleBytes: 64 << 20,
+  maxClientBytes: 512 << 20,
   requests: 10_000,
   forwardedBytes: 6 << 20,
   visitsPerTick: 20_000,
   pauseOutputBytes: 1 << 20,
   maxOutputBytes: 32 << 20,
-  maxTotalOutputBytes: 512 << 20,
   watchBytesPerConnection: 64 << 20,
   watchBytes: 512 << 20,
   minTimeoutSessionCount: 100_000,
@@ -105,6 +104,8 @@ export interface Client {
    */
   sentReadOnly: boolean;
   identities: readonly Identity[];
+  /** Cached by `principalOf`. */
+  principal: { readonly identities: readonly Identity[]; readonly name: string } | undefined;
   sasl: SaslExchange;
   /** The createSession or attachSession entry in flight. */
   handshakeEntry: Entry | undefined;
@@ -165,6 +166,7 @@ export interface ServerCounts {
   reattachments: number;
   authFailures: number;
   slowClientsClosed: number;
+  evictions: number;
   eventsSent: number;
   eventBytes: number;
   entriesApplied: number;
@@ -191,26 +193,22 @@ export interface ServerState {
   isReadOnly: boolean;
   /** Pending requests of all clients. */
   outstanding: number;
-  /** Memory charged for all pending requests. */
-  requestBytes: number;
-  /** Total size of all backlogs. */
-  backlogBytes: number;
-  /** Pending requests and backlogs reached the global limit, so all connections are paused. */
-  isThrottled: boolean;
+  /** The bytes of pending requests, backlogs and unsent output. */
+  readonly memory: Ledger<Client>;
   /** Bytes of writes in flight to the leader. */
   forwardedBytes: number;
   /** Clients whose writes are waiting for the in-flight limit, in FIFO order. */
   readonly throttledWriters: Set<Client>;
   /** Unsent output of all clients. */
   unsentBytes: number;
-  /** Open clients with a backlog, in FIFO order. */
+  /** Open clients that are paused, in FIFO order. */
   readonly backloggedClients: Set<Client>;
   /** Clients with a skipped write whose resend is waiting for the rate limit. */
   readonly clientsAwaitingResend: Set<Client>;
   /** Clients whose next request is an expensive read waiting for the next tick. */
   readonly throttledReaders: Set<Client>;
   /** Znodes visited by expensive reads since the last tick. */
-  visitedCount: number;
+  visits: Ledger<string>;
   /** Sessions that have been active since the last report to the leader. */
   touchedSessions: number[];
   lastSyncId: number;
@@ -249,16 +247,14 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
     servingChangedAtMs: nowMs,
     isReadOnly: false,
     outstanding: 0,
-    requestBytes: 0,
-    backlogBytes: 0,
-    isThrottled: false,
+    memory: new Ledger(),
     forwardedBytes: 0,
     throttledWriters: new Set(),
     unsentBytes: 0,
     backloggedClients: new Set(),
     clientsAwaitingResend: new Set(),
     throttledReaders: new Set(),
-    visitedCount: 0,
+    visits: new Ledger(),
     touchedSessions: [],
     lastSyncId: 0,
     syncRequestedAtMs: nowMs,
@@ -291,6 +287,7 @@ export function newClient(
     timeoutMs: 0,
     sentReadOnly: false,
     identities: [],
+    principal: undefined,
     sasl: NEW_EXCHANGE,
     handshakeEntry: undefined,
     sequence: 0,
@@ -333,6 +330,7 @@ function newCounts(nowMs: number): ServerCounts {
     reattachments: 0,
     authFailures: 0,
     slowClientsClosed: 0,
+    evictions: 0,
     eventsSent: 0,
     eventBytes: 0,
     entriesApplied: 0,

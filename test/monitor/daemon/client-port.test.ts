@@ -22,8 +22,8 @@ async function start(options: SingleMonitorOptions = {}): Promise<SingleMonitor>
   return monitor;
 }
 
-function client({ address }: SingleMonitor): RawClient {
-  const rawClient = new RawClient(address);
+function client({ address }: SingleMonitor, localAddress = "127.0.0.1"): RawClient {
+  const rawClient = new RawClient(address, { localAddress });
   onTestFinished(() => void rawClient.socket.destroy());
   return rawClient;
 }
@@ -122,7 +122,7 @@ test("a large partial packet over the global limit closes its connection", async
     first.closed().then(() => second),
     second.closed().then(() => first),
   ]);
-  expect(monitor.logs.at(-1)).toContain("too many large packets are being received at once");
+  expect(monitor.logs.at(-1)).toContain("memory");
   expect(monitor.port.connectionCount).toBe(2);
   survivor.socket.write(Buffer.alloc(100_000));
   await until(() => monitor.server.counts.packetsReceived === 4);
@@ -140,6 +140,16 @@ describe("the number of connections", () => {
     first.socket.destroy();
     await until(() => monitor.port.connectionCount === 1);
     await client(monitor).connect();
+  });
+
+  test("is shared between addresses at the total limit", async () => {
+    const monitor = await start({ port: { maxConnections: 3 } });
+    for (let count = 0; count < 2; count++) await client(monitor).connect();
+    const newest = client(monitor);
+    await newest.connect();
+    await client(monitor, "127.0.0.2").connect();
+    await newest.closed();
+    await client(monitor, "127.0.0.2").closed();
   });
 
   test("is bounded in total", async () => {

@@ -12,8 +12,8 @@ export class RawClient {
   readonly #decoder = new PacketDecoder(1 << 26);
   #wake: () => void = () => {};
 
-  constructor(address: string) {
-    this.socket = connect({ ...parseAddress(address), allowHalfOpen: true });
+  constructor(address: string, options: { readonly localAddress?: string } = {}) {
+    this.socket = connect({ ...parseAddress(address), allowHalfOpen: true, ...options });
     this.socket.on("data", (chunk: Buffer) => {
       this.text += chunk.toString("latin1");
       this.#decoder.push(chunk);

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
+import { ROLE_SCHEME } from "../../../monitor/tree/quota.ts";
 import {
   encodeEvent,
   flushOutputs,
@@ -9,7 +10,7 @@ import {
   writeReply,
 } from "../../../monitor/zookeeper/output.ts";
 import { takeTouchedSessions } from "../../../monitor/zookeeper/server-core.ts";
-import { ServerFixture, type TestClient, withClient } from "./server-fixture.ts";
+import { connectPacket, ServerFixture, type TestClient, withClient } from "./server-fixture.ts";
 
 /** Sends one create request per data size, all in one read. */
 function sendCreates(client: TestClient, ...sizes: number[]): void {
@@ -103,61 +104,91 @@ test("processing a client's backlog counts as session activity", () => {
   }
 });
 
-describe("the global request memory limit", () => {
-  function withFullMemory(limits = {}) {
-    const fixture = new ServerFixture({ limits: { requestBytes: 20_000, ...limits } });
-    const clients = Array.from({ length: 4 }, () => fixture.session({ timeOut: 5_000 }));
-    const [one, two, idle, late] = clients as [TestClient, TestClient, TestClient, TestClient];
-    sendCreates(one, 9_000);
-    expect(clients.map(({ isPaused }) => isPaused)).toEqual([false, false, false, false]);
-    sendCreates(two, 9_000, 9_000, 10);
-    return { fixture, clients, one, two, idle, late };
+describe("admission control", () => {
+  const [ATTACKER, OTHER] = ["10.0.0.66:1", "10.0.0.2:1"];
+  const MIB = 1 << 20;
+
+  function openSession(fixture: ServerFixture, address: string, role?: string): TestClient {
+    const client = fixture.open(address);
+    const identities = role === undefined ? [] : [{ scheme: ROLE_SCHEME, id: role }];
+    fixture.step({ type: "clientCertified", client: client.id, identities });
+    client.send(connectPacket());
+    fixture.commit();
+    client.take();
+    return client;
   }
 
-  test("pauses all connections, and resumes them at half the limit", () => {
-    const { fixture, clients, late } = withFullMemory();
-    expect(clients.map(({ isPaused }) => isPaused)).toEqual([true, true, true, true]);
-    // A packet read just before the pause is kept in the backlog.
-    sendCreates(late, 10);
-    expect([fixture.forwarded.length, fixture.server.isThrottled]).toEqual([3, true]);
-    fixture.apply(fixture.forwarded.splice(0, 1));
-    expect([fixture.forwarded.length, fixture.server.isThrottled]).toEqual([4, true]);
-    fixture.apply(fixture.forwarded.splice(0, 1));
-    expect(clients.map(({ isPaused }) => isPaused)).toEqual([false, false, false, false]);
-    fixture.commit();
-    expect(clients.map((client) => client.take().length)).toEqual([1, 3, 0, 1]);
-    const { requestBytes, backlogBytes, forwardedBytes } = fixture.server;
-    expect([requestBytes, backlogBytes, forwardedBytes]).toEqual([0, 0, 0]);
+  const count = (client: TestClient) =>
+    client.packet("getAllChildrenNumber", { path: "/zookeeper" });
+
+  /** Queues large requests behind expensive reads, of which one completes per tick. */
+  function attack(fixture: ServerFixture, address = ATTACKER): TestClient {
+    const client = openSession(fixture, address);
+    const padded = Buffer.concat([client.packet("exists", { path: "/", watch: false })], MIB);
+    client.send(...Array.from({ length: 980 }, () => count(client)), ...Array(7).fill(padded));
+    return client;
+  }
+
+  test.each([
+    ["another address", OTHER, undefined],
+    ["a daemon at the same address", ATTACKER, "gateway"],
+  ])("requests behind expensive reads do not delay %s", (_, address, role) => {
+    const fixture = new ServerFixture({ limits: { visitsPerTick: 1 } });
+    const victim = openSession(fixture, address, role);
+    const attackers = Array.from({ length: 12 }, () => attack(fixture));
+    expect(attackers.at(-1)?.isPaused).toBe(true);
+    victim.send(count(victim));
+    sendCreates(victim, 10, 10);
+    expect([victim.take(), fixture.forwarded.length, victim.isPaused]).toEqual([
+      ["xid=1 error=0"],
+      2,
+      false,
+    ]);
+    for (const client of [victim, ...attackers]) client.close();
+    expect(fixture.server.memory.used).toBe(0);
   });
 
-  test("does not let paused sessions expire", () => {
-    const { fixture, clients, idle } = withFullMemory();
-    for (let second = 0; second < 9; second++) {
-      takeTouchedSessions(fixture.server);
-      fixture.tick(1_000);
-      expect(takeTouchedSessions(fixture.server)).toContain(Number(idle.session));
-    }
-    fixture.commit();
+  test("principals take turns at expensive reads, and daemons do not wait for them", () => {
+    const fixture = new ServerFixture({ limits: { visitsPerTick: 1 } });
+    for (let index = 0; index < 20; index++) attack(fixture, `10.0.1.${index % 2}:1`);
+    const clients = [openSession(fixture, OTHER), openSession(fixture, OTHER, "osd")];
+    for (const client of clients) client.send(count(client));
+    expect(clients.map((client) => client.take().length)).toEqual([0, 1]);
+    fixture.tick(50);
+    fixture.tick(50);
+    expect(clients[0]?.take()).toHaveLength(1);
+  });
+
+  test("evicts from the principal with the most memory, not the largest connection", () => {
+    const fixture = new ServerFixture({ limits: { maxClientBytes: 50_000 } });
+    const victim = openSession(fixture, OTHER);
+    const attackers = Array.from({ length: 5 }, () => openSession(fixture, ATTACKER));
+    for (const client of attackers) sendCreates(client, 9_000);
+    sendCreates(victim, 15_000);
+    expect(victim.state).toBe("open");
+    expect(attackers.filter(({ state }) => state === "open")).toHaveLength(3);
+  });
+
+  test("a throttled client is paused until its write completes, and keeps its session", () => {
+    const { fixture, client } = withClient({ limits: { throttleBytes: 20_000 } });
+    sendCreates(client, 100_000);
+    takeTouchedSessions(fixture.server);
     fixture.tick(1_000);
-    expect(clients.every(({ state, isPaused }) => state === "open" && !isPaused)).toBe(true);
-    for (let second = 0; second < 6; second++) fixture.tick(1_000);
-    expect(idle.state).toBe("destroyed");
+    expect([client.isPaused, takeTouchedSessions(fixture.server)]).toEqual([
+      true,
+      [Number(client.session)],
+    ]);
+    fixture.commit();
+    expect(client.isPaused).toBe(false);
   });
 
-  test("is released by a closing connection", () => {
-    const { fixture, one, two } = withFullMemory();
-    two.close();
-    expect([fixture.server.isThrottled, one.isPaused]).toEqual([false, false]);
-    one.close();
-    expect([fixture.server.requestBytes, fixture.server.backlogBytes]).toEqual([0, 0]);
-  });
-
-  test("closes a client that holds memory without reading its responses", () => {
-    const { fixture, client } = withPausedClient({ requestBytes: 8_000 });
-    const other = fixture.session();
-    sendCreates(other, 9_000);
-    fixture.tick(1_000);
-    expect([client.state, other.state]).toEqual(["destroyed", "open"]);
+  test("a small write overtakes the queued writes of a heavy principal", () => {
+    const fixture = new ServerFixture();
+    const [victim, attacker] = [openSession(fixture, OTHER), openSession(fixture, ATTACKER)];
+    sendCreates(attacker, ...Array(8).fill(1_000_000));
+    sendCreates(victim, 10);
+    expect(fixture.server.throttledWriters.size).toBe(1);
+    expect(fixture.forwarded.at(-1)).toMatchObject({ connection: victim.id });
   });
 });
 

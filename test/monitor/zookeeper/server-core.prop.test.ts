@@ -168,7 +168,12 @@ test("ordering and watch guarantees hold under lost and duplicated entries", () 
     fc.property(fc.integer({ min: 0, max: 2 ** 31 }), (seed) => {
       const prng = createPrng(seed);
       const fixture = new ServerFixture({
-        limits: { requestsPerConnection: 5, requests: 9, forwardedBytes: 900, requestBytes: 4_000 },
+        limits: {
+          requestsPerConnection: 5,
+          requests: 9,
+          forwardedBytes: 900,
+          throttleBytes: 4_000,
+        },
       });
       const models = start(fixture);
       for (let round = 0; round < 60; round++) {

@@ -210,7 +210,7 @@ describe("limits", () => {
 
   test.each([
     ["per-connection", { maxOutputBytes: 500 }],
-    ["total", { pauseOutputBytes: 300, maxTotalOutputBytes: 1_000 }],
+    ["total", { pauseOutputBytes: 300, maxClientBytes: 1_000 }],
   ])("the %s output limit disconnects only a watcher that does not read", (_, limits) => {
     const fixture = new ServerFixture({ limits });
     const [slow, healthy, writer] = [fixture.session(), fixture.session(), fixture.session()];
