@@ -44,6 +44,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     versions: async () => (await import("./commands/cluster/versions.ts")).registerVersions,
   },
   Data: {
+    bucket: async () => (await import("./commands/gateway/bucket.ts")).registerBucket,
     pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
     object: async () => (await import("./commands/object/object.ts")).registerObject,
     kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,

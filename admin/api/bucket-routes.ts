@@ -6,7 +6,6 @@
  * itself are forwarded from here, so that their outcome can be recorded in the cluster log.
  */
 import type { FastifyRequest } from "fastify";
-import type { ListCursor } from "../../client/list-page.ts";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
@@ -18,12 +17,19 @@ import { ORIGIN_TOKEN_PARAMETER, signOrigin } from "../../gateway/http/dashboard
 import { checkKey } from "../../gateway/s3/protocol/names.ts";
 import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";
 import { STANDARD } from "../../gateway/service/storage-classes.ts";
-import { listBucketPage } from "../../gateway/store/bucket-record.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
-import { CLUSTER_TIMEOUT_MS } from "../../gateway/store/operation.ts";
 import { Quotas } from "../../gateway/store/quotas.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { allowsOwner } from "../../gateway/webhooks/webhook.ts";
+import {
+  getBucket,
+  grantAccess,
+  listBuckets,
+  openManagedBucket,
+  revokeAccess,
+  sumBucketUsage,
+  updateBucket,
+} from "../operations/bucket-settings.ts";
 import { changeBucket, gatewayError, PRESIGNED_SECONDS } from "../operations/buckets.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
 import { runOperation } from "../operations/operation.ts";
@@ -34,8 +40,7 @@ import {
   type BucketOptions,
   bucketChangeBody,
   bucketOptionsView,
-  bucketPageView,
-  bucketView,
+  gatewayView,
   objectLocationView,
   presignBody,
   s3ResponseView,
@@ -44,59 +49,28 @@ import {
 import { accessDenied } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 import type { RouteContext } from "./routing.ts";
-import { describeOperation } from "./routing.ts";
+import { addRoute, describeOperation, limitChanges } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
 
 const MAX_LOCATED_STRIPES = 1_000;
-/** Limit per user and monitor, so that one user cannot flood the cluster log. */
-const BUCKET_CHANGE_RATE = { max: 60, timeWindow: 60_000 };
 const USER_ROUTE = { audience: "user" } as const;
 
-const CURSOR = /^(\d{1,10})\.((?:[0-9a-f]{2})*)$/;
-const page = json.object({
-  after: json.optional(
-    json.matching(CURSOR, { description: "The `next` value of the previous page." }),
-  ),
-});
-const params = json.object({ bucket: json.string() });
-const tenant = json.optional(json.string());
+const params = json.object(getBucket.input);
 
 export function addBucketRoutes(routes: RouteContext): void {
-  const { app, context } = routes;
+  const { app, context, contextOf } = routes;
+  addRoute(routes, "GET /v1/buckets", listBuckets);
+  addRoute(routes, "GET /v1/buckets/:bucket", getBucket);
+  addRoute(routes, "PATCH /v1/buckets/:bucket", updateBucket);
+  addRoute(routes, "POST /v1/buckets/:bucket/grants", grantAccess);
+  addRoute(routes, "POST /v1/buckets/:bucket/revocations", revokeAccess);
+  addRoute(routes, "GET /v1/s3/usage", sumBucketUsage);
   app.get(
-    "/v1/buckets",
+    "/v1/s3/gateways",
     {
-      schema: {
-        summary: "List all buckets, in unspecified order",
-        description: "A page can be empty even if more pages follow.",
-        querystring: page,
-        response: { 200: bucketPageView },
-      },
+      schema: { summary: "List the running gateways", response: { 200: json.array(gatewayView) } },
     },
-    async ({ query: { after } }) => {
-      const { client, pools } = await openIndex(context);
-      const scan = { client, pool: pools.index, timeoutMs: CLUSTER_TIMEOUT_MS };
-      const found = await listBucketPage(scan, parseCursor(after));
-      const buckets = found.buckets.map(({ tenant, name }) => ({ tenant, name }));
-      return { buckets, next: found.cursor && formatCursor(found.cursor) };
-    },
-  );
-  app.get(
-    "/v1/buckets/:bucket",
-    {
-      config: USER_ROUTE,
-      schema: {
-        summary: "Get a bucket and its usage",
-        params,
-        querystring: json.object({ tenant }),
-        response: { 200: bucketView },
-      },
-    },
-    async (request) => {
-      const { bucket, buckets } = await openOwnBucket(routes, request);
-      const { tenant, name, owner, createdMs, versioning } = bucket;
-      return { tenant, name, owner, createdMs, versioning, usage: await buckets.usage(bucket) };
-    },
+    async (request) => listUrls(context.gateways, request.host),
   );
   app.get(
     "/v1/buckets/:bucket/location",
@@ -106,7 +80,6 @@ export function addBucketRoutes(routes: RouteContext): void {
         summary: "Get the stripes, PGs and OSDs of an object",
         params,
         querystring: json.object({
-          tenant,
           key: json.string({ minLength: 1 }),
           versionId: json.optional(json.string({ maxLength: 256 })),
         }),
@@ -115,7 +88,7 @@ export function addBucketRoutes(routes: RouteContext): void {
     },
     async (request) => {
       checkKey(request.query.key);
-      const source = await openOwnBucket(routes, request);
+      const source = await openManagedBucket(contextOf(request), request.params.bucket);
       return await locateObject(source, request.query, MAX_LOCATED_STRIPES);
     },
   );
@@ -126,12 +99,11 @@ export function addBucketRoutes(routes: RouteContext): void {
       schema: {
         summary: "List the storage classes, KMS keys and webhooks that a bucket can use",
         params,
-        querystring: json.object({ tenant }),
         response: { 200: bucketOptionsView },
       },
     },
     async (request) => {
-      const { bucket } = await openOwnBucket(routes, request);
+      const { bucket } = await openManagedBucket(contextOf(request), request.params.bucket);
       return await listBucketOptions(context, bucket);
     },
   );
@@ -188,11 +160,10 @@ function addPresignRoute(routes: RouteContext): void {
 
 function addBucketChangeRoute(routes: RouteContext): void {
   const { app, context, access, contextOf } = routes;
-  const keyGenerator = (request: FastifyRequest) => access.callerOf(request).user.id;
   app.post(
     "/v1/s3/bucket-changes",
     {
-      config: { ...USER_ROUTE, rateLimit: { ...BUCKET_CHANGE_RATE, keyGenerator } },
+      config: { ...USER_ROUTE, rateLimit: limitChanges(access) },
       schema: {
         ...describeOperation(changeBucket),
         body: bucketChangeBody,
@@ -240,28 +211,6 @@ function selectCredentials(
     throw new OperationError("NOT_FOUND", message);
   }
   return { accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
-}
-
-async function openOwnBucket(
-  { context, access }: RouteContext,
-  request: FastifyRequest & { params: { bucket: string }; query: { tenant?: string | undefined } },
-) {
-  const { user, role } = access.callerOf(request);
-  const { params, query } = request;
-  const storage = await openIndex(context);
-  const bucket = await storage.buckets.get({ tenant: query.tenant ?? "", name: params.bucket });
-  if (role !== "user" || bucket.owner === user.id) return { ...storage, bucket };
-  throw accessDenied(`Bucket ${bucket.name} belongs to another user.`);
-}
-
-function formatCursor({ start, pgCursor }: ListCursor): string {
-  return `${start}.${Buffer.from(pgCursor ?? []).toString("hex")}`;
-}
-
-function parseCursor(text = ""): ListCursor | undefined {
-  const [, start, hex = ""] = CURSOR.exec(text) ?? [];
-  if (start === undefined) return undefined;
-  return { start: Number(start), pgCursor: hex === "" ? undefined : Buffer.from(hex, "hex") };
 }
 
 /** Lists the storage classes, KMS keys and webhooks that a bucket can use. S3 cannot list them. */

@@ -4,6 +4,7 @@ import type { VolumeRecord } from "../../block/volume/record.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
+import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
 import { removeSetting, setSetting } from "../operations/config.ts";
 import {
@@ -90,6 +91,9 @@ export function addOperationRoutes(routes: RouteContext): void {
   add("DELETE /v1/config/:who/:name", removeSetting, 204);
   add("PUT /v1/health/mutes/:code", muteHealthCheck);
   add("DELETE /v1/health/mutes/:code", unmuteHealthCheck);
+  add("GET /v1/account", getAccount);
+  add("POST /v1/account/keys", createOwnKey, 201);
+  add("DELETE /v1/account/keys/:accessKey", removeOwnKey, 204);
   add("GET /v1/hosts", listHosts);
   add("PUT /v1/hosts/:host/drain", drainHost, 202);
   add("DELETE /v1/hosts/:host/drain", cancelDrain);

@@ -59,9 +59,19 @@ interface Responder<Output> {
   respond(run: () => Promise<Output>): Promise<unknown>;
 }
 
-/** Serves an operation. The path has some fields of its input, and the body has the others. */
+/** Limit per user, route and monitor, so that an ordinary user cannot flood the cluster log. */
+export function limitChanges(access: Access) {
+  return {
+    max: 60,
+    timeWindow: 60_000,
+    keyGenerator: (request: FastifyRequest) => access.callerOf(request).user.id,
+    allowList: (request: FastifyRequest) => access.callerOf(request).role === "admin",
+  };
+}
+
+/** Serves an operation. The path has some fields of its input, and the body or query the others. */
 export function addRoute<F extends Fields, Output>(
-  { app, contextOf }: RouteContext,
+  { app, access, contextOf }: RouteContext,
   route: Route,
   operation: Operation<F, Output>,
   {
@@ -71,7 +81,7 @@ export function addRoute<F extends Fields, Output>(
   }: { status?: number } & Partial<Responder<NoInfer<Output>>> = {},
 ): void {
   const [method = "", url = ""] = route.split(" ");
-  const select = (part: "params" | "body") => {
+  const select = (part: "params" | "body" | "querystring") => {
     const fields = Object.entries(operation.input).filter(
       ([name]) => url.split("/").includes(`:${name}`) === (part === "params"),
     );
@@ -82,17 +92,22 @@ export function addRoute<F extends Fields, Output>(
   const schema = {
     ...describeOperation(operation),
     ...select("params"),
-    ...(method !== "DELETE" && select("body")),
+    ...(method !== "DELETE" && select(method === "GET" ? "querystring" : "body")),
     response:
       status === 204 ? NO_CONTENT : { [status]: assertDefined(output, `the output of ${route}`) },
   };
+  const isForUsers = operation.allow.includes("apiUser");
   app.route({
     method,
     url,
-    config: { audience: operation.allow.includes("apiUser") ? "user" : "admin" },
+    config: {
+      audience: isForUsers ? "user" : "admin",
+      ...(isForUsers && method !== "GET" && { rateLimit: limitChanges(access) }),
+    },
     schema: schema as FastifySchema,
     async handler(request, reply) {
-      const input = { ...Object(request.body), ...Object(request.params) };
+      const fields = method === "GET" ? request.query : request.body;
+      const input = { ...Object(fields), ...Object(request.params) };
       const result = await respond(() => runOperation(contextOf(request), operation, input));
       return reply.status(status).send(status === 204 ? null : result);
     },

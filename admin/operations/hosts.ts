@@ -38,6 +38,7 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../monitor/controller/commands/format.ts";
 import { count, json, optionalFlag, type Shape, text } from "../view/json-schema.ts";
+import { hostView } from "../view/schemas.ts";
 import type { OperationContext, Session } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 import { storeUsage } from "./osds.ts";
@@ -57,11 +58,6 @@ export interface Host {
   readonly servers: readonly ServiceRole[];
   readonly hasAgent: boolean;
 }
-
-const hostView = json.object(
-  { name: text, state: text, addresses: json.array(text), osds: json.array(count) },
-  { description: "A host, with all the fields of kelp host ls --json." },
-);
 
 export const listHosts = defineOperation({
   name: "host.list",

@@ -2,13 +2,17 @@
 
 import { randomBytes } from "node:crypto";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import { utf8Size } from "../../cluster/base/bytes.ts";
 import {
   errorWithHint,
   isOperationError,
   OperationError,
+  usageError,
 } from "../../cluster/base/operation-error.ts";
 import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { formatAccessPolicy } from "../../gateway/s3/access/grants.ts";
 import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
+import { MAX_GRANT_PREFIX_BYTES } from "../../gateway/store/bucket-grants.ts";
 import {
   createKeyPair,
   findUnscopedKey,
@@ -22,11 +26,14 @@ import {
 import { readUserNames } from "../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
+import { parseBucketName } from "../view/buckets.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
 import { json, optionalText, type Shape, text } from "../view/json-schema.ts";
 import {
   createdUserView,
   editableUserFields,
+  type KeyScope,
+  keyScope,
   keyView,
   newKeyFields,
   newUserFields,
@@ -133,16 +140,44 @@ export const createAccessKey = defineOperation({
   name: "user.key.create",
   summary: "Add a key pair to a user",
   allow: ["apiAdmin"],
-  input: { user, ...newKeyFields },
+  input: {
+    user,
+    ...newKeyFields,
+    scope: json.optional(keyScope),
+    readsAllBuckets: json.optional(
+      json.boolean({ description: "The key can read every owner's buckets, and write nothing." }),
+    ),
+  },
   output: keyView,
   async run(context, input) {
-    const key = { ...createKey(input), policy: checkPolicy(input.policy, MAX_KEY_POLICY_BYTES) };
+    const { scope, readsAllBuckets } = input;
+    if (scope !== undefined && (input.policy !== undefined || readsAllBuckets))
+      throw usageError("a key for one bucket cannot also have a policy or read all buckets");
+    const document = scope ? formatScope(await readUser(context, input.user), scope) : input.policy;
+    const policy = checkPolicy(document, MAX_KEY_POLICY_BYTES);
+    const key = { ...createKey(input), policy, readsAllBuckets };
     const add = (current: User) => ({ ...current, keys: [...current.keys, key] });
     const updated = await editUser(context, input.user, add);
     return { ...updated, accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
   },
-  audit: (_, { name, accessKey }) => `added access key ${accessKey} to user ${name}`,
+  audit: ({ readsAllBuckets }, { name, accessKey }) =>
+    `added access key ${accessKey} to user ${name}${readsAllBuckets ? "; it reads all buckets" : ""}`,
 });
+
+function formatScope(holder: User, { bucket, access, prefix }: KeyScope): string {
+  const name = parseBucketName(bucket);
+  // In a policy, an empty tenant means the user's own.
+  if (name.tenant === "" && holder.tenant !== "")
+    throw usageError(`name the bucket with its tenant, as in ${holder.tenant}:${name.name}`);
+  return formatAccessPolicy(name, { access, prefix: checkPrefix(prefix) });
+}
+
+export function checkPrefix(prefix = ""): string {
+  if (utf8Size(prefix) <= MAX_GRANT_PREFIX_BYTES && !/[\p{Cc}\p{Cs}]/u.test(prefix)) return prefix;
+  throw usageError(
+    `the prefix must have at most ${MAX_GRANT_PREFIX_BYTES} bytes and no control characters`,
+  );
+}
 
 export const removeAccessKey = defineOperation({
   name: "user.key.remove",
@@ -174,7 +209,7 @@ export const removePolicy = defineOperation({
   audit: ({ accessKey }, { name }) => `removed the policy of ${describeHolder(name, accessKey)}`,
 });
 
-function openUsers({ session: { client, keyring } }: OperationContext): UserStore {
+export function openUsers({ session: { client, keyring } }: OperationContext): UserStore {
   return new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
 }
 
@@ -214,7 +249,7 @@ function checkPolicy(document: string | undefined, maxBytes: number): string | u
 }
 
 /** In `change`, 0 removes a limit, as it does for pools and file systems. A stored 0 allows nothing. */
-function mergeLimits(current: Pick<User, "quota" | "rateLimit">, change: UserChange) {
+export function mergeLimits(current: Pick<User, "quota" | "rateLimit">, change: UserChange) {
   const merge = (old: number | undefined, next: number | undefined) =>
     next === 0 ? undefined : (next ?? old);
   const quota = (name: keyof User["quota"]) => merge(current.quota[name], change.quota?.[name]);

@@ -59,12 +59,12 @@ export const webhookView = json.object({
 });
 export type WebhookView = View<typeof webhookView>;
 
-const quota = json.object(
+export const quota = json.object(
   { bytesMax: json.optional(count), objectsMax: json.optional(count) },
   {
     ...noExtraProperties,
     description:
-      "Limits on the total of all the user's buckets. In a request, 0 removes a limit and an omitted limit is unchanged. A response has only the limits that apply.",
+      "Limits on a bucket, or on the total of a user's buckets. In a request, 0 removes a limit and an omitted limit is unchanged. A response has only the limits that apply.",
   },
 );
 
@@ -94,7 +94,12 @@ const user = json.object({
   oidc: json.optional(json.object({ issuer: text, subject: text })),
   isSuspended: json.boolean(),
   keys: json.array(
-    json.object({ accessKey: text, createdMs: timeMs, policy: json.optional(policyText) }),
+    json.object({
+      accessKey: text,
+      createdMs: timeMs,
+      policy: json.optional(policyText),
+      readsAllBuckets: optionalFlag,
+    }),
   ),
   apiKeys: json.array(json.object({ accessKey: text, createdMs: timeMs })),
   bucketsMax: count,
@@ -110,6 +115,21 @@ export type UserView = View<typeof user>;
 const keyPairView = { accessKey: text, secretKey: text };
 export const keyView = json.object(keyPairView);
 export const createdUserView = json.object({ ...user.properties, ...keyPairView });
+
+export const fullBucketName = json.matching(/^[^/]{1,400}$/, {
+  description: "NAME, or TENANT:NAME for the bucket of a tenant.",
+});
+export const accessFields = {
+  access: json.enum(["read", "write"], { description: "Write access includes read access." }),
+  prefix: json.optional(
+    json.string({ description: "Covers only the keys that start with this literal text." }),
+  ),
+};
+export const keyScope = json.object(
+  { bucket: fullBucketName, ...accessFields },
+  { ...noExtraProperties, description: "Generates a policy that restricts the key to one bucket." },
+);
+export type KeyScope = View<typeof keyScope>;
 
 export const newKeyFields = {
   accessKey: json.optional(json.string({ description: "Generated if omitted." })),
@@ -154,21 +174,6 @@ export const masterKeyView = share(
   }),
 );
 export type MasterKeyView = View<typeof masterKeyView>;
-
-const bucketName = { tenant: text, name: text };
-export const bucketPageView = json.object({
-  buckets: json.array(json.object(bucketName)),
-  next: json.optional(json.string({ description: "Pass as `after` to get the next page." })),
-});
-export const bucketView = json.object({
-  ...bucketName,
-  owner: text,
-  createdMs: timeMs,
-  versioning: text,
-  usage: usageView,
-});
-
-export type BucketView = View<typeof bucketView>;
 
 export const bucketOptionsView = json.object({
   storageClasses: json.array(text, { description: "STANDARD and the operator's classes." }),
@@ -300,6 +305,25 @@ export const commandResultView = json.object({
   isChanged: json.boolean({ description: "False if the map was already as requested." }),
 });
 export type CommandResultView = View<typeof commandResultView>;
+
+export const hostView = json.object(
+  {
+    name: text,
+    state: text,
+    addresses: json.array(text),
+    osds: json.array(count),
+    monitors: json.array(json.object({})),
+    servers: json.array(text),
+    failedDaemons: json.array(text),
+    upOsdCount: count,
+    dataBytes: json.number(),
+  },
+  { description: "A host, with all the fields of kelp host ls --json." },
+);
+export type HostView = View<typeof hostView>;
+
+export const gatewayView = json.object({ name: text, url: text });
+export type GatewayView = View<typeof gatewayView>;
 
 export const OSD_ACTIONS = ["start", "stop", "kill", "corrupt"] as const;
 export type OsdAction = (typeof OSD_ACTIONS)[number];

@@ -4,7 +4,7 @@ import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { isOperationError, type OperationErrorCode } from "../../cluster/base/operation-error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
-import { isServiceError } from "../../gateway/service-error.ts";
+import { ServiceError } from "../../gateway/service-error.ts";
 import { wrapHanging } from "../output/text.ts";
 
 /** Exit codes of `kelp`. Scripts depend on them, so never change the meaning of a code. */
@@ -99,7 +99,7 @@ export function describeFailure(error: unknown, columns?: number): Failure {
       exitCode: isClusterError(error, "INTERRUPTED") ? EXIT_CODE.interrupted : EXIT_CODE.failure,
     };
   }
-  if (isZooKeeperError(error) || isServiceError(error, "DATA_DAMAGED")) {
+  if (isZooKeeperError(error) || error instanceof ServiceError) {
     return { text: format(prefixedLines(error.message)), exitCode: EXIT_CODE.failure };
   }
   return { text: formatBugReport(error), exitCode: EXIT_CODE.bug };

@@ -1,5 +1,6 @@
 /** The dashboard's pages. Each is loaded when it is first opened. */
 import {
+  Computer,
   Database,
   FolderOpen,
   FolderTree,
@@ -8,6 +9,7 @@ import {
   History,
   type IconNode,
   KeyRound,
+  KeySquare,
   Network,
   Server,
   Shuffle,
@@ -41,6 +43,12 @@ export const PAGE_GROUPS: Readonly<Record<string, readonly PageEntry[]>> = {
       icon: Server,
       load: async () => (await import("../pages/cluster/cluster.tsx")).ClusterPage,
     },
+    {
+      id: "hosts",
+      title: "Hosts",
+      icon: Computer,
+      load: async () => (await import("../pages/cluster/hosts.tsx")).HostsPage,
+    },
   ],
   Storage: [
     {
@@ -64,6 +72,13 @@ export const PAGE_GROUPS: Readonly<Record<string, readonly PageEntry[]>> = {
     },
   ],
   S3: [
+    {
+      id: "account",
+      title: "My keys",
+      icon: KeySquare,
+      isForAllUsers: true,
+      load: async () => (await import("../pages/users/account.tsx")).AccountPage,
+    },
     {
       id: "users",
       title: "Users",

@@ -1,4 +1,4 @@
-/** The parts that the dialogs for volumes and file systems share. */
+/** The parts that the dialogs of several pages share. */
 import { request } from "../client/api.ts";
 import { refreshListings } from "../client/use-listing.ts";
 import { Field, useInput } from "./controls.tsx";
@@ -29,4 +29,29 @@ export function useConfirmation(name: string) {
     </Field>
   );
   return { field, isConfirmed: typed.value === name };
+}
+
+export const ACCESS_LABELS = { read: "Read", write: "Read and write" } as const;
+
+/** The access level and prefix of a grant or a scoped key. */
+export function useAccessFields() {
+  const access = useInput("read");
+  const prefix = useInput();
+  const fields = (
+    <>
+      <Field label="Permission" hint="Reading includes old versions. Writing includes deleting.">
+        <select {...access}>
+          {Object.entries(ACCESS_LABELS).map(([value, label]) => (
+            <option key={value} value={value}>
+              {label}
+            </option>
+          ))}
+        </select>
+      </Field>
+      <Field label="Prefix" hint="Optional. For one folder, end it with a slash, as in reports/.">
+        <input autocapitalize="none" spellcheck={false} {...prefix} />
+      </Field>
+    </>
+  );
+  return { fields, access: access.value, prefix: prefix.value };
 }

@@ -141,7 +141,7 @@ function clearSettingsSteps(bucket: StoredBucket): ObjectStep[] {
 /** Outdated settings could grant access that was revoked, or expire objects that must be kept. */
 function restrictSettings({ owner, settings }: StoredBucket): StoredBucket["settings"] {
   const restricted = new Map(settings);
-  for (const name of ["lifecycle", "policy", "swift"] as const) restricted.delete(name);
+  for (const name of ["grants", "lifecycle", "policy", "swift"] as const) restricted.delete(name);
   const block = {
     blockPublicAcls: true,
     ignorePublicAcls: true,

@@ -3,7 +3,11 @@
  *
  * It has one omap entry for each bucket object and each owner's list, under that object's name. A
  * bucket's entry is a copy of its record and settings, from which a repair restores them. Requests
- * read the catalog only if an object is missing, or to change a bucket.
+ * read the catalog only if an object is missing, or to list or change buckets.
+ *
+ * A bucket also has a share entry for each of its grantees, keyed by the grantee, so that listing a
+ * user's shared buckets reads no others. Share entries change atomically with the bucket's entry.
+ * They are only an index: access is decided by the bucket's own settings.
  *
  * An entry must never outlive its bucket, even if a slow gateway writes it. A new entry is therefore
  * pending at first, and becomes a copy by compare-and-swap after the bucket was seen to be open.
@@ -13,11 +17,13 @@
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { call } from "../../client/class/class-method.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
-import { decodeUtf8, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, equalBytes, prefixEnd, successorOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
-import { bytes, decode, encode, map, record, str, union } from "../../cluster/wire/codec.ts";
+import { bytes, decode, encode, map, record, str, u53, union } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import { readGrants } from "./bucket-grants.ts";
 import {
+  BUCKET_OBJECT_PREFIX,
   BUCKET_SETTINGS,
   type BucketName,
   type BucketSetting,
@@ -40,7 +46,7 @@ import {
 
 /** Larger settings are not copied, unless they control access. Those have limits of their own. */
 const MAX_COPIED_SETTING_SIZE = 4 << 10;
-const ACCESS_SETTINGS: readonly BucketSetting[] = ["acl", "policy"];
+const ACCESS_SETTINGS: readonly BucketSetting[] = ["acl", "grants", "policy"];
 const NO_LIST = {
   type: "failed",
   failure: { code: "NOT_FOUND", step: 0, detail: "the user has no buckets" },
@@ -59,8 +65,22 @@ const catalogEntry = versioned(
         settings: map(str, bytes, { max: BUCKET_SETTINGS.length }),
       }),
     },
+    share: { id: 3, body: record({ tenant: str, name: str, owner: str, createdMs: u53 }) },
   }),
 );
+
+export type ListedBucket = Pick<StoredBucket, "tenant" | "name" | "owner" | "createdMs">;
+
+/** A grantee ID contains no "|", so no prefix extends another. */
+function sharePrefix(granteeId: string): string {
+  return `share.${granteeId}|`;
+}
+
+function shareKeysOf(bucket: StoredBucket | undefined): string[] {
+  if (bucket === undefined) return [];
+  const ids = new Set(readGrants(bucket).map(({ granteeId }) => granteeId));
+  return Array.from(ids, (id) => sharePrefix(id) + bucket.id);
+}
 
 export function toBucketEntry(bucket: StoredBucket): OmapEntry {
   const copied = [...bucket.settings].filter(
@@ -71,7 +91,7 @@ export function toBucketEntry(bucket: StoredBucket): OmapEntry {
   return { key: utf8(bucketObjectName(bucket)), value };
 }
 
-/** Returns undefined if the entry is pending, or is that of an owner's list. */
+/** Returns undefined if the entry is pending, or is not that of a bucket. */
 export function fromBucketEntry({ key, value }: OmapEntry): StoredBucket | undefined {
   const name = parseBucketObjectName(decodeUtf8(key));
   const entry = decode(catalogEntry, value);
@@ -128,8 +148,44 @@ export class BucketCatalog {
       }
       if (bucket === undefined && fromBucketEntry(stored) !== undefined) return;
       const value = isOpen ? toBucketEntry(bucket).value : undefined;
-      if (await this.#swap(key, stored.value, value)) return;
+      const shares = await this.#planShares(fromBucketEntry(stored), isOpen ? bucket : undefined);
+      if (await this.#swap(key, stored.value, value, shares)) return;
     }
+  }
+
+  /** Yields the copies of all buckets whose object name sorts after `after`. */
+  async *listAll(after = ""): AsyncGenerator<StoredBucket> {
+    const range = { from: successorOf(utf8(after)), until: prefixEnd(utf8(BUCKET_OBJECT_PREFIX)) };
+    for await (const entry of this.#root.listOmapEntries(range)) {
+      const bucket = fromBucketEntry(entry);
+      if (bucket !== undefined) yield bucket;
+    }
+  }
+
+  async *listSharedWith(granteeId: string): AsyncGenerator<ListedBucket> {
+    const from = utf8(sharePrefix(granteeId));
+    for await (const { value } of this.#root.listOmapEntries({ from, until: prefixEnd(from) })) {
+      const entry = decode(catalogEntry, value);
+      if (entry.type === "share") yield entry;
+    }
+  }
+
+  /** Adds any share entry that is missing, because a repair restores only the bucket's entry. */
+  async #planShares(before: StoredBucket | undefined, after: StoredBucket | undefined) {
+    const wanted = shareKeysOf(after);
+    const keys = shareKeysOf(before)
+      .filter((key) => !wanted.includes(key))
+      .map(utf8);
+    const steps: ObjectStep[] = keys.length === 0 ? [] : [{ type: "removeOmapKeys", keys }];
+    if (after === undefined || wanted.length === 0) return steps;
+    const found = await this.#root.getOmapValues(...wanted.map(utf8));
+    const existing = new Set(found.map(({ key }) => decodeUtf8(key)));
+    const value = encode(catalogEntry, { type: "share", ...after });
+    for (const key of wanted) {
+      if (!existing.has(key))
+        steps.push(call(indexClass.setRowEvenIfFull, { key: utf8(key), value }));
+    }
+    return steps;
   }
 
   /** Records an existing object of the index pool, if it is a bucket or an owner's list. */
@@ -168,13 +224,20 @@ export class BucketCatalog {
   }
 
   /** Works on a full cluster, where a bucket's owner must still be able to remove a setting. */
-  async #swap(key: Uint8Array, before: Uint8Array | undefined, after: Uint8Array | undefined) {
-    if (before !== undefined && after !== undefined && equalBytes(before, after)) return true;
+  async #swap(
+    key: Uint8Array,
+    before: Uint8Array | undefined,
+    after: Uint8Array | undefined,
+    steps: readonly ObjectStep[] = [],
+  ) {
+    const isSame = before !== undefined && after !== undefined && equalBytes(before, after);
+    if (isSame && steps.length === 0) return true;
     return await this.#root.write(
       { type: "compareOmapValue", key, value: before },
       after === undefined
         ? { type: "removeOmapKeys", keys: [key] }
         : call(indexClass.setRowEvenIfFull, { key, value: after }),
+      ...steps,
     );
   }
 }

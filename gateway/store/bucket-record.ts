@@ -18,7 +18,6 @@ import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { VERSIONING } from "../../client/class/bucket-index/index-values.ts";
 import { call } from "../../client/class/class-method.ts";
 import type { Subject } from "../../client/damage.ts";
-import type { ListCursor } from "../../client/list-page.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
@@ -69,6 +68,7 @@ export const BUCKET_SETTINGS = [
   "acl",
   "cors",
   "encryption",
+  "grants",
   "lifecycle",
   "notification",
   "objectLock",
@@ -93,8 +93,10 @@ function qualifiedName({ tenant, name }: BucketName): string {
   return tenant === "" ? name : `${tenant}/${name}`;
 }
 
+export const BUCKET_OBJECT_PREFIX = "bucket.";
+
 export function bucketObjectName(name: BucketName): string {
-  return `bucket.${qualifiedName(name)}`;
+  return BUCKET_OBJECT_PREFIX + qualifiedName(name);
 }
 
 export function bucketSubject(name: BucketName): Subject {
@@ -162,23 +164,6 @@ export const ownedBucket = versioned(
   }),
 );
 export type OwnedBucket = TypeOf<typeof ownedBucket>;
-
-const PAGE_SIZE = 1_000;
-
-export interface BucketPage {
-  /** May be empty even if `cursor` is set. */
-  readonly buckets: readonly BucketName[];
-  readonly cursor: ListCursor | undefined;
-}
-
-export async function listBucketPage(
-  { client, pool, ...timeout }: PoolListing,
-  cursor?: ListCursor,
-): Promise<BucketPage> {
-  const page = await client.list(pool, { limit: PAGE_SIZE, ...timeout, ...(cursor && { cursor }) });
-  const buckets = page.objects.flatMap(({ name }) => parseBucketObjectName(name) ?? []);
-  return { buckets, cursor: page.cursor };
-}
 
 export async function* listAllBuckets(listing: PoolListing): AsyncGenerator<BucketName> {
   for await (const object of listObjectNames(listing)) {

@@ -14,7 +14,7 @@ import {
   NO_COUNTS,
   type WebhookRef,
 } from "../../client/class/bucket-index/index-values.ts";
-import type { ClassMethod } from "../../client/class/class-method.ts";
+import { type ClassMethod, call } from "../../client/class/class-method.ts";
 import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -25,7 +25,8 @@ import {
 } from "../../cluster/message/osd-op.ts";
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
-import { BucketCatalog } from "./bucket-catalog.ts";
+import { BucketCatalog, type ListedBucket } from "./bucket-catalog.ts";
+import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
 import { BucketIndex, firstShardName } from "./bucket-index.ts";
 import {
   type BucketName,
@@ -235,14 +236,9 @@ export class Buckets {
       throw new ServiceError("SETTING_TOO_LARGE", message);
     }
     if (setting === "objectLock" && bucket.versioning !== "enabled") throw lockNeedsVersioning();
-    const key = utf8(setting);
-    const step: ObjectStep =
-      value === undefined
-        ? { type: "removeOmapKeys", keys: [key] }
-        : { type: "setOmapValues", entries: [{ key, value }] };
     const isSame = equalBytes(bucket.settings.get(setting) ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
     const next = nextGeneration(bucket, isSame);
-    await this.#updateRecord(bucket, next, [step]);
+    await this.#updateRecord(bucket, next, [toSettingStep(setting, value)]);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
     if (!UNFENCED_SETTINGS.includes(setting))
@@ -306,6 +302,23 @@ export class Buckets {
         if (bucket?.owner === owner) yield { ...owned, id: bucket.id, createdMs: bucket.createdMs };
       }
     }
+  }
+
+  /** Yields the buckets that a user owns, and then those on which it has a grant. */
+  async *listVisibleTo(user: GrantRecipient): AsyncGenerator<ListedBucket> {
+    for await (const owned of this.listOwnedBy(user.id)) yield { owner: user.id, ...owned };
+    const shared = new Map<string, ListedBucket>();
+    for (const granteeId of granteeIdsOf(user)) {
+      for await (const bucket of this.#catalog.listSharedWith(granteeId)) {
+        if (bucket.owner !== user.id) shared.set(bucketObjectName(bucket), bucket);
+      }
+    }
+    yield* shared.values();
+  }
+
+  /** Yields the buckets of all owners in the order of their object names, starting after `after`. */
+  listAll(after?: string): AsyncGenerator<ListedBucket> {
+    return this.#catalog.listAll(after);
   }
 
   async #load(name: BucketName): Promise<Bucket> {
@@ -417,6 +430,15 @@ export const NEW_SHARD = {
   sequence: 0,
   counts: NO_COUNTS,
 } as const;
+
+function toSettingStep(setting: BucketSetting, value: Uint8Array | undefined): ObjectStep {
+  const key = utf8(setting);
+  if (value === undefined) return { type: "removeOmapKeys", keys: [key] };
+  // These stop a user who is filling the cluster.
+  if (setting === "grants" || setting === "quota")
+    return call(indexClass.setRowEvenIfFull, { key, value });
+  return { type: "setOmapValues", entries: [{ key, value }] };
+}
 
 /** Rewriting the same value keeps the generation, so identical requests do not conflict. */
 function nextGeneration(bucket: Bucket, isSame: boolean): Bucket {

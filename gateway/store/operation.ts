@@ -128,13 +128,19 @@ export async function objectExists(client: OsdClient, address: ObjectAddress): P
   return (await operateIfExists(client, address, [{ type: "assertExists" }])) !== undefined;
 }
 
+export interface OmapRange {
+  readonly from?: Uint8Array;
+  readonly until?: Uint8Array | undefined;
+}
+
 /** Yields an object's omap entries in key order, or nothing if the object does not exist. */
 export async function* listOmapEntries(
   client: OsdClient,
   address: ObjectAddress,
+  range: OmapRange = {},
 ): AsyncGenerator<OmapEntry> {
-  for (let from = EMPTY_BYTES; ; ) {
-    const step = { type: "getRange", from, limit: PAGE_SIZE } as const;
+  for (let from = range.from ?? EMPTY_BYTES; ; ) {
+    const step = { type: "getRange", from, until: range.until, limit: PAGE_SIZE } as const;
     const [page] = (await operateIfExists(client, address, [step])) ?? [];
     if (page?.type !== "entries") return;
     yield* page.entries;

@@ -97,7 +97,7 @@ export class Quotas {
       key: `bucket ${bucket.id}`,
       title: `Bucket ${bucket.name}`,
       quota,
-      readUsage: () => this.#readBucketUsage(bucket),
+      readUsage: () => this.bucketUsage(bucket),
     });
     return this.#withReservation(getHolder, objects, (reserveInBucket) =>
       this.withReservation(getOwner, objects, (reserve) =>
@@ -186,13 +186,13 @@ export class Quotas {
   async totalUsage(owner: string): Promise<Usage> {
     let total = NO_USAGE;
     for await (const name of this.#buckets.listOwnedBy(owner)) {
-      total = add(total, await this.#readBucketUsage(name));
+      total = add(total, await this.bucketUsage(name));
     }
     return total;
   }
 
   /** A bucket that is deleted during the summation counts as empty. */
-  async #readBucketUsage(name: BucketName): Promise<Usage> {
+  async bucketUsage(name: BucketName): Promise<Usage> {
     try {
       return await this.#buckets.usage(await this.#buckets.get(name));
     } catch (error) {

@@ -17,6 +17,7 @@ import {
   failureToError,
   type IndexPool,
   listOmapEntries,
+  type OmapRange,
   type OsdClient,
   objectExists,
   omapEntriesOf,
@@ -114,8 +115,8 @@ export class RootObject {
     return omapEntriesOf((await operateOrThrow(this.#client, this.#address, [step])).results[0]);
   }
 
-  listOmapEntries(): AsyncGenerator<OmapEntry> {
-    return listOmapEntries(this.#client, this.#address);
+  listOmapEntries(range?: OmapRange): AsyncGenerator<OmapEntry> {
+    return listOmapEntries(this.#client, this.#address, range);
   }
 
   /** Returns false if a comparison among the steps fails. */

@@ -1,3 +1,7 @@
+/**
+ * The metadata and settings of accounts and containers. They are stored as the headers that set
+ * them, with lowercase names.
+ */
 import type { HttpRequest } from "../s3/protocol/request.ts";
 import { storedSwiftSettings } from "../store/bucket-quota.ts";
 import { cachePerBucket, readSetting } from "../store/buckets.ts";

@@ -47,7 +47,14 @@ test("every operation rejects callers outside its audience", async () => {
   expect(list("signedOut")).toEqual(["GET /v1/session", "POST /v1/session"]);
   expect(list("user")).toEqual([
     "DELETE /v1/session",
+    "GET /v1/account",
+    "POST /v1/account/keys",
+    "DELETE /v1/account/keys/0",
+    "GET /v1/buckets",
     "GET /v1/buckets/0",
+    "PATCH /v1/buckets/0",
+    "POST /v1/buckets/0/grants",
+    "POST /v1/buckets/0/revocations",
     "GET /v1/buckets/0/location",
     "GET /v1/buckets/0/options",
     "POST /v1/s3/presigned-urls",
@@ -224,7 +231,7 @@ test.each([
   ["POST", "/v1/s3/presigned-urls", { method: "GET", query: { "a\n": 1 } }, 400, "INVALID"],
   ["PUT", "/v1/config/controller/down-out-interval", { text: "soon" }, 400, "INVALID"],
   ["GET", "/v1/znodes?path=kelp", undefined, 400, "INVALID"],
-  ["GET", "/v1/buckets?after=x", undefined, 400, "INVALID"],
+  ["GET", "/v1/buckets/a%2Fb", undefined, 400, "INVALID"],
 ])(
   "%s %s with %j fails with %i %s and changes nothing",
   async (method, path, body, status, code) => {
@@ -236,7 +243,8 @@ test.each([
 
 test("reports buckets, usage, object locations, health and a gateway's metrics", async () => {
   const s3 = signingClient(cluster.info.s3.endpoint, "bob");
-  for (const path of ["/one", "/two"]) await s3.send("PUT", path);
+  const created = [...Array.from({ length: 20 }, (_, index) => `more${index + 10}`), "one"];
+  for (const name of created) await s3.send("PUT", `/${name}`);
   await s3.send("PUT", "/one/key", "hello");
   const names: string[] = [];
   let after = "";
@@ -245,10 +253,11 @@ test("reports buckets, usage, object locations, health and a gateway's metrics",
     names.push(...page.buckets.map(({ name }: { name: string }) => name));
     after = page.next === undefined ? "" : `?after=${page.next}`;
   } while (after !== "");
-  expect(names.toSorted()).toEqual(["one", "two"]);
+  expect(names).toEqual(created);
   const usage = { objects: 1, bytes: 5 };
   expect(json(await request("GET", "/v1/buckets/one"))).toMatchObject({ owner: "bob", usage });
   expect(json(await request("GET", "/v1/users/bob/usage"))).toEqual(usage);
+  expect(json(await request("GET", "/v1/s3/usage"))).toMatchObject({ buckets: 21, ...usage });
   const { pieces } = json(await request("GET", "/v1/buckets/one/location?key=key"));
   expect(pieces).toMatchObject([{ role: "index", length: 5, acting: [0] }]);
   const { status } = JSON.parse(await cluster.kelp("health", "--json"));

@@ -3,7 +3,9 @@ import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { beforeAll, describe, expect, test, vi } from "vitest";
 import { formatBasic } from "../../client/s3/protocol/timestamp.ts";
+import { sendHttp } from "../gateway/http/http-fixture.ts";
 import { identityPolicyJson } from "../gateway/s3/access/fixture.ts";
+import { S3Caller } from "../gateway/s3/handlers/s3-caller.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { CookieClient, createUser, keyPairOf, signingClient } from "./api-client.ts";
 
@@ -127,6 +129,58 @@ test("a session ends with signing out, and with its key even if that is created 
   await admin.send("DELETE", "/v1/users/dave/keys/dave");
   await admin.send("POST", "/v1/users/dave/keys", { accessKey: "dave" });
   expect(await userOf(second.cookieHeader)).toBeUndefined();
+});
+
+test("only its owner and admins share a bucket, and only admins set its quota", async () => {
+  const statusOf = async (...args: Parameters<CookieClient["send"]>) =>
+    (await bob.send(...args)).status;
+  await signingClient(cluster.info.s3.endpoint, "root").put("/roots");
+  await signingClient(cluster.info.s3.endpoint, "bob").put("/bobs");
+  expect((await bob.send("GET", "/v1/buckets?user=root")).json.buckets).toMatchObject([
+    { name: "bobs" },
+  ]);
+  const grantee = { type: "user", name: "bob" };
+  const grant = { access: "write", prefix: "a/", ...grantee };
+  await admin.send("POST", "/v1/buckets/roots/grants", grant);
+  const { usage, settings, callerGrants } = (await bob.send("GET", "/v1/buckets/roots")).json;
+  expect([usage, settings, callerGrants.length]).toEqual([undefined, undefined, 1]);
+  for (const [bucket, status] of Object.entries({ roots: 403, bobs: 200 })) {
+    const path = `/v1/buckets/${bucket}`;
+    expect(await statusOf("POST", `${path}/grants`, grant)).toBe(status);
+    expect(await statusOf("POST", `${path}/revocations`, grantee)).toBe(status);
+    expect(await statusOf("PATCH", path, { tags: [] })).toBe(status);
+    expect(await statusOf("PATCH", path, { quota: { bytesMax: 0 } })).toBe(403);
+  }
+  const invalid = { isVersioned: true, tags: [{ key: "", value: "" }] };
+  expect(await statusOf("PATCH", "/v1/buckets/bobs", invalid)).toBe(400);
+  expect(await statusOf("POST", "/v1/buckets/bobs/grants", { ...grant, prefix: "\udc00" })).toBe(
+    400,
+  );
+  expect((await bob.send("GET", "/v1/buckets/bobs")).json).toMatchObject({
+    versioning: "off",
+    settings: { grants: [] },
+  });
+});
+
+test("a user's own key has no more rights than the user's session", async () => {
+  const create = (body: object) => bob.send("POST", "/v1/account/keys", body);
+  for (const body of [{ readsAllBuckets: true }, { user: "root" }, { accessKey: "chosen" }])
+    expect((await create(body)).status).toBe(400);
+  expect((await bob.send("DELETE", "/v1/account/keys/root")).status).toBe(404);
+  const { json: key } = await create({ scope: { bucket: "bobs", access: "write", prefix: "a/" } });
+  const connect = ({ host }: URL) =>
+    new S3Caller({
+      host,
+      credentials: key,
+      wallMs: Date.now,
+      send: (request, body) => sendHttp(host, request, body),
+    });
+  const s3 = connect(new URL(cluster.info.s3.endpoint));
+  await expect.poll(async () => (await s3.put("/bobs/a/key")).status, POLL).toBe(200);
+  for (const path of ["/bobs/key", "/roots/a/key"]) expect((await s3.put(path)).status).toBe(403);
+  const api = connect(new URL(cluster.info.dashboard));
+  expect((await api.post("/v1/account/keys", "{}")).status).toBe(403);
+  expect((await bob.send("DELETE", `/v1/account/keys/${key.accessKey}`)).status).toBe(204);
 });
 
 test("presigned URLs allow only the dashboard's origin, and only the user's own buckets", async () => {

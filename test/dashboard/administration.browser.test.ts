@@ -126,6 +126,7 @@ describeInBrowser("the administration pages", () => {
     await savePolicy(`Policy of ${accessKeyId}`, "");
     await expectAccess(true);
     await button(page, "Add scoped key").click();
+    await dialog.getByRole("combobox", { name: "Scope" }).selectOption("policy");
     await dialog.getByLabel("Policy document").fill(policy);
     await expectPresentable(page, "user-scoped-key");
     await button(dialog, "Add").click();

@@ -404,9 +404,9 @@ describeInBrowser("the Buckets page", () => {
   test("lists a Swift container whose name S3 cannot address", async () => {
     await s3.createBucket({ Bucket: "container" });
     const page = await open("#/users", { expectedErrors: NOT_FOUND });
-    await page.route(/max-buckets/, async (route) => {
+    await page.route(/v1\/buckets\?/, async (route) => {
       const response = await route.fetch();
-      const body = (await response.text()).replace(">container<", ">My Files?<");
+      const body = (await response.text()).replace('"container"', '"My Files?"');
       await route.fulfill({ response, body });
     });
     await page.evaluate('location.hash = "#/buckets"');
@@ -436,9 +436,67 @@ describeInBrowser("the Buckets page", () => {
     await page.evaluate('location.hash = "#/buckets/admin-only?user=default"');
     await page
       .getByRole("alert")
-      .getByText(/denied/i)
+      .getByText(/another user/)
       .waitFor();
     expect(await page.getByText("secret.txt").count()).toBe(0);
+  });
+
+  test("an owner shares a folder, and its recipient writes to it and makes a key for it", async () => {
+    await cluster.kelp("user", "create", "bob");
+    const owner = await open("#/buckets/alices?view=sharing", { user: "alice" });
+    await button(owner, "Share bucket").click();
+    await owner.getByLabel("Name").fill("bob");
+    await owner.getByLabel("Permission").selectOption("write");
+    await owner.getByLabel("Prefix").fill("inbox/");
+    await submit(owner, "Share");
+    await button(owner, "Add origin").click();
+    await owner.getByLabel("Origin").fill("https://app.example.com/");
+    await submit(owner, "Add");
+    await owner.getByText("https://app.example.com", { exact: true }).waitFor();
+    await expectPresentable(owner, "buckets-sharing");
+
+    const page = await open("#/buckets", { user: "bob" });
+    await link(page, "alices").click();
+    await link(page, "inbox/").click();
+    await button(page, "New folder").click();
+    await page.getByLabel("Name").fill("drafts");
+    await submit(page, "Create");
+    await page.getByRole("link", { name: "My keys" }).click();
+    await button(page, "Add scoped key").click();
+    await page.getByLabel("Bucket name").fill("alices");
+    await button(page.getByRole("dialog"), "Add").click();
+    await button(page, "Done").click();
+    await page.getByText("Scoped", { exact: true }).waitFor();
+    await expectPresentable(page, "account");
+
+    await button(owner, "Revoke the grant of bob").click();
+    await owner.getByText("This bucket has no grants").waitFor();
+    await page.getByRole("link", { name: "Buckets" }).click();
+    await page.getByText("No buckets yet").waitFor();
+  });
+
+  test("an admin sees public buckets and hosts, and sets any bucket's quota and tags", async () => {
+    await s3.createBucket({ Bucket: "announcements", ACL: "public-read" });
+    const page = await open("#/buckets", { expectedErrors: NOT_FOUND });
+    await page.getByRole("row", { name: "announcements default Public" }).waitFor();
+    await link(page, "alices").click();
+    await link(page, "Settings").click();
+    await button(page, "Edit quota").click();
+    await page.getByLabel("Size limit").fill("1 KiB");
+    await submit(page, "Save");
+    await button(page, "Add tag").click();
+    await page.getByRole("dialog").getByLabel("Key").fill("team");
+    await submit(page, "Add");
+    const { settings } = JSON.parse(await cluster.kelp("bucket", "info", "alices", "--json"));
+    expect(settings).toMatchObject({ quota: { bytesMax: 1_024 }, tags: [{ key: "team" }] });
+    await page.getByRole("link", { name: "Hosts" }).click();
+    for (const name of [/^osd.2 /, /monitor/, /http:/])
+      await page.getByRole("row", { name }).first().waitFor();
+    await expectPresentable(page, "hosts");
+    await page.getByRole("link", { name: "Overview" }).click();
+    await page.getByText(/objects? in \d+ buckets/).waitFor();
+    await page.getByText("With 3 replicas").waitFor();
+    await expectPresentable(page, "overview-usage");
   });
 
   test("says when the gateway is unreachable or blocked by the page's policy", async () => {

@@ -27,6 +27,7 @@ import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
+import { SHARING_MUTANTS } from "./catalog/sharing.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
 import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
@@ -64,6 +65,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICATION_MUTANTS,
   ...CHECKSUMMED_STORE_MUTANTS,
   ...SEGMENT_MUTANTS,
+  ...SHARING_MUTANTS,
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...VOLUME_MUTANTS,

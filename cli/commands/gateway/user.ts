@@ -40,8 +40,9 @@ interface UserReport extends UserView {
 
 export function formatUser(user: UserReport, options: TableOptions = {}): string[] {
   const keyFields = user.keys.flatMap(
-    ({ accessKey, secretKey, createdMs, policy }): [string, Cell][] => [
+    ({ accessKey, secretKey, createdMs, policy, readsAllBuckets }): [string, Cell][] => [
       ["access key", `${accessKey}, created ${formatTime(createdMs)}`],
+      ...(readsAllBuckets ? [["key access", "reads all buckets"] satisfies [string, Cell]] : []),
       ...formatPolicyField("key policy", policy),
       ...(secretKey === undefined ? [] : [["secret key", secretKey] satisfies [string, Cell]]),
     ],
@@ -56,7 +57,7 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
       ["role", user.role],
       ...optionalField("groups", user.groups.join(", ")),
       ["state", stateCell(user)],
-      ["quota", formatUserQuota(user)],
+      ["quota", formatS3Quota(user)],
       ...optionalField("rate limit", formatRateLimit(user)),
       ["buckets", `at most ${formatCount(user.bucketsMax)}`],
       ["created", formatTime(user.createdMs)],
@@ -90,7 +91,7 @@ export function formatUsers(users: readonly UserView[], options: TableOptions = 
     numberColumn("KEYS", (user) => user.keys.length),
     textColumn("ROLE", (user) => user.role),
     textColumn("STATE", stateCell),
-    textColumn("QUOTA", formatUserQuota),
+    textColumn("QUOTA", formatS3Quota),
     textColumn("E-MAIL", (user) => user.email || "-"),
     textColumn("DISPLAY NAME", (user) => user.displayName),
   ]);
@@ -101,8 +102,10 @@ function stateCell({ isSuspended, policy }: UserView): Cell {
   return policy === undefined ? "active" : "restricted";
 }
 
-/** An earlier build may have stored a limit of 0, which allows nothing. */
-function formatUserQuota({ quota: { bytesMax, objectsMax } }: UserView): string {
+/** Swift or an earlier build may have stored a limit of 0, which allows nothing. */
+export function formatS3Quota({
+  quota: { bytesMax, objectsMax },
+}: Pick<UserView, "quota">): string {
   if (bytesMax === 0 || objectsMax === 0) return bytesMax === 0 ? "0 B" : "0 objects";
   return formatQuota({ quotaBytes: bytesMax ?? 0, quotaObjects: objectsMax ?? 0 });
 }
@@ -222,9 +225,11 @@ function registerKeys(user: Command): void {
   const key = subcommand(user, "key", "add or remove access keys");
   addKeyOptions(addUserCommand(key, "create", "add an access key and print it with its secret key"))
     .option("--policy <file>", "restrict the key with this JSON policy")
-    .action(async (user, flags) =>
-      printKey(flags, await perform(flags, createAccessKey, { user, ...readKey(flags) })),
-    );
+    .option("--read-all-buckets", "let it read every owner's buckets and write nothing")
+    .action(async (user, flags) => {
+      const input = { user, readsAllBuckets: flags.readAllBuckets, ...readKey(flags) };
+      await printKey(flags, await perform(flags, createAccessKey, input));
+    });
   addUserCommand(key, "rm", "revoke an access key")
     .argument("<access-key>", "access key ID, as shown by kelp user info")
     .action(async (user, accessKey, flags) =>

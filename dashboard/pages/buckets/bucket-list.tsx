@@ -1,21 +1,24 @@
-/** The buckets of one user. */
-import { Archive, Plus, Settings, Sparkles, Trash } from "lucide";
+/** The buckets of all owners, or those that one user owns or has a grant on. */
+import { Archive, Plus, Settings, Sparkles, Trash, Users } from "lucide";
 import { useState } from "preact/hooks";
-import type { BucketView, UserView } from "../../../admin/view/schemas.ts";
+import type { BucketEntry, BucketPage, BucketView } from "../../../admin/view/bucket-schemas.ts";
+import { formatBucketName } from "../../../admin/view/buckets.ts";
+import type { UserView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
+import { request } from "../../client/api.ts";
+import { linkTo } from "../../client/route.ts";
 import { useListing } from "../../client/use-listing.ts";
 import { Button, Checkbox, Field, Icon, Menu, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { confirmDeleteBucket } from "./delete-dialogs.tsx";
-import { KeyName, linkToBucket, linkToBucketList } from "./names.tsx";
-import { readBucket } from "./queries.tsx";
-import { actingUser, type Bucket, changeBucket, hasCode, type Owner, sendForXml } from "./s3.ts";
+import { KeyName, linkToBucket } from "./names.tsx";
+import { bucketPath, readBucket } from "./queries.tsx";
+import { actingUser, type Bucket, changeBucket, hasCode, type Owner } from "./s3.ts";
 import { loadSampleData } from "./sample-data.ts";
-import { textOf } from "./xml.ts";
+import { AccessBadges } from "./sharing.tsx";
 
-const PAGE_SIZE = 20;
 const NAME_RULE =
   "3 to 63 lowercase letters, digits, hyphens and dots, starting and ending with a letter or digit";
 
@@ -25,31 +28,41 @@ function isS3Name(name: string): boolean {
 }
 
 interface ListedBucket extends Bucket {
-  readonly createdMs: number;
+  readonly entry: BucketEntry;
 }
 
-async function listBuckets(owner: Owner, token = "") {
-  const query = { "max-buckets": `${PAGE_SIZE}`, "continuation-token": token };
-  const root = await sendForXml({ owner }, { method: "GET", query });
-  const buckets = [...root.querySelectorAll("Bucket")].map((item) => ({
-    owner,
-    name: textOf(item, "Name"),
-    createdMs: Date.parse(textOf(item, "CreationDate")),
-  }));
-  return { buckets, next: textOf(root, "ContinuationToken") || undefined };
+interface BucketListProps {
+  /** The user who creates new buckets. */
+  readonly owner: Owner;
+  /** The ID of the user whose buckets are listed, or "" for all buckets. */
+  readonly filter: string;
+  /** The users that the caller can act as. */
+  readonly users: readonly UserView[];
 }
 
-export function BucketList({ owner, users }: { owner: Owner; users: readonly UserView[] }) {
+async function listBuckets({ owner: self, filter, users }: BucketListProps, after?: string) {
+  const query = new URLSearchParams({ ...(filter && { user: filter }), ...(after && { after }) });
+  const page = await request<BucketPage>("GET", `/buckets?${query}`);
+  const buckets = page.buckets.map((entry): ListedBucket => {
+    const owner = users.find(({ id }) => id === entry.owner) ?? self;
+    return { owner, name: formatBucketName(entry, owner.tenant), entry };
+  });
+  return { buckets, next: page.next };
+}
+
+export function BucketList(props: BucketListProps) {
+  const { owner, filter, users } = props;
   const paging = usePaging<string>();
-  const query = useListing(paging.cursor ?? "", () => listBuckets(owner, paging.cursor));
+  const query = useListing(paging.cursor ?? "", () => listBuckets(props, paging.cursor));
   const create = () => openDialog((close) => <CreateDialog owner={owner} onClose={close} />);
-  const selectOwner = (id: string) => location.assign(linkToBucketList({ ...owner, id }));
+  const selectOwner = (user: string) => location.assign(linkTo("buckets", "", { user }));
   const actions = (
     <>
       {users.length > 1 && (
         <label class="row">
           <span class="muted">Owner</span>
-          <select value={owner.id} onChange={(event) => selectOwner(event.currentTarget.value)}>
+          <select value={filter} onChange={(event) => selectOwner(event.currentTarget.value)}>
+            <option value="">Everyone</option>
             {users.map(({ id, name }) => (
               <option key={id} value={id}>
                 {name}
@@ -100,19 +113,19 @@ function NoBuckets({ owner }: { owner: Owner }) {
 
 function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
   // A bucket whose index is unavailable is still listed, without its usage.
-  const { data: views } = useListing(buckets.map(({ name }) => name).join(), () =>
+  const { data: views } = useListing(buckets.map(bucketPath).join(), () =>
     Promise.all(buckets.map((bucket) => readBucket(bucket).catch(() => undefined))),
   );
   const fromView =
-    (cell: (view: BucketView) => ReturnType<Column<Bucket>["cell"]>) => (bucket: Bucket) => {
-      const view = views?.find((each) => each?.name === bucket.name);
-      return view === undefined ? <span class="muted">{views ? "unknown" : "…"}</span> : cell(view);
+    (cell: (view: BucketView) => ReturnType<Column<Bucket>["cell"]>) => (bucket: ListedBucket) => {
+      const view = views?.[buckets.indexOf(bucket)];
+      return (view && cell(view)) ?? <span class="muted">{views ? "unknown" : "…"}</span>;
     };
   const columns: Column<ListedBucket>[] = [
     {
       title: "Name",
       cell: (bucket) =>
-        isS3Name(bucket.name) ? (
+        isS3Name(bucket.entry.name) ? (
           <a class="buckets-entry" href={linkToBucket(bucket)}>
             <Icon of={Archive} />
             {bucket.name}
@@ -125,8 +138,25 @@ function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
           </span>
         ),
     },
-    { title: "Objects", kind: "number", cell: fromView(({ usage }) => formatCount(usage.objects)) },
-    { title: "Size", kind: "number", cell: fromView(({ usage }) => formatBytes(usage.bytes)) },
+    { title: "Owner", kind: "secondary", cell: ({ entry }) => entry.owner },
+    {
+      title: "Access",
+      cell: fromView((info) => (
+        <div class="row">
+          <AccessBadges info={info} />
+        </div>
+      )),
+    },
+    {
+      title: "Objects",
+      kind: "number secondary",
+      cell: fromView(({ usage }) => usage && formatCount(usage.objects)),
+    },
+    {
+      title: "Size",
+      kind: "number",
+      cell: fromView(({ usage }) => usage && formatBytes(usage.bytes)),
+    },
     {
       title: "Versioning",
       kind: "secondary",
@@ -134,15 +164,21 @@ function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
         <Badge tone={versioning === "enabled" ? "good" : "neutral"}>{versioning}</Badge>
       )),
     },
-    { title: "Created", kind: "secondary", cell: ({ createdMs }) => <Time ms={createdMs} /> },
+    { title: "Created", kind: "secondary", cell: ({ entry }) => <Time ms={entry.createdMs} /> },
     {
       title: "Actions",
       kind: "actions",
       cell: (bucket) =>
-        isS3Name(bucket.name) && (
+        isS3Name(bucket.name) &&
+        bucket.entry.owner === bucket.owner.id && (
           <Menu
             label={`Actions for ${bucket.name}`}
             items={[
+              {
+                label: "Sharing",
+                icon: Users,
+                onSelect: () => location.assign(linkToBucket(bucket, { view: "sharing" })),
+              },
               {
                 label: "Settings",
                 icon: Settings,
@@ -159,7 +195,7 @@ function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
         ),
     },
   ];
-  return <Table label="Buckets" columns={columns} rows={buckets} keyOf={({ name }) => name} />;
+  return <Table label="Buckets" columns={columns} rows={buckets} keyOf={bucketPath} />;
 }
 
 function CreateDialog({ owner, onClose }: { owner: Owner; onClose: () => void }) {

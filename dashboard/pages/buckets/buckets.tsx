@@ -1,6 +1,7 @@
 /** The Buckets page: selects the owner, then shows the bucket list or one bucket. */
 import { FolderPlus, RefreshCw, Unplug, UserX } from "lucide";
 import { useRef } from "preact/hooks";
+import type { BucketView } from "../../../admin/view/bucket-schemas.ts";
 import type { UserView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { request, session } from "../../client/api.ts";
@@ -16,8 +17,10 @@ import { Breadcrumbs, folderOf, linkToBucket } from "./names.tsx";
 import { ObjectBrowser, useFolderView } from "./object-browser.tsx";
 import { ObjectPage } from "./object-page.tsx";
 import { readBucket } from "./queries.tsx";
+import { QuotaAndTags } from "./quota-and-tags.tsx";
 import { type Bucket, hasCode, isGatewayBlocked, send } from "./s3.ts";
 import { BucketSettings, readVersioning } from "./settings.tsx";
+import { AccessBadges, SharedPrefixes, SharingTab } from "./sharing.tsx";
 import { DropTarget, UploadButtons } from "./upload-inputs.tsx";
 import "./buckets.css";
 
@@ -40,7 +43,14 @@ export function BucketsPage() {
       </Page>
     );
   }
-  if (item === "") return <BucketList key={owner.id} owner={owner} users={users.data ?? []} />;
+  if (item === "") {
+    const filter = self?.role === "user" ? owner.id : (query.get("user") ?? "");
+    return (
+      <Loaded query={users}>
+        {(all) => <BucketList key={filter} owner={owner} filter={filter} users={all} />}
+      </Loaded>
+    );
+  }
   return <BucketPage key={`${owner.id}/${item}`} bucket={{ owner, name: item }} />;
 }
 
@@ -65,55 +75,95 @@ function ReloadPrompt() {
 
 function BucketPage({ bucket }: { bucket: Bucket }) {
   const { query } = useStore(route);
+  const details = useListing("bucket", () => readBucket(bucket));
+  const { data: info } = details;
+  if (info === undefined) {
+    return (
+      <>
+        <Breadcrumbs bucket={bucket} prefix="" />
+        <Page title={bucket.name}>
+          <Loaded query={details}>{() => null}</Loaded>
+        </Page>
+      </>
+    );
+  }
+  const position = query.get("key") ?? query.get("prefix") ?? "";
+  const grants = info.callerGrants.filter(({ prefix }) => position.startsWith(prefix));
+  const { access = "none" } = grants.find((grant) => grant.access === "write") ?? grants[0] ?? {};
+  const granted = info.owner === bucket.owner.id ? undefined : access;
+  return <BucketTabs bucket={{ ...bucket, granted }} info={info} />;
+}
+
+function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
+  const { query } = useStore(route);
+  const { granted } = bucket;
+  const { usage, settings } = info;
   const key = query.get("key");
   const prefix = folderOf(key ?? query.get("prefix") ?? "");
-  const isSettings = query.get("view") === "settings";
+  const tab = (settings && query.get("view")) ?? "";
   // The folder's search and page live here, so that they survive a visit to one of its objects.
-  const view = useFolderView(prefix);
-  const usage = useListing("usage", () => readBucket(bucket)).data?.usage;
-  const versioning = useListing("versioning", () => readVersioning(bucket));
-  const isVersioned = versioning.data !== undefined && versioning.data !== "Off";
+  const view = useFolderView(prefix, query.get("prefix")?.slice(prefix.length) ?? "");
+  const versioning = useListing("versioning", async () =>
+    granted ? info.versioning : await readVersioning(bucket),
+  );
+  const isVersioned = (versioning.data ?? "off").toLowerCase() !== "off";
   if (key) {
     const object = { key, versionId: query.get("version") ?? undefined };
     return <ObjectPage key={key} bucket={bucket} object={object} isVersioned={isVersioned} />;
   }
-  const createFolder = () =>
-    openDialog((close) => <FolderDialog bucket={bucket} prefix={prefix} onClose={close} />);
-  const actions = !isSettings && (
+  const canUpload = tab === "" && (granted ?? "write") === "write";
+  const tabs = Object.entries({ Objects: "", Sharing: "sharing", Settings: "settings" }).map(
+    ([label, id]) => ({
+      label,
+      href: linkToBucket(bucket, id === "" ? { prefix } : { view: id }),
+      isCurrent: id === tab,
+    }),
+  );
+  const summary = (
+    <div class="row">
+      {usage && (
+        <span>
+          {formatQuantity(usage.objects, "object")} · {formatBytes(usage.bytes)}
+        </span>
+      )}
+      {granted && <span>Owned by {info.owner}</span>}
+      <AccessBadges info={info} />
+    </div>
+  );
+  return (
+    <>
+      <Breadcrumbs bucket={bucket} prefix={prefix} />
+      <Page
+        title={bucket.name}
+        description={summary}
+        actions={canUpload && <FolderActions bucket={bucket} prefix={prefix} />}
+      >
+        {settings && <Tabs label="Bucket" tabs={tabs} />}
+        {settings && tab === "sharing" && <SharingTab bucket={bucket} settings={settings} />}
+        {settings && tab === "settings" && (
+          <QuotaAndTags bucket={bucket} settings={settings} usage={usage} />
+        )}
+        {tab === "settings" && !granted && (
+          <BucketSettings bucket={bucket} versioning={versioning} />
+        )}
+        {tab === "" && granted === "none" && <SharedPrefixes bucket={bucket} info={info} />}
+        {tab === "" && granted !== "none" && (
+          <ObjectBrowser bucket={bucket} prefix={prefix} view={view} isVersioned={isVersioned} />
+        )}
+        {canUpload && <DropTarget bucket={bucket} prefix={prefix} />}
+      </Page>
+    </>
+  );
+}
+
+function FolderActions(props: { bucket: Bucket; prefix: string }) {
+  const createFolder = () => openDialog((close) => <FolderDialog {...props} onClose={close} />);
+  return (
     <>
       <Button icon={FolderPlus} onClick={createFolder}>
         New folder
       </Button>
-      <UploadButtons bucket={bucket} prefix={prefix} />
-    </>
-  );
-  const summary = usage
-    ? `${formatQuantity(usage.objects, "object")} · ${formatBytes(usage.bytes)}`
-    : "\u00a0";
-  return (
-    <>
-      <Breadcrumbs bucket={bucket} prefix={prefix} />
-      <Page title={bucket.name} description={summary} actions={actions}>
-        <Tabs
-          label="Bucket"
-          tabs={[
-            { label: "Objects", href: linkToBucket(bucket, { prefix }), isCurrent: !isSettings },
-            {
-              label: "Settings",
-              href: linkToBucket(bucket, { view: "settings" }),
-              isCurrent: isSettings,
-            },
-          ]}
-        />
-        {isSettings ? (
-          <BucketSettings bucket={bucket} versioning={versioning} />
-        ) : (
-          <>
-            <ObjectBrowser bucket={bucket} prefix={prefix} view={view} isVersioned={isVersioned} />
-            <DropTarget bucket={bucket} prefix={prefix} />
-          </>
-        )}
-      </Page>
+      <UploadButtons {...props} />
     </>
   );
 }

@@ -31,12 +31,13 @@ const SEARCH_DELAY_MS = 200;
 const MEDIA_ICONS = { image: FileImage, audio: FileMusic, video: FilePlay };
 
 /** The search, filter and page of a folder. The search and page are reset for another folder. */
-export function useFolderView(prefix: string) {
-  const [searched, setSearched] = useState({ prefix, text: "" });
+export function useFolderView(prefix: string, initialSearch: string) {
+  const start = prefix + initialSearch;
+  const [searched, setSearched] = useState({ start, text: initialSearch });
   const [showsDeleted, setShowsDeleted] = useState(false);
-  const search = searched.prefix === prefix ? searched.text : "";
+  const search = searched.start === start ? searched.text : initialSearch;
   const id = JSON.stringify([prefix, search, showsDeleted]);
-  const setSearch = (text: string) => setSearched({ prefix, text });
+  const setSearch = (text: string) => setSearched({ start, text });
   return { id, search, setSearch, showsDeleted, setShowsDeleted, paging: usePaging<Cursor>(id) };
 }
 
@@ -90,7 +91,7 @@ export function ObjectBrowser(props: FolderProps) {
             />
           )}
           <div class="row end">
-            {selected.length > 0 && (
+            {selected.length > 0 && bucket.granted !== "read" && (
               <Button
                 kind="danger"
                 icon={Trash}
@@ -136,7 +137,7 @@ function SearchBox({ initial, onSearch }: { initial: string; onSearch: (text: st
   );
 }
 
-function NoEntries({ prefix, view: { search, paging } }: FolderProps) {
+function NoEntries({ bucket, prefix, view: { search, paging } }: FolderProps) {
   if (paging.cursor !== undefined)
     return <Empty icon={SearchX} title="There are no more objects" />;
   if (search !== "") {
@@ -148,7 +149,9 @@ function NoEntries({ prefix, view: { search, paging } }: FolderProps) {
     <Empty
       icon={CloudUpload}
       title={`This ${prefix === "" ? "bucket" : "folder"} is empty`}
-      description="Drop files or folders anywhere on this page to upload them."
+      description={
+        bucket.granted !== "read" && "Drop files or folders anywhere on this page to upload them."
+      }
     />
   );
 }
@@ -231,7 +234,7 @@ function EntryTable({ bucket, prefix, isVersioned, entries, selected, onSelect }
               icon: Link,
               onSelect: () => share(bucket, entry),
             },
-            {
+            bucket.granted !== "read" && {
               label: "Delete",
               icon: Trash,
               isDangerous: true,

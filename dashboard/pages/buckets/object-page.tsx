@@ -57,15 +57,17 @@ export function ObjectPage({
   const head = query.data;
   // Only a versioned bucket can have object lock.
   const lock = useListing(`${isVersioned}`, async () =>
-    isVersioned ? await readBucketLock(bucket) : null,
+    isVersioned && !bucket.granted ? await readBucketLock(bucket) : null,
   );
   const leave = () => location.replace(linkToBucket(bucket, versionId ? { key } : { prefix }));
   const remove = () => confirmDelete(bucket, [{ kind: "object", ...object }], isVersioned, leave);
   const actions = head && (
     <>
-      <Button icon={Trash} onClick={remove}>
-        Delete
-      </Button>
+      {bucket.granted !== "read" && (
+        <Button icon={Trash} onClick={remove}>
+          Delete
+        </Button>
+      )}
       {head.encryption.mode !== "SSE-C" && (
         <>
           <Button icon={Link} onClick={() => share(bucket, object)}>
@@ -103,7 +105,7 @@ export function ObjectPage({
         )}
         {isVersioned && <Versions bucket={bucket} object={object} />}
         {/* The placement explains why an object is unreadable, so it is shown after an error too. */}
-        {(head || query.error !== undefined) && (
+        {!bucket.granted && (head || query.error !== undefined) && (
           <ObjectPlacement
             key={`${versionId} ${head?.etag} ${head?.modifiedMs} ${head?.storageClass}`}
             bucket={bucket}
@@ -193,6 +195,7 @@ function Versions({ bucket, object: { key, versionId: shownId } }: ObjectProps) 
           label={`Actions for version ${version.versionId}`}
           items={[
             version.kind === "object" &&
+              bucket.granted !== "read" &&
               !version.isLatest && {
                 label: "Restore",
                 icon: RotateCcw,
@@ -203,7 +206,7 @@ function Versions({ bucket, object: { key, versionId: shownId } }: ObjectProps) 
               icon: Download,
               onSelect: () => download(bucket, version),
             },
-            {
+            !bucket.granted && {
               label: "Delete permanently",
               icon: Trash,
               isDangerous: true,

@@ -11,6 +11,7 @@ import { Icon } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import type { ObjectId } from "./objects.ts";
+import { bucketPath } from "./queries.tsx";
 import type { Bucket } from "./s3.ts";
 
 const PIECES_PER_PAGE = 10;
@@ -19,7 +20,7 @@ const MAX_LABELLED_STRIPES = 8;
 
 export function ObjectPlacement({ bucket, object }: { bucket: Bucket; object: ObjectId }) {
   const { key, versionId } = object;
-  const url = path`/buckets/${bucket.name}/location?tenant=${bucket.owner.tenant}&key=${key}`;
+  const url = bucketPath(bucket) + path`/location?key=${key}`;
   const version = versionId === undefined ? "" : path`&versionId=${versionId}`;
   const epoch = useStore(live.status)?.epoch;
   const query = useQuery(url + version, () => request<ObjectLocation>("GET", url + version), epoch);

@@ -1,5 +1,7 @@
 /** The queries and the form helper that the bucket pages share. */
-import type { BucketOptions, BucketView } from "../../../admin/view/schemas.ts";
+
+import type { BucketView } from "../../../admin/view/bucket-schemas.ts";
+import type { BucketOptions } from "../../../admin/view/schemas.ts";
 import { path, request } from "../../client/api.ts";
 import { refreshListings, useListing } from "../../client/use-listing.ts";
 import type { Query } from "../../client/use-query.ts";
@@ -15,11 +17,20 @@ export function useSave(message: string, save: () => Promise<void>) {
   });
 }
 
-export function useBucketOptions({ name, owner }: Bucket): Query<BucketOptions> {
-  const url = path`/buckets/${name}/options?tenant=${owner.tenant}`;
-  return useListing(url, () => request<BucketOptions>("GET", url));
+/** Returns the bucket's path in the admin API. */
+export function bucketPath({ name, owner }: Bucket): string {
+  return path`/buckets/${name.includes(":") ? name : `${owner.tenant}:${name}`}`;
 }
 
-export function readBucket({ name, owner }: Bucket): Promise<BucketView> {
-  return request("GET", path`/buckets/${name}?tenant=${owner.tenant}`);
+const NO_OPTIONS: BucketOptions = { storageClasses: [], kmsKeys: [], webhooks: [] };
+
+export function useBucketOptions(bucket: Bucket): Query<BucketOptions> {
+  const url = `${bucketPath(bucket)}/options`;
+  return useListing(url, async () =>
+    bucket.granted ? NO_OPTIONS : await request<BucketOptions>("GET", url),
+  );
+}
+
+export function readBucket(bucket: Bucket): Promise<BucketView> {
+  return request("GET", bucketPath(bucket));
 }

@@ -59,7 +59,10 @@ export interface Owner {
 
 export interface Bucket {
   readonly owner: Owner;
+  /** `TENANT:NAME` if the bucket is not in the tenant of `owner`. */
   readonly name: string;
+  /** Set if `owner` does not own the bucket: what its grants allow in the current folder. */
+  readonly granted?: "read" | "write" | "none" | undefined;
 }
 
 type Target = Omit<PresignRequest, "user" | "bucket">;
@@ -86,8 +89,7 @@ export function actingUser({ id }: Owner): string | undefined {
   return id === session.value?.user?.id ? undefined : id;
 }
 
-/** Without a bucket name, the request addresses the service. */
-export async function presign(bucket: { owner: Owner; name?: string }, target: Target) {
+export async function presign(bucket: Bucket, target: Target) {
   if (target.key !== undefined) checkKey(target.key);
   const body: PresignRequest = { ...target, user: bucket.owner.id, bucket: bucket.name };
   const { url } = await request<{ url: string }>("POST", "/s3/presigned-urls", body);
@@ -107,7 +109,7 @@ function checkKey(key: string): void {
 
 /** Throws RequestError, or the signal's reason. */
 export async function send(
-  bucket: { owner: Owner; name?: string },
+  bucket: Bucket,
   { headers, body, signal, onProgress, ...target }: Target & Transfer,
 ): Promise<XMLHttpRequest> {
   const url = await presign(bucket, target);

@@ -1,6 +1,8 @@
 import { Bell, BellOff, FolderOpen, Server, Shuffle, X, Zap } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
+import type { TotalUsage } from "../../../admin/view/bucket-schemas.ts";
+import type { PoolsView } from "../../../admin/view/schemas.ts";
 import {
   formatBytes,
   formatCount,
@@ -12,6 +14,7 @@ import { capitalize, path, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
 import { linkTo } from "../../client/route.ts";
 import { Store, useStore } from "../../client/store.ts";
+import { usePolling, useQuery } from "../../client/use-query.ts";
 import { Button, Copyable, Icon } from "../../ui/controls.tsx";
 import { HEALTH } from "../../ui/health.ts";
 import { Badge, Card, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
@@ -44,8 +47,7 @@ export function OverviewPage() {
 function Stats() {
   const status = useStore(live.status);
   if (status === undefined) return null;
-  const { usedBytes, totalBytes, storedBytes, objects, poolCount, osds, monitors, rates, health } =
-    status;
+  const { usedBytes, totalBytes, storedBytes, osds, monitors, rates, health } = status;
   const utilization = totalBytes > 0 ? usedBytes / totalBytes : 0;
   const isFilling = health.checks.some(
     ({ code }) => code.startsWith("OSD_") && code.endsWith("FULL"),
@@ -61,9 +63,8 @@ function Stats() {
           tone={isFilling ? "warning" : "good"}
         />
       </Stat>
-      <Stat label="Data stored" value={formatBytes(storedBytes)}>
-        {formatQuantity(objects, "object")} in {formatQuantity(poolCount, "pool")}
-      </Stat>
+      <UsableSpace />
+      <DataStored bytes={storedBytes} />
       <Stat
         label="Operations"
         value={`${formatCount(Math.round(rates.readOps + rates.writeOps))}/s`}
@@ -80,6 +81,40 @@ function Stats() {
         </Stat>
       )}
     </div>
+  );
+}
+
+const POLL_INTERVAL_MS = 15_000;
+
+/** Pools share their disks, so their free space cannot be added. This shows the largest pool's. */
+function UsableSpace() {
+  const { data } = useQuery(
+    "pools",
+    () => request<PoolsView>("GET", "/pools"),
+    usePolling(POLL_INTERVAL_MS),
+  );
+  const [largest] =
+    data?.pools.toSorted(
+      (left, right) => (right.usage?.storedBytes ?? 0) - (left.usage?.storedBytes ?? 0),
+    ) ?? [];
+  const bytes = largest?.usage?.maxAvailBytes;
+  return (
+    <Stat label="Usable free space" value={bytes === undefined ? "…" : formatBytes(bytes)}>
+      {largest && `With ${formatQuantity(largest.size, "replica")}`}
+    </Stat>
+  );
+}
+
+/** The count comes from the bucket indexes, because pool statistics count stripes and metadata. */
+function DataStored({ bytes }: { bytes: number }) {
+  const hasGateway = useStore(session)?.s3Url !== undefined;
+  const load = async () => hasGateway && (await request<TotalUsage>("GET", "/s3/usage"));
+  const { data } = useQuery("usage", load, usePolling(POLL_INTERVAL_MS));
+  return (
+    <Stat label="Data stored" value={formatBytes(bytes)}>
+      {data &&
+        `${formatQuantity(data.objects, "object")} in ${data.isComplete ? "" : "the first "}${formatQuantity(data.buckets, "bucket")}`}
+    </Stat>
   );
 }
 

@@ -11,6 +11,7 @@ import {
 } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { Button, Checkbox, Copyable, Field, useInput } from "../../ui/controls.tsx";
+import { useAccessFields } from "../../ui/forms.tsx";
 import { Notice } from "../../ui/layout.tsx";
 import { Dialog, FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
 import { useQuotaFields } from "../../ui/quota.tsx";
@@ -26,6 +27,10 @@ export interface UserDialogProps extends UserProps {
 
 export const userPath = ({ name }: { name: string }) => path`/users/${name}`;
 export const isSelf = ({ id }: UserView) => id === session.value?.user?.id;
+export const isAdminSession = () => session.value?.user?.role === "admin";
+/** Users other than admins can manage only their own keys. */
+export const keysPath = (user: UserView) =>
+  `${isAdminSession() ? userPath(user) : "/account"}/keys`;
 
 export async function changeUser({ user, onChange }: UserProps, change: UserChange): Promise<void> {
   await request("PATCH", userPath(user), change);
@@ -238,22 +243,58 @@ export function PolicyDialog(props: UserDialogProps & { accessKey?: string }) {
   );
 }
 
+export function showKeyPolicy(accessKey: string, policy: string): void {
+  openDialog((close) => (
+    <Dialog title={`Policy of ${accessKey}`} isWide onClose={close}>
+      <pre class="users-policy">{indentPolicy(policy)}</pre>
+    </Dialog>
+  ));
+}
+
 export function ScopedKeyDialog({ user, onChange, onClose }: UserDialogProps) {
+  const kind = useInput("bucket");
+  const input = useInput();
+  const { fields, ...access } = useAccessFields();
   const { field, policy } = usePolicyField(undefined, "The key can do only what this allows.");
   const submit = async (): Promise<void> => {
-    showNewKey(user, await request<KeyView>("POST", `${userPath(user)}/keys`, { policy }));
+    const name = input.value.trim();
+    const scope = { bucket: name.includes(":") ? name : `${user.tenant}:${name}`, ...access };
+    const body = { bucket: { scope }, policy: { policy }, all: { readsAllBuckets: true } }[
+      kind.value
+    ];
+    showNewKey(user, await request<KeyView>("POST", keysPath(user), body));
     onChange();
   };
   return (
     <FormDialog
       title={`Add a scoped key to ${user.name}`}
       submitLabel="Add"
-      isWide
-      canSubmit={policy !== ""}
+      isWide={kind.value === "policy"}
+      canSubmit={kind.value !== "policy" || policy !== ""}
       onSubmit={submit}
       onClose={onClose}
     >
-      {field}
+      <Field label="Scope">
+        <select {...kind}>
+          <option value="bucket">One bucket</option>
+          <option value="policy">Custom policy</option>
+          {isAdminSession() && <option value="all">Read all buckets, for backups</option>}
+        </select>
+      </Field>
+      {kind.value === "bucket" && (
+        <>
+          <Field label="Bucket name">
+            <input required autocapitalize="none" spellcheck={false} {...input} />
+          </Field>
+          {fields}
+        </>
+      )}
+      {kind.value === "policy" && field}
+      {kind.value === "all" && (
+        <Notice tone="warning">
+          This key can read the objects of every user and tenant. It can write nothing.
+        </Notice>
+      )}
     </FormDialog>
   );
 }
@@ -300,7 +341,7 @@ export function DeleteUserDialog({ user, onChange, onClose }: UserDialogProps) {
 
 export function RevokeKeyDialog(props: UserDialogProps & { accessKey: string }) {
   const { user, accessKey, onChange, onClose } = props;
-  const submit = () => request("DELETE", userPath(user) + path`/keys/${accessKey}`).then(onChange);
+  const submit = () => request("DELETE", keysPath(user) + path`/${accessKey}`).then(onChange);
   return (
     <FormDialog
       title="Revoke this key?"

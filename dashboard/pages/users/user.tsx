@@ -25,12 +25,15 @@ import {
   DeleteUserDialog,
   EditUserDialog,
   indentPolicy,
+  isAdminSession,
   isSelf,
+  keysPath,
   PolicyDialog,
   QuotaDialog,
   RevokeKeyDialog,
   ScopedKeyDialog,
   SuspendDialog,
+  showKeyPolicy,
   showNewKey,
   type UserDialogProps,
   type UserProps,
@@ -172,23 +175,26 @@ function PolicyCard(props: UserProps) {
   );
 }
 
-function KeysCard(props: UserProps) {
+export function KeysCard(props: UserProps) {
   const { user, onChange } = props;
   const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
-    showNewKey(user, await request<KeyView>("POST", `${userPath(user)}/keys`, {}));
+    showNewKey(user, await request<KeyView>("POST", keysPath(user), {}));
     onChange();
   });
   const revoke = (accessKey: string) =>
     openDialog((close) => <RevokeKeyDialog {...props} accessKey={accessKey} onClose={close} />);
-  const editPolicy = (accessKey: string) =>
-    openDialog((close) => <PolicyDialog {...props} accessKey={accessKey} onClose={close} />);
+  const openPolicy = (accessKey: string, policy = "") =>
+    !isAdminSession()
+      ? showKeyPolicy(accessKey, policy)
+      : openDialog((close) => <PolicyDialog {...props} accessKey={accessKey} onClose={close} />);
   const columns: Column<UserView["keys"][number]>[] = [
     {
       title: "Access key",
-      cell: ({ accessKey, policy }) => (
+      cell: ({ accessKey, policy, readsAllBuckets }) => (
         <div class="row">
           <code class="users-key">{accessKey}</code>
           {policy !== undefined && <Badge>Scoped</Badge>}
+          {readsAllBuckets && <Badge tone="warning">Reads all buckets</Badge>}
         </div>
       ),
     },
@@ -196,11 +202,13 @@ function KeysCard(props: UserProps) {
     {
       title: "Actions",
       kind: "actions",
-      cell: ({ accessKey }) => (
+      cell: ({ accessKey, policy }) => (
         <div class="row end users-key-actions">
-          <Button label={`Policy of ${accessKey}`} onClick={() => editPolicy(accessKey)}>
-            Policy
-          </Button>
+          {(isAdminSession() || policy !== undefined) && (
+            <Button label={`Policy of ${accessKey}`} onClick={() => openPolicy(accessKey, policy)}>
+              Policy
+            </Button>
+          )}
           <Button label={`Revoke ${accessKey}`} onClick={() => revoke(accessKey)}>
             Revoke
           </Button>

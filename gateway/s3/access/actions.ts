@@ -6,10 +6,7 @@ import type { Operation } from "../protocol/route.ts";
 import type { Permission } from "./acl.ts";
 
 export interface ActionRule {
-  /**
-   * The resource whose owner may always perform the action. Owning a bucket does not grant read
-   * access to other users' objects in it.
-   */
+  /** The resource whose owner may perform the action. A bucket's owner may also read any object. */
   readonly owner: "bucket" | "object";
   /** The ACL permission that allows the action. Undefined if only a policy can grant it. */
   readonly acl?: { readonly resource: "bucket" | "object"; readonly permission: Permission };

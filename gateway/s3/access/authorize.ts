@@ -1,26 +1,25 @@
 /**
  * Authorization. A request must first pass the identity policies of its credentials. Then, as on
  * AWS, the first of these that applies decides: an explicit Deny in the bucket policy, an Allow in
- * the policy, ownership, an ACL grant. Otherwise the request is denied. A requester who may not
- * list a bucket cannot find out which keys exist.
+ * the policy, ownership, a bucket grant, an ACL. Otherwise the request is denied. A requester who
+ * may not list a bucket cannot find out which keys exist.
  */
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { type Acl, isGranted, isPublicAcl, privateAcl } from "./acl.ts";
 import { ACTIONS, type ActionRule, type S3Action } from "./actions.ts";
 import type { Ownership, PublicAccessBlock } from "./bucket-controls.ts";
 import type { Requester } from "./condition-keys.ts";
+import { hasGrant, type SharedBucket } from "./grants.ts";
 import {
   accessDenied,
   type IdentityRequest,
   isAllowedByIdentity,
+  readsAllBuckets,
   resourceOf,
 } from "./identity-policy.ts";
 import { type BucketPolicy, evaluatePolicy } from "./policy.ts";
 
-export interface BucketAccessSettings {
-  /** The bucket name, without the tenant. */
-  readonly name: string;
-  readonly tenant: string;
+export interface BucketAccessSettings extends SharedBucket {
   /** The ACL also records the bucket's owner. */
   readonly acl: Acl;
   readonly policy?: BucketPolicy | undefined;
@@ -45,6 +44,7 @@ export type Verdict =
   | "denied by policy"
   | "allowed by policy"
   | "allowed as owner"
+  | "allowed by grant"
   | "allowed by ACL"
   | "denied by default";
 
@@ -82,6 +82,7 @@ export function decide(access: AccessRequest): Verdict {
     return "allowed by policy";
   }
   if (isOwner) return "allowed as owner";
+  if (readsAllBuckets(access) || hasGrant(access)) return "allowed by grant";
   return isAllowedByAcl(access) ? "allowed by ACL" : "denied by default";
 }
 
@@ -105,6 +106,8 @@ function isResourceOwner({
 }: AccessRequest): boolean {
   if (requester === undefined) return false;
   if (UPLOAD_ACTIONS.includes(action) && requester.id === uploaderId) return true;
+  // Unlike on AWS, another user's upload cannot break the backup of a bucket's owner.
+  if (requester.id === bucket.acl.owner && action.startsWith("s3:GetObject")) return true;
   const rule: ActionRule = ACTIONS[action];
   const acl = rule.owner === "bucket" ? bucket.acl : objectAcl && effectiveAcl(objectAcl, bucket);
   return requester.id === acl?.owner;

@@ -1,4 +1,5 @@
 import { DAY_MS, formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";
+import type { GrantRecipient } from "../../store/bucket-grants.ts";
 import type { User } from "../../users/user.ts";
 import { formatPayloadMode, type PayloadMode } from "../auth/payload-mode.ts";
 import { quoteEtag } from "../protocol/conditions.ts";
@@ -6,7 +7,7 @@ import { ACL_HEADERS } from "./acl-headers.ts";
 import type { OperationParameters } from "./operation-parameters.ts";
 import type { PolicyBudget } from "./wildcard.ts";
 
-export type Requester = Pick<User, "id" | "name" | "tenant">;
+export type Requester = GrantRecipient & Pick<User, "name" | "tenant">;
 
 export interface SignatureInfo {
   readonly scheme: "v4" | "v2" | "swift" | "anonymous";

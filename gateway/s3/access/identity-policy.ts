@@ -43,9 +43,22 @@ function loadIdentityPolicy(text: string): Policy {
   }
 }
 
+/** The implicit policy of a key that reads all buckets (invariant G31). */
+const READ_ALL_BUCKETS = parseIdentityPolicy(
+  '{"Statement":{"Effect":"Allow","Action":["s3:Get*","s3:List*"],"Resource":"*"}}',
+);
+
+/** Whether the credentials need no permission from a bucket for what their policies allow. */
+export function readsAllBuckets({
+  identityPolicies,
+}: Pick<IdentityRequest, "identityPolicies">): boolean {
+  return identityPolicies.includes(READ_ALL_BUCKETS);
+}
+
 /** Returns the policies of an access key's user, of the key, and of a session that it requested. */
 export function identityPoliciesOf(holder: KeyHolder, session?: Session): readonly Policy[] {
-  return [...policyOf(holder.user), ...policyOf(holder), ...policyOf(session)];
+  const implicit = holder.readsAllBuckets ? [READ_ALL_BUCKETS] : [];
+  return [...implicit, ...policyOf(holder.user), ...policyOf(holder), ...policyOf(session)];
 }
 
 /** Users, keys and sessions are immutable, so each is parsed once. */

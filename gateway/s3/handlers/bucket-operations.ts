@@ -9,6 +9,7 @@ import type { BucketSetting } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
 import type { S3Action } from "../access/actions.ts";
 import { readOwnershipHeader } from "../access/bucket-controls.ts";
+import { readsAllBuckets } from "../access/identity-policy.ts";
 import { newBucketAcl } from "../access/requested-acl.ts";
 import {
   bucketsXml,
@@ -35,12 +36,15 @@ export async function listBuckets(call: ApiCall): Promise<S3Response> {
   const buckets: { name: string; createdMs: number }[] = [];
   const owner = { id: user?.id ?? "", displayName: user?.displayName ?? "" };
   if (user !== undefined && region === gateway.region) {
-    for await (const { name, createdMs } of gateway.buckets.listOwnedBy(user.id)) {
-      if (name <= after || !name.startsWith(prefix)) continue;
-      buckets.push({ name, createdMs });
-      if (buckets.length > limit) break;
+    const visible = readsAllBuckets(call)
+      ? gateway.buckets.listAll()
+      : gateway.buckets.listVisibleTo(user);
+    for await (const { tenant, createdMs, ...bucket } of visible) {
+      const name = tenant === user.tenant ? bucket.name : `${tenant}:${bucket.name}`;
+      if (name > after && name.startsWith(prefix)) buckets.push({ name, createdMs });
     }
   }
+  buckets.sort((left, right) => (left.name < right.name ? -1 : 1));
   const isTruncated = buckets.length > limit;
   const page = { owner, buckets: buckets.slice(0, limit), isTruncated, prefix: query.prefix };
   return xmlResponse(bucketsXml(page));

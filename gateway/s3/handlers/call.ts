@@ -37,6 +37,7 @@ import {
   isAllowed,
 } from "../access/authorize.ts";
 import type { RequestContext } from "../access/condition-keys.ts";
+import { hasGrant } from "../access/grants.ts";
 import {
   authorizeIdentity,
   type IdentityRequest,
@@ -200,7 +201,8 @@ export class ApiCall implements CommitGuard {
   reauthorize(current: Bucket): void {
     this.checkAccessKey();
     const allowed = this.#lastAuthorization;
-    if (allowed !== undefined && allowed.bucket !== current) {
+    // A grant depends on the user's groups, which can change without a reload of the bucket.
+    if (allowed !== undefined && (allowed.bucket !== current || current.settings.has("grants"))) {
       this.authorize(current, this.action, allowed.details);
     }
   }
@@ -251,6 +253,12 @@ export class ApiCall implements CommitGuard {
 
   isAllowed(bucket: Bucket, action: S3Action, details: AccessDetails = {}): boolean {
     return isAllowed(this.#accessRequest(bucket, action, details));
+  }
+
+  /** Whether the requester does not own the bucket, and has a write grant for the request's key. */
+  writesUnderGrant(bucket: Bucket): boolean {
+    if (this.options.user?.id === bucket.owner) return false;
+    return hasGrant(this.#accessRequest(bucket, "s3:PutObject", {}));
   }
 
   checkNotDenied(bucket: Bucket, action: S3Action, details: AccessDetails = {}): void {
@@ -369,7 +377,7 @@ export class ApiCall implements CommitGuard {
       uploaderId: details.uploaderId,
       action,
       bucket: getAccessSettings(bucket),
-      requester: this.options.user,
+      requester: this.#signer?.holder.user ?? this.options.user,
       identityPolicies: this.identityPolicies,
       request: this.#requestContext(details.parameters),
     };

@@ -49,7 +49,8 @@ async function deleteOne(call: ApiCall, object: ObjectToDelete): Promise<Deletio
     const action = versionId === undefined ? "s3:DeleteObject" : "s3:DeleteObjectVersion";
     const { version } = await call.gateway.objects.delete(call, key, async (bucket) => {
       // Evaluating a policy can take milliseconds, so each key gets its own event-loop turn.
-      if (bucket.settings.has("policy") || call.identityPolicies.length > 0) await call.nextTurn();
+      const hasPolicy = bucket.settings.has("policy") || bucket.settings.has("grants");
+      if (hasPolicy || call.identityPolicies.length > 0) await call.nextTurn();
       const details = { key, parameters: { versionId, condition } };
       call.authorize(bucket, action, details);
       const selector = tryParseVersionId(versionId);

@@ -2,6 +2,7 @@
 
 import type { ObjectLock } from "../../../client/class/bucket-index/index-values.ts";
 import { selectStoredHeaders } from "../../../client/s3/protocol/object-headers.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { NewVersion, WriteTarget } from "../../service/object-service.ts";
 import { STANDARD } from "../../service/storage-classes.ts";
@@ -80,11 +81,13 @@ export interface ObjectSettings extends WriteTarget {
 export function readObjectSettings(call: ApiCall, bucket: Bucket): ObjectSettings {
   const { headers, gateway, options } = call;
   const { tags = [], storageClass = STANDARD, lock } = call.parameters;
+  // An upload under a grant belongs to the bucket's owner, so a revocation ends all access to it.
+  const isUnderGrant = call.writesUnderGrant(bucket);
   const acl = newObjectAcl({
     headers,
     accounts: gateway.users,
     bucket: getAccessSettings(bucket),
-    writerId: options.user?.id,
+    writerId: isUnderGrant ? bucket.owner : options.user?.id,
   });
   // Only grants to third parties count as setting an ACL, because many clients send "private" or
   // "bucket-owner-full-control" with every upload.
@@ -93,19 +96,25 @@ export function readObjectSettings(call: ApiCall, bucket: Bucket): ObjectSetting
       grantee.type !== "user" || (grantee.id !== acl.owner && grantee.id !== bucket.owner),
   );
   if (isShared) {
+    if (isUnderGrant) call.authorize(bucket, "s3:PutObjectAcl");
     call.checkAclNotDenied(bucket, "s3:PutObject", acl);
     call.checkAclNotDenied(bucket, "s3:PutObjectAcl", acl);
   }
   if (tags.length > 0) call.checkNotDenied(bucket, "s3:PutObjectTagging");
   if (lock !== undefined) authorizeLock(call, bucket, lock);
   gateway.objects.resolveStorageClass(storageClass);
+  const encryption = readEncryption(call);
+  if (isUnderGrant && encryption?.mode === "SSE-C") {
+    const message = "A grant does not allow SSE-C, which the bucket's owner could not read.";
+    throw new S3Error("AccessDenied", message);
+  }
   return {
     key: call.key,
     headers: new Map(Object.entries(selectStoredHeaders(headers))),
     acl,
     tags,
     storageClass,
-    encryption: readEncryption(call),
+    encryption,
     lock,
   };
 }

@@ -1,8 +1,8 @@
 /** Decodes a bucket's stored settings. Results are cached per Bucket object. */
 import { assert } from "../../../cluster/base/assert.ts";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
-
 import { versioned } from "../../../cluster/wire/versioned.ts";
+import { readGrants } from "../../store/bucket-grants.ts";
 
 import { type Bucket, cachePerBucket, readSetting } from "../../store/buckets.ts";
 import { aclRecord } from "../access/acl.ts";
@@ -39,6 +39,7 @@ export const getAccessSettings = cachePerBucket((bucket): BucketAccessSettings =
     name,
     tenant,
     acl,
+    grants: readGrants(bucket),
     policy: policy && parseBucketPolicy(decodeUtf8(policy), { name, tenant }),
     publicAccessBlock: readSetting(bucket, "publicAccessBlock", storedPublicAccessBlock),
     ownership: readSetting(bucket, "ownership", storedOwnership),

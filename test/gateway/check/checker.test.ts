@@ -3,8 +3,10 @@ import { describe, expect, test, vi } from "vitest";
 import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
 import { RESTORING } from "../../../client/required-object.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
 import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
+import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
 import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
@@ -541,6 +543,29 @@ describe("bucket records", () => {
     expect((await alice.get("/deleted")).status).toBe(404);
     expect((await alice.get("/recent/a")).text).toBe("a");
   });
+
+  test.each([false, true])(
+    "restores a grant unless it was revoked after the backup (%s)",
+    async (isRevoked) => {
+      const { fixture, lose, backUp, repair } = await start();
+      const { buckets } = fixture.gateway;
+      const grant = {
+        type: "user",
+        name: "bob",
+        granteeId: userGranteeId({ id: "bob" }),
+        access: "read",
+        prefix: "",
+      } as const;
+      await buckets.set(await buckets.get(NAME), "grants", encode(storedGrants, [grant]));
+      await backUp();
+      if (isRevoked) await buckets.set(await buckets.get(NAME), "grants", undefined);
+      await lose("bucket.bucket", "buckets");
+      await repair();
+      const bob = fixture.newGatewayCaller("bob");
+      expect((await bob.get("/bucket")).status).toBe(isRevoked ? 403 : 200);
+      expect((await bob.get("/")).all("Name")).toEqual(isRevoked ? [] : ["bucket"]);
+    },
+  );
 
   test("a reverted record loses its revoked access, and accepts writes again", async () => {
     const { fixture, client, alice, lose, check, repair } = await start();

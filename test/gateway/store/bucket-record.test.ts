@@ -4,7 +4,6 @@ import {
   bucketObjectName,
   isBucketDeleted,
   listAllBuckets,
-  listBucketPage,
   OwnedBuckets,
   ownerObjectName,
   parseBucketObjectName,
@@ -34,7 +33,6 @@ test("lists the buckets of all users and tenants, and no other objects", async (
   const found: string[] = [];
   for await (const { tenant, name } of listAllBuckets(listing)) found.push(`${tenant}/${name}`);
   expect(found.toSorted()).toEqual(["/another", "/bucket", "acme/bucket"]);
-  expect((await listBucketPage(listing)).cursor).toBeUndefined();
 });
 
 test("a bucket counts as deleted when its record is gone, and not when the tombstone is written", async () => {

@@ -90,12 +90,13 @@ test.each([
 describe("object ownership", () => {
   const bobsObject = { objectAcl: privateAcl(BOB.id) };
 
-  test("the object owner can read the object; the bucket owner can only delete it", () => {
+  test("the object owner can read the object; the bucket owner can only read and delete it", () => {
     const decideForAlice = (action: S3Action) =>
       decide(accessRequest(action, { ...bobsObject, requester: ALICE }));
     expect(decide(accessRequest("s3:GetObjectAcl", bobsObject))).toBe("allowed as owner");
     expect(decide(accessRequest("s3:DeleteObject", bobsObject))).toBe("denied by default");
-    expect(decideForAlice("s3:GetObjectAcl")).toBe("denied by default");
+    expect(decideForAlice("s3:GetObject")).toBe("allowed as owner");
+    expect(decideForAlice("s3:PutObjectAcl")).toBe("denied by default");
     expect(decideForAlice("s3:DeleteObject")).toBe("allowed as owner");
   });
 

@@ -1,0 +1,78 @@
+/** The admin API's views of buckets and their grants. */
+import {
+  count,
+  json,
+  noExtraProperties,
+  optionalText,
+  text,
+  timeMs,
+  type View,
+} from "./json-schema.ts";
+import { accessFields, quota, share, usageView } from "./schemas.ts";
+
+const listedFields = { tenant: text, name: text, owner: text, createdMs: timeMs };
+
+export const bucketPageView = json.object({
+  buckets: json.array(json.object(listedFields)),
+  next: json.optional(json.string({ description: "Pass as `after` to get the next page." })),
+});
+export type BucketPage = View<typeof bucketPageView>;
+export type BucketEntry = BucketPage["buckets"][number];
+
+export const granteeFields = {
+  type: json.enum(["user", "group"]),
+  name: json.string({ minLength: 1, maxLength: 128 }),
+};
+
+const grantView = json.object({
+  ...granteeFields,
+  access: accessFields.access,
+  prefix: text,
+  isOrphaned: json.boolean({ description: "The user was removed, so the grant has no effect." }),
+});
+export type GrantView = View<typeof grantView>;
+
+export const corsRuleView = json.object(
+  {
+    id: optionalText,
+    origins: json.array(json.string({ minLength: 1 })),
+    methods: json.array(json.enum(["GET", "PUT", "HEAD", "POST", "DELETE"])),
+    headers: json.array(text),
+    exposedHeaders: json.array(text),
+    maxAgeSeconds: json.optional(count),
+  },
+  noExtraProperties,
+);
+export type CorsRuleView = View<typeof corsRuleView>;
+
+export const tagsView = json.array(json.object({ key: text, value: text }, noExtraProperties));
+
+const settingsView = json.object(
+  { grants: json.array(grantView), quota, cors: json.array(corsRuleView), tags: tagsView },
+  { description: "Omitted for a caller who only has a grant." },
+);
+export type BucketSettingsView = View<typeof settingsView>;
+
+export const bucketView = share(
+  "Bucket",
+  json.object({
+    ...listedFields,
+    versioning: text,
+    isPublic: json.boolean({ description: "Whether the bucket's policy or ACL is public." }),
+    callerGrants: json.array(json.object({ access: accessFields.access, prefix: text })),
+    usage: json.optional(
+      json.object(usageView.properties, {
+        description: "Omitted if the index is unavailable, or the caller may list only a prefix.",
+      }),
+    ),
+    settings: json.optional(settingsView),
+  }),
+);
+export type BucketView = View<typeof bucketView>;
+
+export const totalUsageView = json.object({
+  ...usageView.properties,
+  buckets: count,
+  isComplete: json.boolean({ description: "False if there are more buckets than were counted." }),
+});
+export type TotalUsage = View<typeof totalUsageView>;

@@ -1,0 +1,26 @@
+/** The names and presets that `kelp bucket` and the dashboard share. */
+import type { BucketEntry, CorsRuleView } from "./bucket-schemas.ts";
+
+type BucketName = Pick<BucketEntry, "tenant" | "name">;
+
+/** Parses `[TENANT:]NAME`. Unlike in S3, the name can be that of any Swift container. */
+export function parseBucketName(text: string): BucketName {
+  const colon = text.indexOf(":");
+  return { tenant: text.slice(0, Math.max(0, colon)), name: text.slice(colon + 1) };
+}
+
+export function formatBucketName({ tenant, name }: BucketName, ownTenant = ""): string {
+  return tenant === ownTenant && !name.includes(":") ? name : `${tenant}:${name}`;
+}
+
+/** Lets pages from `origins` send any request. Multipart uploads must be able to read the ETag. */
+export function createCorsRule(origins: readonly string[]): CorsRuleView {
+  const methods = ["GET", "HEAD", "PUT", "POST", "DELETE"] as const;
+  // A browser sends its origin without the slash that a copied URL has.
+  return {
+    origins: origins.map((origin) => origin.trim().replace(/\/$/, "")),
+    methods,
+    headers: ["*"],
+    exposedHeaders: ["ETag"],
+  };
+}

@@ -1,0 +1,163 @@
+/** The Hosts page: the servers, their disks and the gateways. */
+import { Unplug } from "lucide";
+import type { GatewayView, HostView } from "../../../admin/view/schemas.ts";
+import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
+import type { OsdDfRow } from "../../../cluster/message/query.ts";
+import { request } from "../../client/api.ts";
+import { live } from "../../client/live.ts";
+import { linkTo } from "../../client/route.ts";
+import { useStore } from "../../client/store.ts";
+import { usePolling, useQuery } from "../../client/use-query.ts";
+import { Copyable } from "../../ui/controls.tsx";
+import {
+  Badge,
+  Card,
+  type Column,
+  Empty,
+  Loaded,
+  Meter,
+  Page,
+  Table,
+  type Tone,
+} from "../../ui/layout.tsx";
+import { Pager, usePaging } from "../../ui/pager.tsx";
+import { toneOfUsage } from "../../ui/quota.tsx";
+
+/** Listing the hosts queries every agent. */
+const POLL_INTERVAL_MS = 10_000;
+const DISKS_PER_PAGE = 50;
+const HOST_TONES: Readonly<Record<string, Tone>> = { up: "good", degraded: "warning", down: "bad" };
+
+const HOST_COLUMNS: Column<HostView>[] = [
+  { title: "Host", cell: ({ name }) => name },
+  {
+    title: "State",
+    cell: ({ state, failedDaemons }) => (
+      <div class="row">
+        <Badge tone={HOST_TONES[state] ?? "moving"}>{state}</Badge>
+        {failedDaemons.map((name) => (
+          <Badge key={name} tone="bad">
+            {name} is down
+          </Badge>
+        ))}
+      </div>
+    ),
+  },
+  { title: "Address", kind: "secondary", cell: ({ addresses }) => addresses.join(", ") },
+  {
+    title: "Services",
+    kind: "secondary",
+    cell: ({ monitors, servers }) =>
+      [...new Set([...monitors.map(() => "monitor"), ...servers])].join(", "),
+  },
+  {
+    title: "OSDs up",
+    kind: "number",
+    cell: ({ upOsdCount, osds }) => `${upOsdCount} of ${osds.length}`,
+  },
+  { title: "Data", kind: "number", cell: ({ dataBytes }) => formatBytes(dataBytes) },
+];
+
+const DISK_COLUMNS: Column<OsdDfRow>[] = [
+  { title: "OSD", cell: ({ osd }) => `osd.${osd}` },
+  { title: "Host", cell: ({ host }) => host },
+  {
+    title: "State",
+    cell: ({ isUp, reweight }) => (
+      <div class="row">
+        <Badge tone={isUp ? "good" : "bad"}>{isUp ? "up" : "down"}</Badge>
+        {reweight === 0 && <Badge>out</Badge>}
+      </div>
+    ),
+  },
+  { title: "Class", kind: "secondary", cell: ({ deviceClass }) => deviceClass },
+  {
+    title: "Used",
+    cell: ({ osd, isHeard, utilization, totalBytes }) =>
+      isHeard ? (
+        <div class="field">
+          {formatPercent(utilization)} of {formatBytes(totalBytes)}
+          <Meter
+            label={`Disk usage of osd.${osd}`}
+            fraction={utilization}
+            tone={toneOfUsage(utilization)}
+          />
+        </div>
+      ) : (
+        <span class="muted">unknown</span>
+      ),
+  },
+];
+
+const GATEWAY_COLUMNS: Column<GatewayView>[] = [
+  { title: "Gateway", cell: ({ name }) => name },
+  {
+    title: "Endpoint",
+    cell: ({ name, url }) => <Copyable text={url} label={`Copy the endpoint of ${name}`} />,
+  },
+];
+
+export function HostsPage() {
+  const version = usePolling(POLL_INTERVAL_MS);
+  const hosts = useQuery("hosts", () => request<HostView[]>("GET", "/hosts"), version);
+  const gateways = useQuery(
+    "gateways",
+    () => request<GatewayView[]>("GET", "/s3/gateways"),
+    version,
+  );
+  const disks = useStore(live.osds)?.rows ?? [];
+  const paging = usePaging<number>();
+  const start = paging.cursor ?? 0;
+  const end = start + DISKS_PER_PAGE;
+  return (
+    <Page
+      title="Hosts"
+      description={
+        <>
+          To add, drain or remove a host, see <code>kelp host --help</code>.
+        </>
+      }
+    >
+      <Card>
+        <Loaded query={hosts}>
+          {(rows) => (
+            <Table label="Hosts" columns={HOST_COLUMNS} rows={rows} keyOf={({ name }) => name} />
+          )}
+        </Loaded>
+      </Card>
+      <Card title="Gateways" description="Each one serves all buckets.">
+        <Loaded query={gateways}>
+          {(rows) =>
+            rows.length === 0 ? (
+              <Empty icon={Unplug} title="No gateway is running" />
+            ) : (
+              <Table
+                label="Gateways"
+                columns={GATEWAY_COLUMNS}
+                rows={rows}
+                keyOf={({ name }) => name}
+              />
+            )
+          }
+        </Loaded>
+      </Card>
+      <Card
+        title="Disks"
+        description="Each OSD stores data on one disk."
+        actions={
+          <a class="button" href={linkTo("cluster")}>
+            Manage OSDs
+          </a>
+        }
+      >
+        <Table
+          label="Disks"
+          columns={DISK_COLUMNS}
+          rows={disks.slice(start, end)}
+          keyOf={({ osd }) => osd}
+        />
+      </Card>
+      <Pager paging={paging} next={end < disks.length ? end : undefined} />
+    </Page>
+  );
+}
