@@ -187,8 +187,10 @@ export const createJoinToken = defineOperation({
   input: {
     roles: json.array(json.enum(HOST_ROLES)),
     lifetimeMs: json.integer({ minimum: 1, maximum: MAX_TOKEN_LIFETIME_MS }),
+    uses: json.optional(json.integer({ minimum: 1 })),
   },
-  run: ({ session }, { roles, lifetimeMs }) => createToken(session, roles, lifetimeMs),
+  run: ({ session }, { roles, lifetimeMs, uses = roles.includes("monitor") ? 1 : undefined }) =>
+    createToken(session, roles, lifetimeMs, uses),
   audit: ({ roles }, { id }) => `created join token ${id} for the roles ${roles.join(", ")}`,
 });
 
@@ -213,6 +215,7 @@ export async function createToken(
   { client, keyring }: ControllerAccess,
   roles: readonly HostRole[],
   lifetimeMs: number,
+  usesLeft?: number,
 ) {
   const running = await readRegistrations(client, "agent");
   const servers = [...(await readJoinedHosts(client))]
@@ -226,10 +229,10 @@ export async function createToken(
   }
   const secret = randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
-  await storeToken(client, secret, { roles, expiresAtMs });
+  await storeToken(client, secret, { roles, expiresAtMs, usesLeft });
   const authority = Buffer.from(keyIdOf((await keyring.authority()).certificate.publicKey), "hex");
   const token = formatToken({ authority, secret, roles, servers });
-  return { id: tokenIdOf(secret), token, roles, expiresAtMs };
+  return { id: tokenIdOf(secret), token, roles, expiresAtMs, usesLeft };
 }
 
 async function commit(

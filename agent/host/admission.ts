@@ -22,7 +22,12 @@ import {
   readHostTotals,
   readJoinedHosts,
 } from "../../cluster/coordination/host-store.ts";
-import { findToken, hashSecret, tokenIdOf } from "../../cluster/coordination/join-tokens.ts";
+import {
+  findToken,
+  hashSecret,
+  spendToken,
+  tokenIdOf,
+} from "../../cluster/coordination/join-tokens.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
@@ -50,7 +55,7 @@ export async function handleJoin(
   try {
     const message = await checkToken(context, request, source);
     if (message !== undefined) return { type: "refused", message };
-    const result = await admitHost(context, request);
+    const result = await admitHost(context, request, request.token);
     if (result.type === "granted") await auditJoin(context, request);
     return result;
   } catch (error) {
@@ -84,13 +89,15 @@ async function checkToken({ client }: ControllerAccess, request: JoinRequest, so
   return `the request came from ${source}, not from ${request.address}; hosts must not be behind NAT`;
 }
 
+/** Only the first host has no token. */
 export async function admitHost(
   context: AdmissionContext,
   applicant: Applicant,
+  token?: Uint8Array,
 ): Promise<JoinResult> {
   const { client, keyring, cluster, coordinator, externalTls } = context;
   const { name } = applicant;
-  const host = await withRetries(client, () => recordHost(context, applicant));
+  const host = await withRetries(client, () => recordHost(context, applicant, token));
   if (typeof host === "string") return { type: "refused", message: host };
   const osds = [];
   for (const uuid of host.stores) osds.push(await enrollOsd(context, name, uuid));
@@ -115,20 +122,23 @@ export async function admitHost(
 }
 
 /** Returns the new or existing record of the applicant, or the reason for refusing it. */
-async function recordHost(access: ControllerAccess, applicant: Applicant) {
+async function recordHost(access: ControllerAccess, applicant: Applicant, token?: Uint8Array) {
   const { client } = access;
   const { name, address, roles } = applicant;
   const secretHash = toHex(hashSecret(applicant.hostSecret));
   const fields = { address, roles, secretHash, stores: deriveStores(applicant), isLeaving: false };
   for (;;) {
-    // The totals are read first, so that their version also guards the checks.
+    // The totals are read first, so that their version also guards the checks and the token's uses.
     const totals = await readHostTotals(client);
     const hosts = await readJoinedHosts(client);
     const earlier = [...hosts].find(([, host]) => host.secretHash === secretHash);
     if (earlier !== undefined) return checkRepeat(applicant, ...earlier);
+    const transaction = token ? await spendToken(client, token) : client.transaction();
+    if (transaction === undefined)
+      return "the token is used up; get a new one with kelp token create";
     const result =
       (await findConflict(access, applicant, hosts)) ??
-      (await createHost(client, name, fields, totals));
+      (await createHost(client, name, fields, totals, transaction));
     if (result !== undefined) return result;
   }
 }

@@ -16,7 +16,7 @@ export const HOST_ROLES = ["monitor", "osd", "gateway", "nbd", "nfs"] as const;
 export type HostRole = (typeof HOST_ROLES)[number];
 export const hostRoles = list(oneOf(...HOST_ROLES), { max: HOST_ROLES.length });
 /** NFS clients do not follow a failover to another address, so standby servers must be asked for. */
-export const DEFAULT_TOKEN_ROLES: readonly HostRole[] = HOST_ROLES.filter((role) => role !== "nfs");
+export const DEFAULT_TOKEN_ROLES: readonly HostRole[] = ["osd", "gateway", "nbd"];
 
 export const MAX_JOINED_HOSTS = 4_096;
 export const MAX_DISKS_PER_JOIN = 128;
@@ -85,10 +85,10 @@ export async function createHost(
   name: string,
   fields: Omit<HostRecord, "id">,
   totals: StoredTotals,
+  transaction = client.transaction(),
 ): Promise<HostRecord | undefined> {
   const host = { ...fields, id: totals.lastId + 1 };
-  const changes = client
-    .transaction()
+  const changes = transaction
     .setData(HOSTS_PATH, encode(hostTotals, { ...totals, lastId: host.id }), totals.version)
     .create(childPath(HOSTS_PATH, name), encode(hostRecord, host));
   return (await ignoreError("BADVERSION", changes.commit())) && host;

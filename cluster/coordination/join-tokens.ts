@@ -12,13 +12,14 @@ import {
   decode,
   encode,
   list,
+  optional,
   record,
   str,
   type TypeOf,
   tryDecode,
   u53,
 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import { extendedRecord } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
@@ -33,9 +34,10 @@ const TOKEN_PREFIX = "kelp1_";
 const MAX_TOKENS = 256;
 const TOKEN_ID_SIZE = 6;
 
-export const tokenRecord = versioned(
-  1,
-  record({ hash: bytes, roles: hostRoles, expiresAtMs: u53 }),
+export const tokenRecord = extendedRecord(
+  { hash: bytes, roles: hostRoles, expiresAtMs: u53 },
+  /** How many more hosts may join. Undefined means any number. */
+  { usesLeft: optional(u53) },
 );
 export type TokenGrant = Omit<TypeOf<typeof tokenRecord>, "hash">;
 
@@ -81,13 +83,24 @@ export async function revokeToken(client: ZooKeeperClient, id: string): Promise<
 export async function findToken(
   client: ZooKeeperClient,
   secret: Uint8Array,
-): Promise<TokenGrant | undefined> {
+): Promise<TypeOf<typeof tokenRecord> | undefined> {
   const node = await withRetries(client, async () => {
     await client.sync(PATHS.root);
     return await ignoreError("NONODE", client.getData(childPath(TOKENS_PATH, tokenIdOf(secret))));
   });
   const token = node && decode(tokenRecord, node.data);
   return token && timingSafeEqual(token.hash, hashSecret(secret)) ? token : undefined;
+}
+
+/**
+ * Returns a transaction that counts one use, or undefined if the token has none left. The record
+ * stays until it expires, so that an interrupted join can be repeated.
+ */
+export async function spendToken(client: ZooKeeperClient, secret: Uint8Array) {
+  const token = await findToken(client, secret);
+  if (token === undefined || token.usesLeft === 0) return undefined;
+  const data = encode(tokenRecord, { ...token, usesLeft: token.usesLeft && token.usesLeft - 1 });
+  return client.transaction().setData(childPath(TOKENS_PATH, tokenIdOf(secret)), data);
 }
 
 export function isHostAddress(text: string): boolean {

@@ -160,7 +160,8 @@ async function printSummary(directory: string, layout: JoinedLayout, flags: Setu
     const { client, keyring } = session;
     const key = await bootstrapCluster(client, { id: layout.cluster, keyring });
     const { token } = await runOperation(context, createJoinToken, {
-      roles: DEFAULT_TOKEN_ROLES,
+      roles: ["monitor", ...DEFAULT_TOKEN_ROLES],
+      uses: 2,
       lifetimeMs: DEFAULT_TOKEN_LIFETIME_MS,
     });
     return { ...(await createConnectionInfo(session, directory, layout, key)), token };
@@ -180,8 +181,8 @@ async function printSummary(directory: string, layout: JoinedLayout, flags: Setu
     "Open the dashboard. The link works once; kelp dashboard prints another.",
     `  ${dashboard}`,
     "",
-    "Run this on two more hosts, for three replicas. Keep the token secret; it is",
-    "valid for 24 hours, and kelp token create prints another.",
+    "Run this on two more hosts, for three replicas. Keep the token secret: it",
+    "yields the cluster key. It works for two hosts, within 24 hours.",
     `  ${paint("strong", `kelp join ${token} --disk DIR${flags.systemd ? " --systemd" : ""}`)}`,
     "",
     describeRestart(flags),

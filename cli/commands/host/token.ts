@@ -13,7 +13,7 @@ import {
   type HostRole,
 } from "../../../cluster/coordination/host-store.ts";
 import { listTokens } from "../../../cluster/coordination/join-tokens.ts";
-import { parseDuration } from "../../args/parsers.ts";
+import { parseCount, parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withCluster } from "../../connect/coordinator.ts";
@@ -36,10 +36,19 @@ export function registerToken(program: Command): void {
   addQueryOptions(subcommand(token, "create", "create a token for kelp join"))
     .option("--roles <list>", `roles that it grants (default: ${DEFAULT_TOKEN_ROLES})`, parseRoles)
     .option("--lifetime <duration>", "how long it is valid (default: 24h)", parseLifetime)
+    .option(
+      "--uses <n>",
+      "how many hosts may join (default: 1 with the monitor role, else any)",
+      parseCount,
+    )
     .addHelpText("after", ROLES_HELP)
     .action(
       async ({ roles = DEFAULT_TOKEN_ROLES, lifetime = DEFAULT_TOKEN_LIFETIME_MS, ...flags }) => {
-        const created = await perform(flags, createJoinToken, { roles, lifetimeMs: lifetime });
+        const created = await perform(flags, createJoinToken, {
+          roles,
+          lifetimeMs: lifetime,
+          uses: flags.uses,
+        });
         await printLine(flags, created, created.token);
       },
     );
@@ -56,10 +65,15 @@ export function registerToken(program: Command): void {
 function list(flags: MapFlags): Promise<void> {
   return withCluster(flags, async ({ client }) => {
     const tokens = [...(await listTokens(client))]
-      .map(([id, { roles, expiresAtMs }]) => ({ id, roles, expiresAtMs }))
+      .map(([id, { roles, expiresAtMs, usesLeft }]) => ({ id, roles, expiresAtMs, usesLeft }))
       .filter(({ expiresAtMs }) => expiresAtMs > Date.now());
-    const columns = ["ID", "ROLES", "EXPIRES (UTC)"].map((title) => ({ title }));
-    const rows = tokens.map((each) => [each.id, each.roles.join(), formatTime(each.expiresAtMs)]);
+    const columns = ["ID", "ROLES", "USES LEFT", "EXPIRES (UTC)"].map((title) => ({ title }));
+    const rows = tokens.map((each) => [
+      each.id,
+      each.roles.join(),
+      `${each.usesLeft ?? "any"}`,
+      formatTime(each.expiresAtMs),
+    ]);
     await print(flags, tokens, (_, options) =>
       rows.length === 0
         ? ["no tokens; create one with kelp token create\n"]

@@ -304,7 +304,7 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "The cluster cannot survive the loss of a host yet. Replicas and monitors are added as hosts join, up to three of each.",
-    command: "kelp token create",
+    command: "kelp token create --roles monitor,osd,gateway,nbd",
   },
   CERTIFICATE_EXPIRING: {
     severity: WARN,

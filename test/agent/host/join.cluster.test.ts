@@ -56,8 +56,11 @@ function newApplicant(fields: Partial<Applicant> = {}): Applicant {
   return { name: `host${count}`, address, roles: ["osd"], disks: 1, hostSecret, ...fields };
 }
 
-async function newToken(roles: readonly HostRole[] = HOST_ROLES): Promise<JoinToken> {
-  const { token } = await createToken(cluster.owner, roles, 600_000);
+async function newToken(
+  roles: readonly HostRole[] = HOST_ROLES,
+  uses?: number,
+): Promise<JoinToken> {
+  const { token } = await createToken(cluster.owner, roles, 600_000, uses);
   return { ...assertDefined(parseToken(token), "a token"), servers: [FIRST] };
 }
 
@@ -140,7 +143,7 @@ describe("a join changes nothing", () => {
 
   test("with a revoked token", async () => {
     const { id, token } = JSON.parse((await kelp("token", "create", "--json")).out);
-    expect((await kelp("token", "ls")).out).toContain(`${id}  monitor,osd,gateway`);
+    expect((await kelp("token", "ls")).out).toContain(`${id}  osd,gateway,nbd `);
     expect(await kelp("token", "revoke", id)).toMatchObject({ exitCode: 0 });
     await expectRefusal(/unknown, revoked/, token);
     expect(await kelp("token", "revoke", token)).toMatchObject({ exitCode: 3 });
@@ -299,6 +302,22 @@ test("concurrent joins get distinct IDs, and only one gets a contested name", as
   expect(results.filter(({ type }) => type === "refused")).toHaveLength(1);
   expect(new Set(grants.map(({ id }) => id)).size).toBe(4);
   expect(new Set(grants.flatMap(({ osds }) => osds.map(({ osd }) => osd))).size).toBe(8);
+});
+
+test("a token admits no more hosts than its uses, and each can repeat its join", async () => {
+  const token = await newToken(HOST_ROLES, 2);
+  expect((await requestJoin(token, newApplicant({ name: "first" }))).type).toBe("refused");
+  const applicants = Array.from({ length: 5 }, () => newApplicant({ disks: 0 }));
+  const joinAll = () =>
+    Promise.all(applicants.map(async (each) => (await requestJoin(token, each)).type));
+  const outcomes = await joinAll();
+  expect(outcomes.toSorted()).toEqual(["granted", "granted", "refused", "refused", "refused"]);
+  expect(await joinAll()).toEqual(outcomes);
+});
+
+test("a token with the monitor role has one use by default", async () => {
+  const { out } = await kelp("token", "create", "--roles", "monitor", "--json");
+  expect(JSON.parse(out).usesLeft).toBe(1);
 });
 
 test("a repeated join gets the same host and OSD", async () => {

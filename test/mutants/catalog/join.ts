@@ -30,6 +30,14 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: JOIN, title: "with an expired token" },
   },
   {
+    name: "join/uses-uncounted",
+    invariant: "A token admits no more hosts than its uses.",
+    file: ADMISSION,
+    find: "fields, totals, transaction)",
+    replace: "fields, totals)",
+    killedBy: { test: JOIN, title: "no more hosts than its uses" },
+  },
+  {
     name: "join/roles-unchecked",
     invariant: "A token grants only its own roles.",
     file: ADMISSION,
