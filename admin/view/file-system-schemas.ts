@@ -10,6 +10,10 @@ const settings = json.object({
   clients: json.array(text, { description: "The IP addresses and CIDR ranges that have access." }),
   isReadOnly: json.boolean(),
   squashesRoot: json.boolean({ description: "Whether user and group 0 are treated as 65534." }),
+  requiresPrivilegedPort: json.boolean({ description: "Whether source ports must be below 1024." }),
+  trustsLoopback: json.boolean({
+    description: "Exempts connections over loopback from root squashing and the port check.",
+  }),
   maxBytes: limit,
   maxFiles: limit,
 });

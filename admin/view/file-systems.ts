@@ -35,5 +35,7 @@ export async function describeFileSystem(
   // One damaged file system must not make a listing fail.
   const counters = await fileSystems.measure(record).catch(() => undefined);
   const usage = counters && { bytes: counters.usedBytes, files: counters.inodeCount };
-  return { name, id, pool, createdMs, ...settings, state, usage, servers };
+  const { requiresPrivilegedPort = false, trustsLoopback = false } = settings;
+  const options = { ...settings, requiresPrivilegedPort, trustsLoopback };
+  return { name, id, pool, createdMs, ...options, state, usage, servers };
 }

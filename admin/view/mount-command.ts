@@ -3,8 +3,8 @@
 export const PLATFORMS = ["linux", "macos"] as const;
 export type Platform = (typeof PLATFORMS)[number];
 
-/** The server has no lock manager, so locks must stay on the client. */
-const PLATFORM_OPTIONS = { linux: "proto=tcp,nolock", macos: "tcp,locallocks" };
+/** The server has no lock manager, so locks must stay on the client. Linux defaults to resvport. */
+const PLATFORM_OPTIONS = { linux: "proto=tcp,nolock", macos: "tcp,resvport,locallocks" };
 
 /** Splits `host:port`. Returns undefined unless the host is safe to paste into a shell. */
 export function splitServerAddress(address: string): { host: string; port: number } | undefined {
@@ -19,7 +19,7 @@ export function formatMountCommand(
   platform: Platform,
   directory = `./${name}`,
 ): string {
-  // Any user of a permitted host can claim to be root, and so create setuid programs and devices.
+  // Root on any permitted host can claim any user, and so create setuid programs.
   const options = `vers=3,${PLATFORM_OPTIONS[platform]},port=${port},mountport=${port},nosuid,nodev`;
   if (!host.startsWith("[")) return `sudo mount -t nfs -o ${options} ${host}:/${name} ${directory}`;
   return `sudo mount -t nfs -o ${options.replace("=tcp", "=tcp6")} '${host}:/${name}' ${directory}`;

@@ -18,6 +18,8 @@ const KEEPALIVE_MS = 15_000;
 
 export class Channel {
   readonly remoteAddress: string;
+  readonly remotePort: number;
+  readonly localHost: string;
   /** If true, `signal` is not aborted when the client closes the connection. */
   outlivesClient = false;
   readonly #end = new AbortController();
@@ -34,6 +36,8 @@ export class Channel {
   /** `accepted` must come from a server with `pauseOnConnect`. */
   constructor(accepted: Socket) {
     this.remoteAddress = formatAddress(accepted.remoteAddress ?? "", accepted.remotePort ?? 0);
+    this.remotePort = accepted.remotePort ?? 0;
+    this.localHost = accepted.localAddress ?? "";
     this.#socket = attachReader(accepted, {
       buffer: () =>
         this.#target !== undefined && this.#missingCount >= MIN_DIRECT_READ

@@ -40,7 +40,7 @@ export const REPAIR_RENEW_MS = 5_000;
 /** A server evicts a repair after it has seen the same revision for this long. */
 export const REPAIR_TIMEOUT_MS = 60_000;
 
-const settings = record({
+const firstSettings = {
   /** The group of NFS servers that exports the file system. */
   group: str,
   /** The IP addresses and CIDR ranges that have access. */
@@ -50,6 +50,12 @@ const settings = record({
   /** The quota. 0 means no limit. */
   maxBytes: u53,
   maxFiles: u53,
+};
+/** Records before version 4 lack the added fields, which then count as false. */
+const settings = record({
+  ...firstSettings,
+  requiresPrivilegedPort: optional(bool),
+  trustsLoopback: optional(bool),
 });
 export type Settings = TypeOf<typeof settings>;
 
@@ -58,7 +64,9 @@ export const DEFAULT_SETTINGS: Settings = {
   group: DEFAULT_GROUP,
   clients: ["127.0.0.0/8", "::1"],
   isReadOnly: false,
-  squashesRoot: false,
+  squashesRoot: true,
+  requiresPrivilegedPort: true,
+  trustsLoopback: true,
   maxBytes: 0,
   maxFiles: 0,
 };
@@ -88,7 +96,7 @@ const recordFields = {
   secret: bytes,
   /** The initial attributes of the root directory. */
   root: rootAttributes,
-  settings,
+  settings: record(firstSettings),
   /** The last server, unless it has released the file system. It may have crashed. */
   owner: optional(owner),
   /** A map epoch that has the pools, and by which all evicted owners were blocklisted. */
@@ -99,16 +107,20 @@ const recordFields = {
 /** Set before the first call is served. It distinguishes a lost journal from a new one. */
 const isInitialized = optional(bool);
 
+/** Selects the range of inode and object numbers. Each reset of the journal raises it. */
+const generation = optional(u32);
+
+const version3 = extended(
+  extendedRecord(recordFields, { isInitialized }),
+  record({ ...recordFields, isInitialized, generation }),
+  (value) => value.generation !== undefined,
+);
+
 /** A record is also the file system's `Layout`. */
 export const fileSystemRecord = extended(
-  extendedRecord(recordFields, { isInitialized }),
-  record({
-    ...recordFields,
-    isInitialized,
-    /** Selects the range of inode and object numbers. Each reset of the journal raises it. */
-    generation: optional(u32),
-  }),
-  ({ generation }) => generation !== undefined,
+  version3,
+  record({ ...recordFields, settings, isInitialized, generation }),
+  ({ settings }) => (settings.requiresPrivilegedPort ?? settings.trustsLoopback) !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 

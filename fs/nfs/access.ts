@@ -5,11 +5,12 @@ import { isInRange, parseIpRange } from "../../cluster/net/ip-range.ts";
 import { freshXxh64, payloadChecksum } from "../../cluster/wire/checksum.ts";
 import { bytes, encode, list, record, str, u32, u64 } from "../../cluster/wire/codec.ts";
 import type { Caller } from "../core/types.ts";
-import type { Call } from "../rpc/service.ts";
+import type { Call, Peer } from "../rpc/service.ts";
 import { CLIENT_ID_SIZE } from "../store/reply-cache.ts";
 import type { ByteString } from "../store/schema.ts";
 import type { ExportOptions } from "./exports.ts";
 
+const FIRST_UNPRIVILEGED_PORT = 1_024;
 const NOBODY = 65_534;
 const ANONYMOUS = { machineName: new Uint8Array(), uid: NOBODY, gid: NOBODY, groups: [] };
 const CALL_DIGEST_SIZE = 9;
@@ -27,6 +28,16 @@ export function allowsHost({ clients }: ExportOptions, host: string): boolean {
   return matches(host);
 }
 
+/** Only root can bind a privileged port, so other users of a host cannot claim another's ID. */
+export function allowsPeer(options: ExportOptions, peer: Peer): boolean {
+  const checksPort = options.requiresPrivilegedPort && !isExempt(options, peer);
+  return allowsHost(options, peer.host) && (!checksPort || peer.port < FIRST_UNPRIVILEGED_PORT);
+}
+
+function isExempt({ trustsLoopback = false }: ExportOptions, peer: Peer): boolean {
+  return trustsLoopback && peer.isLoopback;
+}
+
 function createMatcher(clients: readonly string[]): (host: string) => boolean {
   const ranges = clients.flatMap((client) => parseIpRange(client) ?? []);
   return memoize((host) => ranges.some((range) => isInRange(host, range)));
@@ -36,7 +47,7 @@ const squash = (id: number): number => (id === 0 ? NOBODY : id);
 
 export function callerOf(call: Call, options: ExportOptions, callId?: ByteString): Caller {
   const { uid, gid, groups } = call.credential ?? ANONYMOUS;
-  if (!options.squashesRoot) return { uid, gid, groups, callId };
+  if (!options.squashesRoot || isExempt(options, call.peer)) return { uid, gid, groups, callId };
   return { uid: squash(uid), gid: squash(gid), groups: groups.map(squash), callId };
 }
 

@@ -4,7 +4,7 @@ import type { Caller, InodeChange } from "../core/types.ts";
 import type { Call, Handler } from "../rpc/service.ts";
 import { FileError } from "../store/errors.ts";
 import type { Inode } from "../store/schema.ts";
-import { allowsHost, callerOf, identifyCall } from "./access.ts";
+import { allowsPeer, callerOf, identifyCall } from "./access.ts";
 import type { Export, ExportTable } from "./exports.ts";
 import { fileSystemIdOf, type HandleSigner, signerOf } from "./handles.ts";
 import type { Attributes, Failure, Wcc } from "./protocol.ts";
@@ -29,7 +29,7 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
   operation: Operation<Args, Result>,
 ): Handler<Args, Result | Failure> {
   const checkOptions = ({ options }: Export, { peer }: Call): Failure | undefined => {
-    if (!allowsHost(options, peer.host)) return { status: "ACCES" };
+    if (!allowsPeer(options, peer)) return { status: "ACCES" };
     return kind === "modify" && options.isReadOnly ? { status: "ROFS" } : undefined;
   };
   const run = async (args: Args, call: Call): Promise<Result | Failure> => {

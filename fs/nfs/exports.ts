@@ -12,6 +12,9 @@ export interface ExportOptions {
   readonly isReadOnly: boolean;
   /** Treats user and group 0 as 65534. */
   readonly squashesRoot: boolean;
+  readonly requiresPrivilegedPort?: boolean | undefined;
+  /** Exempts connections over loopback from `squashesRoot` and `requiresPrivilegedPort`. */
+  readonly trustsLoopback?: boolean | undefined;
 }
 
 /** The figures that `df` shows. */

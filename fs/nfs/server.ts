@@ -5,7 +5,7 @@ import { registerPrograms } from "../rpc/rpcbind.ts";
 import { RpcServer, type RpcServerOptions } from "../rpc/server.ts";
 import { type Call, createService, type Service } from "../rpc/service.ts";
 import { ROOT_INO } from "../store/schema.ts";
-import { allowsHost, callerOf } from "./access.ts";
+import { allowsHost, allowsPeer, callerOf } from "./access.ts";
 import { toFailure } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
 import { signerOf } from "./handles.ts";
@@ -70,7 +70,7 @@ async function mount(
   const [exportName, ...names] = path.split("/").filter((name) => name !== "");
   const exported = exportName === undefined ? undefined : await exports.findByName(exportName);
   if (exported === undefined) return { status: "NOENT" };
-  if (!allowsHost(exported.options, call.peer.host)) return { status: "ACCES" };
+  if (!allowsPeer(exported.options, call.peer)) return { status: "ACCES" };
   let directory = ROOT_INO;
   for (const name of names) {
     const files = await exported.fileSystem();

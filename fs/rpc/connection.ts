@@ -16,6 +16,7 @@ import { PgUnavailableError } from "../../cluster/base/error.ts";
 import type { Budget, BudgetAccount } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
+import { isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import { encodeRefusal, encodeResult, LAST_FRAGMENT, MARK_SIZE } from "./message.ts";
 import { type Call, decodeCall, type Peer, type RefusedCall, type Service } from "./service.ts";
@@ -51,6 +52,8 @@ export interface ConnectionOptions {
 
 export class RpcConnection implements BudgetAccount, Peer {
   readonly host: string;
+  readonly port: number;
+  readonly isLoopback: boolean;
   readonly signal: AbortSignal;
   readonly principal: string;
   /** When the latest record began, or the connection was opened. */
@@ -72,6 +75,9 @@ export class RpcConnection implements BudgetAccount, Peer {
 
   constructor(channel: Channel, host: string, principal: string, options: ConnectionOptions) {
     this.host = host;
+    this.port = channel.remotePort;
+    // The source alone is not enough: a local process can use 127.0.0.1 to reach any local address.
+    this.isLoopback = isLoopbackHost(host) && isLoopbackHost(channel.localHost);
     this.signal = channel.signal;
     this.principal = principal;
     this.activeAtMs = options.clock.nowMs();

@@ -22,6 +22,10 @@ import {
 export interface Peer {
   /** The client's IP address. IPv4 addresses have the same form on IPv4 and IPv6 sockets. */
   readonly host: string;
+  /** The client's source port. */
+  readonly port: number;
+  /** Whether both ends of the connection have loopback addresses. */
+  readonly isLoopback: boolean;
   /** Aborted when the connection closes. */
   readonly signal: AbortSignal;
 }

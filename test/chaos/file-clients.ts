@@ -35,7 +35,8 @@ export interface Mount {
 }
 
 export async function createFileSystem(cluster: ChaosCluster): Promise<Mount> {
-  await cluster.kelp("fs", "create", FILE_SYSTEM, "--clients", "127.0.0.1,198.18.0.0/15");
+  const access = ["--clients=127.0.0.1,198.18.0.0/15", "--no-privileged-port"];
+  await cluster.kelp("fs", "create", FILE_SYSTEM, ...access);
   const addresses = cluster.addressesOf("nfs");
   const tryMount = () =>
     Promise.any(addresses.map((each) => NfsClient.mount(each, `/${FILE_SYSTEM}`))).catch(

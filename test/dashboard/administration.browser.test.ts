@@ -310,6 +310,7 @@ describeInBrowser("the administration pages", () => {
     const dialog = dialogOf(page);
     await button(page, "Create file system").click();
     await dialog.getByLabel("Name").fill("shared");
+    await dialog.getByLabel("Owner").fill("1000:1000");
     await dialog.getByLabel("Size limit").fill("2 GiB");
     await submit(page, "Create");
     await page.getByText("Active", { exact: true }).waitFor();
@@ -323,9 +324,15 @@ describeInBrowser("the administration pages", () => {
     await button(dialog, "Save").click();
     await alertOf(page, "Invalid client address").waitFor();
     await dialog.getByLabel("Clients").fill("10.0.0.0/8, ::1");
+    await dialog.getByLabel("Require a privileged port").uncheck();
     await cluster.kelp("fs", "set", "shared", "--read-only");
     await submit(page, "Save");
-    const settings = { clients: ["10.0.0.0/8", "::1"], isReadOnly: true, maxBytes: 2 ** 31 };
+    const settings = {
+      clients: ["10.0.0.0/8", "::1"],
+      requiresPrivilegedPort: false,
+      isReadOnly: true,
+      maxBytes: 2 ** 31,
+    };
     expect(await json("fs", "info", "shared")).toMatchObject(settings);
 
     await chooseAction(page, "shared", "Remove");

@@ -49,7 +49,8 @@ import {
 
 const CREATE_HELP = `
 By default, a file system belongs to the group "default", has no quota, and is
-writable by every user, but only over loopback.`;
+writable by every user, but only over loopback. Other clients that you add must
+use a privileged port, and their root is squashed.`;
 
 export function registerFs(program: Command): void {
   const fs = subcommand(program, "fs", "manage shared file systems, which mount over NFS");
@@ -69,8 +70,7 @@ function declareSet(fs: Command) {
     subcommand(fs, "set", "change a file system's access, quota or server group"),
   )
     .argument("<fs>", "file system name")
-    .option("--no-read-only", "allow changes again")
-    .option("--no-root-squash", "give root its privileges again");
+    .option("--no-read-only", "allow changes again");
 }
 
 function registerCreate(fs: Command): void {
@@ -102,6 +102,11 @@ const addSettingOptions = optionGroup((command) =>
     )
     .option("--read-only", "refuse all changes")
     .option("--root-squash", "treat user and group 0 as 65534")
+    .option("--no-root-squash", "let root keep its privileges")
+    .option("--privileged-port", "require a source port below 1024")
+    .option("--no-privileged-port", "accept any source port")
+    .option("--trust-loopback", "exempt loopback from root squashing and the port check")
+    .option("--no-trust-loopback", "treat loopback like any other client")
     .option("--quota <size>", "maximum file data, e.g. 10G; 0 means no limit", parseSize)
     .option("--max-files <n>", "maximum files and directories; 0 means no limit", parseCount)
     .option("--group <name>", "the group of NFS servers that exports it"),
@@ -114,6 +119,8 @@ function toChanges(flags: SettingFlags) {
     clients,
     isReadOnly: readOnly,
     squashesRoot: rootSquash,
+    requiresPrivilegedPort: flags.privilegedPort,
+    trustsLoopback: flags.trustLoopback,
     maxBytes: quota,
     maxFiles,
   };
@@ -210,6 +217,7 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
   const servers = entry.servers.map(
     ({ address, host, isActive }) => `${address} on ${host} (${isActive ? "active" : "standby"})`,
   );
+  const exception = entry.trustsLoopback ? ", except over loopback" : "";
   return formatFields(
     [
       ["Name", entry.name],
@@ -220,7 +228,8 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["Pool", entry.pool],
       ["Created", `${formatTime(entry.createdMs)} UTC`],
       ["Access", entry.isReadOnly ? "read-only" : "read and write"],
-      ["Root squash", entry.squashesRoot ? "on" : "off"],
+      ["Root squash", entry.squashesRoot ? `on${exception}` : "off"],
+      ["Source port", entry.requiresPrivilegedPort ? `below 1024${exception}` : "any"],
       ...listField("Clients", entry.clients),
       ["Group", entry.group],
       ...listField("Servers", servers),

@@ -19,7 +19,10 @@ const urlOf = (name: string) => path`/file-systems/${name}`;
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const { field, name } = useNameField();
   const { fields, quota } = useQuotaFields({}, "File limit");
-  const body = { name, maxBytes: quota?.bytesMax, maxFiles: quota?.objectsMax };
+  const owner = useInput("");
+  const [uid, gid] = owner.value.split(":").map(Number);
+  const root = owner.value === "" ? undefined : { uid, gid };
+  const body = { name, root, maxBytes: quota?.bytesMax, maxFiles: quota?.objectsMax };
   return (
     <FormDialog
       title="Create file system"
@@ -29,6 +32,9 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
       onClose={onClose}
     >
       {field}
+      <Field label="Owner" hint="User and group ID of the top directory, such as 1000:1000.">
+        <input pattern="[0-9]+:[0-9]+" placeholder="0:0" {...owner} />
+      </Field>
       {fields}
       <p class="muted">
         Only the NFS server's own host can mount it, until you add clients in its settings.
@@ -43,12 +49,16 @@ export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
   const group = useInput(entry.group);
   const [isReadOnly, setReadOnly] = useState(entry.isReadOnly);
   const [squashesRoot, setSquashesRoot] = useState(entry.squashesRoot);
+  const [requiresPrivilegedPort, setRequiresPort] = useState(entry.requiresPrivilegedPort);
+  const [trustsLoopback, setTrustsLoopback] = useState(entry.trustsLoopback);
   const { fields, quota } = useQuotaFields({ bytesMax, objectsMax }, "File limit");
   const settings = {
     clients: clients.value.split(/[\s,]/).filter(Boolean),
     group: group.value.trim(),
     isReadOnly,
     squashesRoot,
+    requiresPrivilegedPort,
+    trustsLoopback,
     maxBytes: quota?.bytesMax ?? 0,
     maxFiles: quota?.objectsMax ?? 0,
   };
@@ -66,7 +76,7 @@ export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
     >
       <Field
         label="Clients"
-        hint="IP addresses and CIDR ranges. Any user of these hosts can act as any other user."
+        hint="IP addresses and CIDR ranges. Root on these hosts can act as any user."
       >
         <input spellcheck={false} {...clients} />
       </Field>
@@ -76,6 +86,18 @@ export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
         hint="Treats user and group 0 as 65534."
         checked={squashesRoot}
         onChange={setSquashesRoot}
+      />
+      <Checkbox
+        label="Require a privileged port"
+        hint="Otherwise every process on a client can act as any user."
+        checked={requiresPrivilegedPort}
+        onChange={setRequiresPort}
+      />
+      <Checkbox
+        label="Trust loopback"
+        hint="Exempts connections over loopback from both rules above."
+        checked={trustsLoopback}
+        onChange={setTrustsLoopback}
       />
       {fields}
       <Field label="Server group" hint="Unmount the file system before you change its group.">

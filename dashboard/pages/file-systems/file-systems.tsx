@@ -84,6 +84,7 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
   );
   if (!isUsable) return <Card title={name} actions={actions} />;
   const access = entry.isReadOnly ? "Read-only" : "Read and write";
+  const exception = entry.trustsLoopback ? ", except over loopback" : "";
   const serverRows = servers.map(({ address, host, isActive }, index) => (
     <div key={index}>
       {address}{" "}
@@ -98,7 +99,9 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
       <div class="columns">
         <Facts
           rows={[
-            ["Access", entry.squashesRoot ? `${access}, root squashed` : access],
+            ["Access", access],
+            ["Root squash", entry.squashesRoot ? `On${exception}` : "Off"],
+            ["Source port", entry.requiresPrivilegedPort ? `Below 1024${exception}` : "Any"],
             ["Clients", clients.join(", ") || "None"],
             ["Pool", entry.pool],
             ["Server group", group],

@@ -145,9 +145,13 @@ async function connectClients(guide: Guide, nbdHost: number, nfsHost: number) {
   await expect(nbd.open("disk")).rejects.toThrow();
   await nbd.startTls({ ca, cert, key, servername: "", host: guide.net.host(nbdHost).address });
   await nbd.open("disk");
-  const nfs = await NfsClient.mount(`${guide.net.host(nfsHost).address}:2049`, "/shared", {
-    reconnectMs: 200,
-  });
+  const mount = (usesPrivilegedPort: boolean) =>
+    NfsClient.mount(`${guide.net.host(nfsHost).address}:2049`, "/shared", {
+      reconnectMs: 200,
+      usesPrivilegedPort,
+    });
+  const nfs = await mount(true);
+  await expect(mount(false)).rejects.toThrow("ACCES");
   return { nbd, nfs };
 }
 
@@ -163,6 +167,7 @@ async function readVolumeAndFile(guide: Guide): Promise<void> {
   const { nbd, nfs } = await connectClients(guide, 4, 3);
   expect((await nbd.read(0, CONTENT.length)).data).toEqual(CONTENT);
   const file = await nfs.lookup(nfs.root, "file");
+  expect((await nfs.getAttributes(file)).uid).toBe(65_534);
   expect(Buffer.from(await nfs.read(file, 0, CONTENT.length))).toEqual(CONTENT);
   for (const client of [nbd, nfs]) client.close();
 }

@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
 import { allowsHost } from "../../../fs/nfs/access.ts";
 import { HandleSigner } from "../../../fs/nfs/handles.ts";
 import { ACCESS, MOUNT } from "../../../fs/nfs/protocol.ts";
@@ -80,6 +81,20 @@ describe("F5: export options", () => {
     await expect(mount("/home")).rejects.toThrow("ACCES");
     const { exports } = await client.rpc.call(MOUNT, "export", {});
     expect(exports).toEqual([{ path: "/work", clients: ["127.0.0.0/8"] }]);
+  });
+
+  test("by default refuse an unprivileged port and squash root, except over loopback", async () => {
+    const { client, root, home, mount, statusOf } = await startNfsServer();
+    const ownerOfNew = async (name: string) =>
+      (await client.getAttributes(await client.create(root, name))).uid;
+    const calls = sampleCalls(await createSamples(client));
+    home.configure(DEFAULT_SETTINGS);
+    expect(await ownerOfNew("trusted")).toBe(0);
+    home.configure({ trustsLoopback: false });
+    for (const [name, args] of calls) expect(await statusOf(name, args), name).toBe("ACCES");
+    await expect(mount("/home")).rejects.toThrow("ACCES");
+    home.configure({ requiresPrivilegedPort: false });
+    expect(await ownerOfNew("squashed")).toBe(65_534);
   });
 
   test("refuse exactly the modifying calls if read-only", async () => {

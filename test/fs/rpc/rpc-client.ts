@@ -34,6 +34,8 @@ export interface CallOptions {
 
 export interface RpcClientOptions extends Pick<CallOptions, "credential"> {
   readonly localAddress?: string;
+  /** Needs root. Use it with `reconnectMs`, because the port that is picked may be taken. */
+  readonly usesPrivilegedPort?: boolean;
   /** Reconnects after this delay and retransmits with the same XIDs, as a hard mount does. */
   readonly reconnectMs?: number;
   /** Drops the connection if calls are pending and the socket has been idle for this long. */
@@ -127,6 +129,7 @@ export class RpcClient {
       onread: readRecords((record) => this.#onRecord(record)),
       ...parseAddress(this.#address),
       ...(localAddress !== undefined && { localAddress }),
+      ...(this.#options.usesPrivilegedPort && { localPort: randomInt(665, 1_024) }),
     });
     socket.setTimeout(timeoutMs).on("timeout", () => {
       if (this.#pending.size > 0) socket.destroy(new Error(`no reply for ${timeoutMs} ms`));

@@ -246,9 +246,9 @@ describe("exports", () => {
     const served = await fixture.find(first);
     const fileSystem = await fixture.open(first);
     expect(await served?.capacity()).toMatchObject({ totalBytes: 1_003, freeBytes: 1_000 });
-    await fileSystems.set("home", { squashesRoot: true, maxBytes: 2, maxFiles: 5 });
+    await fileSystems.set("home", { squashesRoot: false, maxBytes: 2, maxFiles: 5 });
     await fixture.advanceClock(1_001);
-    expect(served?.options.squashesRoot).toBe(true);
+    expect(served?.options.squashesRoot).toBe(false);
     expect(await served?.capacity()).toEqual({
       totalBytes: 2,
       freeBytes: 0,

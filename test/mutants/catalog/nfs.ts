@@ -39,9 +39,17 @@ export const NFS_MUTANTS: readonly Mutant[] = [
     name: "nfs/clients-checked-only-at-mount",
     invariant: "F5: the client list applies to every call.",
     file: "fs/nfs/context.ts",
-    find: 'if (!allowsHost(options, peer.host)) return { status: "ACCES" };',
+    find: 'if (!allowsPeer(options, peer)) return { status: "ACCES" };',
     replace: "",
     killedBy: { test: TEST, title: "refuse a removed client" },
+  },
+  {
+    name: "nfs/source-port-unchecked",
+    invariant: "F5: a call from an unprivileged port is refused.",
+    file: "fs/nfs/access.ts",
+    find: "peer.port < FIRST_UNPRIVILEGED_PORT",
+    replace: "peer.port > 0",
+    killedBy: { test: TEST, title: "refuse an unprivileged port" },
   },
   {
     name: "nfs/listing-leaks-handles",

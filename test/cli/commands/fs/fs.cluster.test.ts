@@ -46,7 +46,13 @@ test("a new file system is writable at once", async () => {
   await client.write(await client.create(client.root, "notes"), 0, new Uint8Array(5));
   const servers = [{ address: cluster.info.nfs, isActive: true }];
   expect(await json("fs ls")).toMatchObject([
-    { state: "active", usage: { bytes: 5, files: 2 }, servers },
+    {
+      state: "active",
+      usage: { bytes: 5, files: 2 },
+      servers,
+      squashesRoot: true,
+      requiresPrivilegedPort: true,
+    },
   ]);
   expect(await kelp("fs check home")).toMatchObject({
     exitCode: 0,
@@ -55,8 +61,14 @@ test("a new file system is writable at once", async () => {
 });
 
 test("set changes only the given settings", async () => {
-  await kelp("fs set home --read-only --root-squash");
-  const settings = { isReadOnly: true, squashesRoot: true, maxBytes: 1 << 30 };
+  await kelp("fs set home --read-only --no-root-squash --no-privileged-port --no-trust-loopback");
+  const settings = {
+    isReadOnly: true,
+    squashesRoot: false,
+    requiresPrivilegedPort: false,
+    trustsLoopback: false,
+    maxBytes: 1 << 30,
+  };
   expect(await json("fs set home --quota 1G")).toMatchObject(settings);
   expect(await json("fs set home --no-read-only --clients none")).toMatchObject({
     ...settings,
