@@ -90,10 +90,7 @@ export const createCredential = defineOperation({
   },
   async run(context, input, save: SaveKey) {
     const { name, role, hosts = [], lifetimeMs = DEFAULT_LIFETIME_MS } = input;
-    if ((role === "client") !== input.pools.length > 0)
-      throw usageError(
-        role === "client" ? "--role client needs --pool" : "--pool needs --role client",
-      );
+    if (role !== "client" && input.pools.length > 0) throw usageError("--pool needs --role client");
     const store = new CredentialStore(context.session);
     const map = await context.map();
     const pools = [...new Set(input.pools)].map((pool) => findPool(map, pool));

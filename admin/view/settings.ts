@@ -9,6 +9,7 @@ import {
   resolveSetting,
 } from "../../cluster/coordination/config-scopes.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
+import { monitorConfig } from "../../monitor/config/monitor-config.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
 import type { ConfigView } from "./schemas.ts";
@@ -52,4 +53,5 @@ export const CONFIG_TABLES = {
   controller: controllerConfig,
   osd: osdConfig,
   gateway: gatewayConfig,
+  monitor: monitorConfig,
 } satisfies ConfigTables;

@@ -250,6 +250,7 @@ export function formatZooCfg(name: string, layout: Layout, directory: string): s
     "maxClientCnxns=0",
     `kelp.clusterKeyFile=${keyPath(directory)}`,
     ...(layout.tls ? ["kelp.tls=always"] : []),
+    ...(layout.member ? ["kelp.requireCredential=true"] : []),
     ...["controller", "dashboard", "http"].flatMap((key) => [
       `kelp.${key}Address=${address}`,
       `kelp.${key}Port=${portOf(layout, `${name} ${key}`)}`,

@@ -47,7 +47,9 @@ export interface ObjectName {
 /** Makes an IP address the only endpoint of an EndpointSlice. */
 export async function setEndpoint({ namespace, name }: ObjectName, address: string): Promise<void> {
   const path = `/apis/discovery.k8s.io/v1/namespaces/${namespace}/endpointslices/${name}`;
-  const endpoints = [{ addresses: [address], conditions: { ready: true } }];
+  // With externalTrafficPolicy: Local, a Node forwards only to the endpoints that name it.
+  const { NODE_NAME: nodeName } = process.env;
+  const endpoints = [{ addresses: [address], nodeName, conditions: { ready: true } }];
   const response = await requestObject(path, { endpoints });
   await finished(response.resume());
   const { statusCode } = response;

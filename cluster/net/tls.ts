@@ -43,6 +43,8 @@ export interface TlsSession {
 }
 
 export interface TlsPeer {
+  /** The peer's IP address. */
+  readonly host?: string | undefined;
   readonly certificate: X509Certificate | undefined;
   /** OpenSSL's error code if the certificate, or a server's host name, failed verification. */
   readonly error: string | undefined;
@@ -99,7 +101,7 @@ function contextOf(identity: TlsIdentity): SecureContext {
 
 export function describePeer(socket: TLSSocket): TlsPeer {
   const error = socket.authorized ? undefined : String(socket.authorizationError);
-  return { certificate: socket.getPeerX509Certificate(), error };
+  return { host: socket.remoteAddress, certificate: socket.getPeerX509Certificate(), error };
 }
 
 /** Runs server handshakes on sockets that were accepted elsewhere. */

@@ -189,6 +189,7 @@ export const ZOO_SETTINGS = {
   "kelp.httpPort": portOrAny,
   "kelp.jaasFile": text(undefined, "the path of a JAAS file"),
   "kelp.maxTreeMiB": integer({ min: 0, default: 0 }),
+  "kelp.requireCredential": flag(false),
   "kelp.tls": tlsMode,
   sslQuorum: flag(false),
   /** How often the leader deletes empty container znodes and expired TTL znodes. */

@@ -50,6 +50,8 @@ export interface ZooCfg {
   readonly allowSaslFailedClients: boolean;
   /** Clients must authenticate with one of these schemes. If unset, they need not. */
   readonly requiredSchemes: readonly string[] | undefined;
+  /** Beyond loopback, clientPort admits only certificates from the cluster's CA. */
+  readonly requiresCredential: boolean;
   readonly skipAcl: boolean;
   readonly extendedTypes: boolean;
   readonly enforceQuota: boolean;
@@ -377,6 +379,7 @@ function buildConfig(state: ParseState, path: string): ZooCfg | undefined {
     saslSuperUsers: new Set(state.superUsers.values()),
     allowSaslFailedClients: getSetting(state, "allowSaslFailedClients"),
     requiredSchemes: readRequiredSchemes(state, path),
+    requiresCredential: getSetting(state, "kelp.requireCredential"),
     skipAcl: getSetting(state, "skipACL"),
     extendedTypes: getSetting(state, "extendedTypesEnabled"),
     enforceQuota: getSetting(state, "enforceQuota"),
@@ -494,6 +497,12 @@ function readTlsMode(state: ParseState, path: string): TlsSettings["mode"] {
   const mode = getSetting(state, "kelp.tls");
   if (mode === "always" && !state.entries.has("kelp.clusterKeyFile")) {
     state.problems.push(`${path}: kelp.tls=always requires kelp.clusterKeyFile`);
+  }
+  const hasCertificates = mode !== "off" && state.entries.has("kelp.clusterKeyFile");
+  if (getSetting(state, "kelp.requireCredential") && !hasCertificates) {
+    state.problems.push(
+      `${path}: kelp.requireCredential requires kelp.clusterKeyFile, and kelp.tls=auto or always`,
+    );
   }
   if (getSetting(state, "sslQuorum") && mode !== "always") {
     state.problems.push(`${path}: sslQuorum requires kelp.tls=always, which uses the cluster's CA`);

@@ -56,7 +56,7 @@ import type { Tree } from "../tree/state.ts";
 import type { SaslOptions } from "../zookeeper/sasl.ts";
 import { createAdminServer } from "./admin-server.ts";
 import { ClientPort, capConnections, MAX_CONNECTIONS, readMaxOpenFiles } from "./client-port.ts";
-import { ClientPortTlsPolicy } from "./client-tls.ts";
+import { ClientPortTlsPolicy, isExemptHost } from "./client-tls.ts";
 import { Monitor, type MonitorOptions, monitorName } from "./monitor.ts";
 import { deriveKeyFromServers, KnownHosts, restrictToKnownHosts } from "./peer-network.ts";
 import { SecurePortTlsPolicy } from "./secure-port.ts";
@@ -217,7 +217,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   const observe = addAdmissionMetrics(metrics);
   const clients = new ClientPort({
     observe,
-    network: keyring === undefined ? network : withTls(network, new ClientPortTlsPolicy(keyring)),
+    network: openClientNetwork(config, { network, keyring, tree }),
     clock: realClock,
     log,
     juteMaxBuffer: cfg.juteMaxBuffer,
@@ -250,6 +250,19 @@ function logStart({ config, version, log }: RunOptions, members: readonly number
   const ensemble = cfg.servers.length === 0 ? "standalone" : `members ${members.join(", ")}`;
   log.info(`starting ${monitorName(member.id)} (${ensemble})`, { version, store: cfg.storeDir });
   for (const warning of cfg.warnings) log.warn(warning);
+}
+
+function openClientNetwork(
+  { cfg, member }: MonitorConfig,
+  {
+    network,
+    keyring,
+    tree,
+  }: { network: StreamNetwork; keyring: Keyring | undefined; tree(): Tree },
+): StreamNetwork {
+  const allowsAnonymous = (host: string) =>
+    !cfg.requiresCredential || isExemptHost(host, tree(), cfg.chroot, member.id);
+  return keyring ? withTls(network, new ClientPortTlsPolicy(keyring, allowsAnonymous)) : network;
 }
 
 async function openSecureNetwork(

@@ -13,6 +13,8 @@ import {
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
 import type { OsdTree } from "../../cli/commands/osd/osd-tree.ts";
+import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { checkNamespaceSupport } from "../support/cluster/net-hosts.ts";
 import { waitFor } from "../support/cluster/wait.ts";
 import { interopTool } from "../support/interop.ts";
@@ -79,6 +81,15 @@ async function storeObject(container: string, address: string) {
     const { Body } = await connect(gateway).send(new GetObjectCommand(OBJECT));
     expect(BODY.equals((await Body?.transformToByteArray()) ?? Buffer.of())).toBe(true);
   };
+}
+
+/** Checks that a monitor ignores a client without a credential until the operator opens the port. */
+async function checkZooKeeperPort(container: string, address: string): Promise<void> {
+  const query = () =>
+    sendFourLetterWord(address, "srvr", { ...DEFAULT_MACHINE, timeoutMs: 30_000 });
+  expect(await query()).toMatchObject({ text: "" });
+  await kelp(container, "config set monitor anonymous-clients 0.0.0.0/0");
+  await expect.poll(query, TIMEOUT).toEqual({ text: expect.stringContaining("Mode:") });
 }
 
 /** Writes and reads a new volume with QEMU, which checks that the server is certified for `host`. */
@@ -152,6 +163,7 @@ async function testCompose(): Promise<void> {
   const checkObject = await storeObject("mon1", gateway);
   expect(await containers.podman("exec", "gateway", "id", "-u")).toBe("1000\n");
   expect(await containers.podman("exec", "gateway", "ls", "/etc/kelp/key")).toBe("");
+  await checkZooKeeperPort("mon1", `${hosts.get("mon1")?.address}:2181`);
   const dashboard = `http://${hosts.get("mon1")?.address}:9080/`;
   expect(
     await run(["curl", "-fsS", "--noproxy", "*", "-H", "Host: localhost:9080", dashboard]),
@@ -205,6 +217,7 @@ function describeChart(directory: string): void {
 
   test.each([
     "mode=full",
+    'trustedProxies={10.0.0.0/8,::1} networkPolicy.extraPeers=[{"ipBlock":{"cidr":"10.0.0.0/8"}}]',
     `dashboardUrl=https://kelp.example.com existingSecret=mine image.pullSecrets[0]=pull
      osd.storage.className=local osd.extraArgs[0]=--memory=1GiB osd.nodeSelector.disks=ssd
      osd.tolerations[0].operator=Exists gateway.antiAffinity=required gateway.extraSecret=tls`,
@@ -226,6 +239,11 @@ function describeChart(directory: string): void {
     ["failureDomain=zone zoneLabel=", "needs zoneLabel"],
   ])("the chart rejects %s", async (values, message) => {
     await expect(helm("template", "dry-run", values)).rejects.toThrow(message);
+  });
+
+  test.each(["NodePort", "LoadBalancer"])("an NFS %s keeps source addresses", async (type) => {
+    const values = `nfs.enabled=true nfs.groups.default.type=${type}`;
+    expect(await helm("template", "dry-run", values)).toContain("externalTrafficPolicy: Local");
   });
 
   test("the API server accepts the ReadWriteMany example", async () => {
@@ -250,7 +268,9 @@ function describeChart(directory: string): void {
     ]);
     expect(await kelp(admin, "pool get gateway.data")).toContain("replicated_zone");
     await expect(kelp(osd0, "user ls")).rejects.toThrow(/osd credential "osds"/);
-    expect(await containers.podman("exec", osd0, "ls", "/etc/kelp/key")).toBe("");
+    for (const name of names.filter((each) => !each.includes("monitor")))
+      expect(await containers.podman("exec", name, "ls", "/etc/kelp/key")).toBe("");
+    await checkZooKeeperPort(admin, `${pods.hostOf(admin).address}:2181`);
     await checkVolume(admin, pods.endpointOf("kelp-nbd"), "kelp-nbd.full", directory);
     await kelp(admin, "check");
     await kelp(admin, "check --repair");
@@ -340,9 +360,12 @@ function describeChart(directory: string): void {
 
     // Both NFS servers are ready, but the Service leads only to the active one.
     const findEndpoint = async () => {
-      type Slice = { endpoints?: { addresses: string[] }[] };
+      type Slice = { endpoints?: { addresses: string[]; nodeName?: string }[] };
       const [slice] = await api.list<Slice>("external", "endpointslices");
-      const addresses = slice?.endpoints?.flatMap((each) => each.addresses).join();
+      const addresses = slice?.endpoints
+        ?.filter(({ nodeName }) => nodeName === "node0")
+        .flatMap((each) => each.addresses)
+        .join();
       return names.find((name) => pods.hostOf(name).address === addresses);
     };
     const connectToNfs = async (name: string) => {

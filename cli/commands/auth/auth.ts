@@ -50,7 +50,7 @@ Roles:
   gateway  read S3 users, and use the pools of the S3 gateway
   nbd      use the pools that hold volumes, and fence other NBD servers
   nfs      use the pools that hold file systems, and fence other NFS servers
-  client   read and write objects in the pools given with --pool
+  client   connect to the ZooKeeper port, and use the pools given with --pool
   admin    run every command, including disaster recovery
   monitor  run a standalone controller; monitors themselves use the cluster key`;
 

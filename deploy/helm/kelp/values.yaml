@@ -32,6 +32,17 @@ initialSettings: {}
 # The URL at which browsers reach the dashboard Service. If empty, the dashboard is off.
 dashboardUrl: ""
 
+# Addresses and CIDR ranges of the proxies in front of the gateways and the dashboard. Every pod in
+# these ranges can claim any client address. If set, overrides the setting trusted-proxies.
+trustedProxies: []
+
+# Lets only this release's pods reach the monitors, controllers and OSDs, except for metrics and the
+# dashboard. Not used with mode: monitors.
+networkPolicy:
+  enabled: true
+  # Further NetworkPolicy peers, such as { podSelector: { matchLabels: { app: patroni } } }.
+  extraPeers: []
+
 # Only for mode: external.
 zookeeper:
   # host:port,host:port/chroot. The chroot znode must exist.

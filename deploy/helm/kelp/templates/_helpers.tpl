@@ -29,6 +29,7 @@
 {{- $settings := dict "tickTime" "2000" "dataDir" "/var/lib/kelp" "quorumListenOnAllIPs" "true" "kelp.clusterKeyFile" "/etc/kelp/key/cluster.key" "kelp.httpPort" "9100" }}
 {{- if eq .Values.mode "full" }}
 {{- $_ := set $settings "kelp.controllerPort" "6789" }}
+{{- $_ := set $settings "kelp.requireCredential" "true" }}
 {{- with .Values.dashboardUrl }}
 {{- $_ := merge $settings (dict "kelp.dashboardPort" "9080" "kelp.dashboardUrl" .) }}
 {{- end }}
@@ -175,6 +176,10 @@ env:
   {{- if eq $.Values.mode "external" }}
   - name: KELP_COORDINATOR_TLS
     value: {{ $.Values.zookeeper.plaintext | ternary "off" "/etc/kelp/zookeeper/ca.crt" | quote }}
+  {{- end }}
+  {{- if and $.Values.trustedProxies (has (index . 1) (list "gateway" "monitor" "controller")) }}
+  - name: KELP_TRUSTED_PROXIES
+    value: {{ join "," $.Values.trustedProxies | quote }}
   {{- end }}
   - name: POD_IP
     valueFrom: { fieldRef: { fieldPath: status.podIP } }

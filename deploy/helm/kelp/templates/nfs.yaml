@@ -61,6 +61,10 @@ metadata:
   {{- include "kelp.metadata" $self | nindent 2 }}
 spec:
   type: {{ $service.type | default "ClusterIP" }}
+  {{- if has $service.type (list "NodePort" "LoadBalancer") }}
+  # Otherwise outside clients would appear with a Node's address, and pass the client list.
+  externalTrafficPolicy: Local
+  {{- end }}
   {{- with $service.clusterIP }}
   clusterIP: {{ quote . }}
   {{- end }}

@@ -95,7 +95,6 @@ describe("changes nothing when it refuses", () => {
   test.each([
     ["create A --role osd --out @new", usage, "lower-case letters"],
     ["create a --role root --out @new", usage, "Allowed choices"],
-    ["create a --role client --out @new", usage, "--role client needs --pool"],
     ["create a --role osd --pool data --out @new", usage, "--pool needs --role client"],
     ["create a --role osd --lifetime 1s --out @new", usage, "10s to 3650d"],
     ["create a --role osd --host a:1 --out @new", usage, "without a port"],
