@@ -12,7 +12,10 @@ import { isExpected } from "../../admin/operations/context.ts";
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
-import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
+import {
+  renewIfDue,
+  startCredentialRenewal,
+} from "../../cluster/coordination/credential-renewal.ts";
 import type { EnrolledOsd } from "../../cluster/coordination/host-osds.ts";
 import { decodeHosts, type HostRecord, type Hosts } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
@@ -27,9 +30,11 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { claimDirectory } from "../../osd/daemon/data-directory.ts";
-import { addressOf, listListeners, portOf, serverLineOf } from "../layout/daemons.ts";
+import { addressOf, LAYER, listListeners, portOf, serverLineOf } from "../layout/daemons.ts";
 import { saveCredential, writeConfigFiles } from "../layout/data-directory.ts";
+import { openKeyring } from "../layout/keyring.ts";
 import {
+  credentialPath,
   findEntry,
   type HostMembership,
   idOf,
@@ -57,6 +62,7 @@ import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
 
 const RECONCILE_INTERVAL_MS = 1_000;
+const RENEWAL_INTERVAL_MS = 10_000;
 /** Time allowed for closing the session; the monitors may be unreachable. */
 const SESSION_CLOSE_TIMEOUT_MS = 1_000;
 const DELETE = { recursive: true, force: true } as const;
@@ -106,6 +112,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     if (keyring.hasClusterKey) await this.#startCoordinating(fail);
     await this.listen();
     this.#reconcileForever().catch(fail);
+    this.#renewServersForever().catch(fail);
   }
 
   override async close(): Promise<void> {
@@ -249,6 +256,24 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       onFailure: fail,
     });
     new MemberList({ client, path: HOSTS_PATH, onChange: onHosts, onFailure: fail });
+  }
+
+  /** A server that runs as another user can renew only its temporary copy of its credential. */
+  async #renewServersForever(): Promise<void> {
+    const renew = async (name: string): Promise<void> => {
+      const keyring = await openKeyring(credentialPath(this.options.directory, name));
+      keyring.revocations = this.options.keyring.revocations;
+      await renewIfDue({ client: this.#client, keyring });
+    };
+    while (!this.#isClosing) {
+      for (const { name } of this.listDaemons().filter(({ layer }) => layer === LAYER.server)) {
+        await renew(name).catch((error: unknown) => {
+          if (!isExpected(error)) throw error;
+          this.#options.log.warn(`cannot renew the certificate of ${name}: ${error.message}`);
+        });
+      }
+      await delay(RENEWAL_INTERVAL_MS);
+    }
   }
 
   async #reconcileForever(): Promise<void> {

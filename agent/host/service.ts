@@ -3,8 +3,8 @@
  * agent. The agent sends it the other daemons to run, over the IPC channel.
  *
  * The agent can therefore crash or be upgraded while the daemons keep running. This process opens
- * no connection and reads no cluster data, so it may stay on an older build. The IPC messages
- * below must therefore stay compatible.
+ * no network connection and reads no cluster data, so it may stay on an older build. The IPC
+ * messages below must therefore stay compatible.
  */
 import type { ChildProcess } from "node:child_process";
 import { readFile, rm } from "node:fs/promises";
@@ -18,6 +18,7 @@ import { type Daemon, LAYER } from "../layout/daemons.ts";
 import { isDirectoryLocked, lockDirectory } from "../layout/lock.ts";
 import type { DaemonControl } from "../supervisor/daemon-agent.ts";
 import { Supervisor, type SupervisorOptions } from "../supervisor/supervisor.ts";
+import { launchIsolated } from "./isolated-server.ts";
 
 /** The agent, gateway, OSDs and monitor stop in turn, and each may use its full timeout. */
 export const SERVICE_STOP_TIMEOUT_MS = 50_000;
@@ -42,14 +43,14 @@ const pidPath = (directory: string): string => join(directory, "agent.pid");
 
 export function createSupervisor(
   directory: string,
-  options: Pick<SupervisorOptions, "notify" | "onSpawn">,
+  options: Pick<SupervisorOptions, "notify" | "onSpawn" | "launch">,
 ): Supervisor {
   const logDirectory = join(directory, "log");
   return new Supervisor({ ...options, program: kelpProgram(), logDirectory, clock: realClock });
 }
 
 /** Resolves once the agent has been spawned. The process then runs until it receives a signal. */
-export async function runService(directory: string): Promise<void> {
+export async function runService(directory: string, isolatesServers = false): Promise<void> {
   if (!(await lockDirectory(directory))) {
     throw new OperationError("REJECTED", `the daemons of ${directory} are already running`);
   }
@@ -77,7 +78,14 @@ export async function runService(directory: string): Promise<void> {
       if (child.connected) child.send(reply, () => {});
     });
   };
-  const supervisor = createSupervisor(directory, { notify, onSpawn });
+  const supervisor = createSupervisor(directory, {
+    notify,
+    onSpawn,
+    launch: (daemon, events) =>
+      isolatesServers && daemon.layer === LAYER.server
+        ? launchIsolated(directory, daemon, events)
+        : undefined,
+  });
   const shutdown = new Shutdown(SILENT_LOG);
   const log = { ...SILENT_LOG, error: notify, flush: () => {} };
   exitOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: SERVICE_STOP_TIMEOUT_MS });

@@ -117,6 +117,7 @@ export const RESTORE_ADVICE =
 export const layoutPath = (directory: string): string => join(directory, "host.json");
 export const osdDirectory = (directory: string, id: number): string => join(directory, `osd.${id}`);
 export const keyPath = (directory: string): string => join(directory, "key");
+export const keystonePath = (directory: string): string => join(directory, "keystone.json");
 export const tlsDirectory = (directory: string): string => join(directory, "tls");
 export const caPath = (directory: string): string => join(tlsDirectory(directory), "ca.pem");
 export const credentialPath = (directory: string, daemon: string): string =>

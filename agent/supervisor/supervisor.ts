@@ -11,6 +11,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import type { Readable } from "node:stream";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
@@ -28,6 +29,18 @@ import {
 const MAX_LOG_BYTES = 8 << 20;
 const LOG_MODE = 0o600;
 
+export interface DaemonProcess {
+  readonly pid?: number | undefined;
+  kill(signal: NodeJS.Signals): void;
+}
+
+export interface ProcessEvents {
+  onReady(line: string): void;
+  onLog(line: string): void;
+  /** `reason` is e.g. "SIGKILL" or "exit code 1". Only the first call counts. */
+  onExit(reason: string): void;
+}
+
 export interface SupervisorOptions {
   /** The executable and leading arguments, normally `node dist/cli/main.js`. */
   readonly program: readonly [string, ...string[]];
@@ -36,13 +49,15 @@ export interface SupervisorOptions {
   readonly notify: (text: string) => void;
   /** Called for each process that is started. */
   readonly onSpawn?: (name: string, child: ChildProcess) => void;
+  /** Starts a daemon by other means, or returns undefined to have it spawned as a child. */
+  readonly launch?: (daemon: Daemon, events: ProcessEvents) => DaemonProcess | undefined;
 }
 
 export class Supervisor {
   readonly #options: SupervisorOptions;
   readonly #state = createSupervision();
   readonly #daemons = new Map<string, Daemon>();
-  readonly #children = new Map<string, ChildProcess>();
+  readonly #children = new Map<string, DaemonProcess>();
   /** The first stdout line of each daemon, which signals that it is ready. */
   readonly #readyLines = new Map<string, string>();
   /** The last exit reason of each daemon since `run` was called for it. */
@@ -130,46 +145,37 @@ export class Supervisor {
     }
   }
 
-  #start({ name, args }: Daemon): void {
-    const { program, logDirectory } = this.#options;
-    const [command, ...first] = program;
-    const logPath = join(logDirectory, `${name}.log`);
+  #start(daemon: Daemon): void {
+    const { name } = daemon;
+    const logPath = join(this.#options.logDirectory, `${name}.log`);
     const log = this.#openLog(logPath);
-    const child = spawn(command, [...first, ...args], {
-      // Use a separate process group, so that Ctrl-C reaches only this process, which stops the
-      // daemons in order. A daemon exits when its IPC channel closes (see foreground.ts).
-      detached: true,
-      stdio: ["ignore", "pipe", log, "ipc"],
-    });
+    const events: ProcessEvents = {
+      onReady: (line) => {
+        if (this.#children.get(name) !== child) return;
+        this.#readyLines.set(name, line);
+        this.#changes.wakeAll();
+      },
+      onLog: (line) => appendLog(logPath, line),
+      onExit: (reason) => {
+        if (this.#children.get(name) !== child) return;
+        this.#children.delete(name);
+        this.#readyLines.delete(name);
+        this.#logExit(logPath, { name, pid: child.pid, msg: `exited with ${reason}` });
+        const description = reason.startsWith("exit code") ? `${reason} (${logPath})` : reason;
+        this.#exitReasons.set(name, description);
+        this.#step({ type: "exited", name, reason: description });
+        this.#changes.wakeAll();
+      },
+    };
+    const child = this.#options.launch?.(daemon, events) ?? this.#spawn(daemon, log, events);
     if (log !== "ignore") closeSync(log);
     this.#children.set(name, child);
+  }
+
+  #spawn({ name, args }: Daemon, log: number | "ignore", events: ProcessEvents): DaemonProcess {
+    const child = spawnDaemon([...this.#options.program, ...args], log, events);
     this.#options.onSpawn?.(name, child);
-    const onReady = (line: string): void => {
-      if (this.#children.get(name) !== child) return;
-      this.#readyLines.set(name, line);
-      this.#changes.wakeAll();
-    };
-    // A spawn that fails for lack of file descriptors leaves stdout undefined.
-    if (child.stdout) {
-      createInterface({ input: child.stdout })
-        .once("line", onReady)
-        .on("error", () => child.kill());
-    }
-    const onExit = (reason: string, hint = ""): void => {
-      if (this.#children.get(name) !== child) return;
-      this.#children.delete(name);
-      this.#readyLines.delete(name);
-      this.#logExit(logPath, { name, pid: child.pid, msg: `exited with ${reason}` });
-      const description = `${reason}${hint}`;
-      this.#exitReasons.set(name, description);
-      this.#step({ type: "exited", name, reason: description });
-      this.#changes.wakeAll();
-    };
-    child.once("exit", (code, signal) => {
-      if (signal === null) onExit(`exit code ${code}`, ` (${logPath})`);
-      else onExit(signal);
-    });
-    child.on("error", (error) => onExit(error.message));
+    return child;
   }
 
   /**
@@ -189,16 +195,36 @@ export class Supervisor {
   /** Appends the exit reason to the daemon's log; a killed process cannot log that itself. */
   #logExit(path: string, fields: Readonly<Record<string, unknown>>): void {
     const time = new Date(this.#options.clock.wallMs()).toISOString();
-    try {
-      const line = `${JSON.stringify({ level: "info", time, ...fields })}\n`;
-      appendFileSync(path, line, { mode: LOG_MODE });
-    } catch {
-      // A full log disk must not crash the supervisor.
-    }
+    appendLog(path, JSON.stringify({ level: "info", time, ...fields }));
   }
 
   async #waitFor(condition: () => boolean): Promise<void> {
     while (!condition()) await this.#changes.wait();
+  }
+}
+
+/** If `log` is "pipe", the daemon's standard error goes to `onLog`. */
+export function spawnDaemon(
+  [command, ...args]: readonly [string, ...string[]],
+  log: number | "ignore" | "pipe",
+  { onReady, onLog, onExit }: ProcessEvents,
+): ChildProcess {
+  // Use a separate process group, so that Ctrl-C reaches only the supervisor, which stops the
+  // daemons in order. A daemon exits when its IPC channel closes (see foreground.ts).
+  const child = spawn(command, args, { detached: true, stdio: ["ignore", "pipe", log, "ipc"] });
+  const linesOf = (input: Readable) => createInterface({ input }).on("error", () => child.kill());
+  // A spawn that fails for lack of file descriptors leaves stdout undefined.
+  if (child.stdout) linesOf(child.stdout).once("line", onReady);
+  if (child.stderr) linesOf(child.stderr).on("line", onLog);
+  child.once("exit", (code, signal) => onExit(signal ?? `exit code ${code}`));
+  return child.on("error", (error) => onExit(error.message));
+}
+
+function appendLog(path: string, line: string): void {
+  try {
+    appendFileSync(path, `${line}\n`, { mode: LOG_MODE });
+  } catch {
+    // A full log disk must not crash the supervisor.
   }
 }
 

@@ -134,6 +134,9 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminPreviewFailure: createDraft("POST /v1/previews/failed-osd/0"),
     AdminGetConfig: createDraft("GET /v1/config"),
     AdminSetConfig: json("PUT /v1/config/controller.none/down-out-interval", { text: "10m" }),
+    AdminSetRanges: json("PUT /v1/config/monitor.none/anonymous-clients", {
+      text: "10.0.0.0/8,::1",
+    }),
     AdminRemoveConfig: createDraft("DELETE /v1/config/controller.none/down-out-interval"),
     AdminListEpochs: createDraft("GET /v1/epochs?to=20"),
     AdminGetEpoch: createDraft("GET /v1/epochs/2"),

@@ -89,6 +89,8 @@ export const S3_DICTIONARY: Dictionary = {
     host: `bucket.${HOST}`,
     origin: ORIGIN,
     referer: ORIGIN,
+    "x-forwarded-for": "192.0.2.1:80, [::1]:80, 127.0.0.1",
+    "x-forwarded-proto": "https",
     expect: "100-continue",
     "if-range": DATE,
     "if-unmodified-since": DATE,

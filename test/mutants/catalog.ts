@@ -8,6 +8,7 @@ import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
+import { EXPOSURE_MUTANTS } from "./catalog/exposure.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
@@ -40,6 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ADMIN_MUTANTS,
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
+  ...EXPOSURE_MUTANTS,
   ...NBD_MUTANTS,
   ...NFS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,

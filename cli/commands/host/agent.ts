@@ -1,6 +1,12 @@
 /** `kelp agent`: runs the daemons of a host that `kelp bootstrap` or `kelp join` has set up. */
 import { type Command, Option } from "@commander-js/extra-typings";
-import { findServicePid, ParentSupervisor, runService } from "../../../agent/host/service.ts";
+import { runIsolated } from "../../../agent/host/isolated-server.ts";
+import {
+  findServicePid,
+  kelpProgram,
+  ParentSupervisor,
+  runService,
+} from "../../../agent/host/service.ts";
 import { installUnit, requireSystemd } from "../../../agent/host/systemd.ts";
 import {
   DEFAULT_HOST_DIRECTORY,
@@ -30,10 +36,13 @@ function declareAgent(program: Command) {
     .option("--dir <path>", HOST_DIRECTORY_HELP)
     .option("--detach", "run in the background")
     .addOption(new Option("--systemd", "install and start a systemd service").conflicts("detach"))
+    .addOption(new Option("--isolate-servers", "start servers through their units").hideHelp())
+    .addOption(new Option("--runner", "run one server for --isolate-servers").hideHelp())
     .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp());
 }
 
 async function run(flags: Flags, version: string): Promise<void> {
+  if (flags.runner) return await runIsolated(kelpProgram());
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
   const layout = readJoinedLayout(directory);
   if (layout === undefined) {
@@ -47,7 +56,7 @@ async function run(flags: Flags, version: string): Promise<void> {
     requireSystemd();
     await installUnit(directory, layout);
   } else if (!flags.detach) {
-    await withDirectoryErrors(directory, () => runService(directory));
+    await withDirectoryErrors(directory, () => runService(directory, flags.isolateServers));
     sendToParent({ type: "ready", ready: {} });
   } else if ((await findServicePid(directory)) === undefined) await startService(directory);
   process.stdout.write(

@@ -1,0 +1,132 @@
+/** `kelp bootstrap --systemd` under a real systemd, in a container with its own users and network. */
+import { execFile, execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { SERVICE_ROLES } from "../../../cluster/coordination/paths.ts";
+import { checkNamespaceSupport } from "../../support/cluster/net-hosts.ts";
+import { interopTool } from "../../support/interop.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+
+const WAIT = { timeout: 120_000, interval: 250 };
+const TIMEOUT_MS = 300_000;
+const ADDRESS = "198.18.0.1";
+const CREDENTIAL = "/var/lib/kelp/tls/gateway.host1.pem";
+const CREATE_ROOT = `
+  chmod 755 .; mkdir -p usr etc/systemd/system opt/bin mnt/disk1 var/lib var/log
+  for each in bin sbin lib lib64; do ln -s usr/$each $each; done
+  cp -L /etc/os-release /etc/passwd /etc/group /etc/login.defs /etc/hosts etc
+  touch etc/machine-id; ln -s /opt/kelp/dist/cli/main.js opt/main.js
+  printf '#!/bin/sh\\nexec node /opt/main.js "$@"' > opt/bin/kelp; chmod 755 opt/bin/kelp`;
+
+let initPid = "";
+
+/** Runs a script as root in the container. */
+async function run(script: string): Promise<string> {
+  const env = { PATH: "/opt/bin:/usr/sbin:/usr/bin", NO_COLOR: "1" };
+  const args = ["--all", "--target", initPid, "sh", "-ec", script];
+  return (await promisify(execFile)("nsenter", args, { env })).stdout.trim();
+}
+
+const pidOf = (role: string) => run(`pgrep -u kelp-${role} -f 'main.js ${role} run'`);
+
+function useContainer(): void {
+  const root = useTemporaryDirectory(beforeAll);
+  let exited: Promise<unknown>;
+  beforeAll(async () => {
+    execFileSync("sh", ["-ec", CREATE_ROOT], { cwd: root });
+    const binds = ["/usr", `${process.cwd()}:/opt/kelp`, `${process.execPath}:/opt/bin/node`];
+    const options = `--machine=kelp${process.pid} --private-network --register=no --keep-unit --console=pipe --boot systemd.unit=basic.target`;
+    const args = ["-D", root, ...binds.map((each) => `--bind-ro=${each}`), ...options.split(" ")];
+    const nspawn = spawn("systemd-nspawn", args, { stdio: ["ignore", "ignore", "inherit"] });
+    exited = once(nspawn, "exit");
+    const probe = () => {
+      initPid = `${execFileSync("pgrep", ["-xP", `${nspawn.pid}`, "systemd"])}`.trim();
+      return run("systemctl is-active basic.target");
+    };
+    await vi.waitFor(probe, WAIT);
+    await run(`ip address add ${ADDRESS}/32 dev lo`);
+  }, TIMEOUT_MS);
+  afterAll(async () => {
+    if (initPid !== "") process.kill(Number(initPid), "SIGKILL");
+    await exited;
+  });
+}
+
+describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () => {
+  interopTool({ command: "systemd-nspawn", debianPackage: "systemd-container" })("systemd", () => {
+    useContainer();
+
+    test("resumes a killed bootstrap, and serves S3 on a privileged port", async () => {
+      const bootstrap = `kelp bootstrap --name host1 --address ${ADDRESS} --port 443 --disk /mnt/disk1 --systemd`;
+      await run(`${bootstrap} & until [ -e /var/lib/kelp/mon.1/kelp ]; do kill -0 $!; sleep 0.05; done
+        kill -9 $!; while pgrep -f '^/opt/bin/node'; do sleep 0.1; done; [ ! -e /var/lib/kelp/host.json ]`);
+      expect(await run(bootstrap)).toContain("--disk DIR --systemd");
+      await run(
+        "kelp config set gateway access-log on; kelp s3 mb s3://photos; kelp s3 cp /etc/passwd s3://photos/",
+      );
+      await expect.poll(() => run("cat /var/log/kelp-gateway/*.log"), WAIT).toContain("PutObject");
+      expect(JSON.parse(await run("kelp token ls --json"))).toMatchObject([{ usesLeft: 2 }]);
+      const units = "/etc/systemd/system/kelp*";
+      expect(await run(`systemd-analyze verify --recursive-errors=no ${units} 2>&1`)).toBe("");
+      await run(
+        "systemd-analyze security --offline=true --threshold=20 /etc/systemd/system/kelp*.service",
+      );
+    });
+
+    test.each(SERVICE_ROLES)("S12: the %s user reaches only its own credential", async (role) => {
+      const pid = await pidOf(role);
+      const visible = await run(
+        `cd /proc/${pid}/root/var/lib/kelp; find * -type f ! -name '*.log' | sort`,
+      );
+      expect(visible.split("\n")).toEqual(["host.json", "tls/ca.pem", `tls/${role}.host1.pem`]);
+      // These run outside the sandbox, so only the user's permissions stop them.
+      const asUser = `setpriv --reuid kelp-${role} --regid kelp-${role} --init-groups`;
+      const others = (await run("pgrep -f '^/opt/bin/node' -u kelp")).split("\n");
+      others.push(await pidOf(role === "nbd" ? "nfs" : "nbd"));
+      const attempts = [
+        "cat /var/lib/kelp/key",
+        "ls /var/lib/kelp/tls",
+        "ls /mnt/disk1/store",
+        "ln -s key /var/lib/kelp/keystone.json",
+        `python3 -c 'import socket; socket.socket(socket.AF_UNIX).connect("/run/kelp-nbd.sock")'`,
+        ...others.flatMap((other) => [`kill -USR1 ${other}`, `cat /proc/${other}/environ`]),
+      ];
+      for (const attempt of attempts)
+        await expect(run(`${asUser} ${attempt}`), attempt).rejects.toThrow(/denied|not permitted/);
+    });
+
+    test("S11: kazoo needs a credential until the operator opens the port", async () => {
+      const connect = (options = "") =>
+        run(`python3 -c 'import kazoo.client
+client = kazoo.client.KazooClient("${ADDRESS}:2181", use_ssl=True, ca="/var/lib/kelp/tls/ca.pem", ${options})
+client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
+      const send = `echo srvr | openssl s_client -quiet -connect ${ADDRESS}:2181 || true`;
+      expect(await run(send)).toContain("refused");
+      await run("kelp auth create app --role client --lifetime 3650d --out /mnt/app.pem");
+      expect(await connect('certfile="/mnt/app.pem", keyfile="/mnt/app.pem"')).toContain("/app");
+      await run(`kelp config set monitor anonymous-clients ${ADDRESS}`);
+      expect(await connect()).toContain("/app");
+    });
+
+    test("a replaced credential reaches the server, and the agent renews it", async () => {
+      const copy = `/proc/${await pidOf("gateway")}/root${CREDENTIAL}`;
+      await run(`kelp auth create brief --role gateway --host ${ADDRESS} --lifetime 30s --out /mnt/brief.pem
+        install -o kelp -m 600 /mnt/brief.pem ${CREDENTIAL}`);
+      const [issued, read] = [await run("cat /mnt/brief.pem"), () => run(`cat ${copy}`)];
+      await expect.poll(read, WAIT).toBe(issued);
+      await expect.poll(read, WAIT).not.toBe(issued);
+      expect(await run(`cat ${CREDENTIAL}`)).not.toBe(issued);
+    });
+
+    test("a killed server is restarted, and stopping the service ends all of them", async () => {
+      const pid = await pidOf("gateway");
+      await run(`kill -9 ${pid}`);
+      await expect.poll(() => run("kelp s3 ls s3://photos"), WAIT).toContain("passwd");
+      expect(await run("cat /var/lib/kelp/log/gateway.host1.log")).toContain("SIGKILL");
+      await run("systemctl stop kelp");
+      await expect.poll(() => run("pgrep -f '^/opt/bin/node' || true"), WAIT).toBe("");
+      expect(await run("tail -n 1 /var/lib/kelp/log/nbd.host1.log")).toContain("exit code 0");
+    });
+  });
+});

@@ -1,0 +1,38 @@
+import type { Mutant } from "../mutant.ts";
+
+const PROXIES = "test/gateway/http/client-address.test.ts";
+
+export const EXPOSURE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "exposure/every-peer-is-a-proxy",
+    invariant: "S10: only a trusted proxy can name a client.",
+    file: "gateway/http/client-address.ts",
+    find: "if (!isInRanges(remoteAddress, trustedProxies)) return { remoteAddress };",
+    replace: "",
+    killedBy: { test: PROXIES, title: "only through a trusted proxy" },
+  },
+  {
+    name: "exposure/prepended-address",
+    invariant: "S10: a client cannot prepend an address.",
+    file: "gateway/http/client-address.ts",
+    find: ".reverse()",
+    replace: "",
+    killedBy: { test: PROXIES, title: "only through a trusted proxy" },
+  },
+  {
+    name: "exposure/anonymous-tls",
+    invariant: "S11: TLS without a certificate is not a credential.",
+    file: "monitor/daemon/client-tls.ts",
+    find: ' && this.#allowsAnonymous(peer.host ?? "")',
+    replace: "",
+    killedBy: { test: "test/monitor/daemon/client-tls.test.ts", title: "without a certificate" },
+  },
+  {
+    name: "exposure/files-of-another-server",
+    invariant: "S12: a server gets only its own secrets.",
+    file: "agent/host/isolated-server.ts",
+    find: 'if (kindOf(name) !== "gateway") return files;',
+    replace: "",
+    killedBy: { test: "test/agent/host/isolated-server.test.ts", title: "only its own files" },
+  },
+];
