@@ -260,3 +260,19 @@ test("sign-in attempts are rate-limited", async () => {
   expect([...statuses]).toEqual([403, 429]);
   expect((await client.signIn(keyPairOf("root"))).status).toBe(429);
 });
+
+test("clients behind a trusted proxy have separate sign-in limits", async () => {
+  const client = new CookieClient(cluster.info.dashboard);
+  const attempt = async (address: string) =>
+    (await client.send("POST", "/v1/session", { token: "guess" }, { "x-forwarded-for": address }))
+      .status;
+  const exhaust = async (suffix: string) => {
+    const attempts = Array.from({ length: 45 }, (_, index) => `192.0.2.${index}${suffix}`);
+    expect(await Promise.all(attempts.map(attempt))).toContain(429);
+  };
+  await exhaust("");
+  await cluster.kelp("config", "set", "gateway", "trusted-proxies", "127.0.0.1");
+  await expect.poll(() => attempt("198.51.100.1"), POLL).toBe(403);
+  await exhaust(", 198.51.100.1");
+  expect(await attempt("198.51.100.2")).toBe(403);
+});

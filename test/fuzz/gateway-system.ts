@@ -39,12 +39,12 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
     if (line.includes("admin API process ended")) onFailure("the admin API process ended");
   };
   const receiver = await startWebhookReceiver();
-  const addWebhook = [
-    ...[KELP_SCRIPT, "webhook", "add", "fuzz", receiver.url, "--allow", "*"],
-    ...["--coordinator", zookeeper, "--key-file", keyFile],
-  ];
-  const gateway = await startWatched(args, { onFailure, onLog })
-    .then((started) => promisify(execFile)(process.execPath, addWebhook).then(() => started))
+  const location = ["--coordinator", zookeeper, "--key-file", keyFile];
+  const kelp = (line: string) =>
+    promisify(execFile)(process.execPath, [KELP_SCRIPT, ...line.split(" "), ...location]);
+  const gateway = await kelp("config set gateway trusted-proxies 127.0.0.1")
+    .then(() => startWatched(args, { onFailure, onLog }))
+    .then((started) => kelp(`webhook add fuzz ${receiver.url} --allow *`).then(() => started))
     .finally(() => rm(directory, { recursive: true }));
   const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
   const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };

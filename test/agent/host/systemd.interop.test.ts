@@ -124,7 +124,10 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       await run(`kill -9 ${pid}`);
       await expect.poll(() => run("kelp s3 ls s3://photos"), WAIT).toContain("passwd");
       expect(await run("cat /var/lib/kelp/log/gateway.host1.log")).toContain("SIGKILL");
-      await run("systemctl stop kelp");
+      await run("systemctl restart kelp");
+      await vi.waitFor(() => run("kelp s3 ls s3://photos"), WAIT);
+      // A compromised runner can ignore the supervisor.
+      await run("kill -STOP $(pgrep -u kelp-nfs -f -- --runner); systemctl stop kelp");
       await expect.poll(() => run("pgrep -f '^/opt/bin/node' || true"), WAIT).toBe("");
       expect(await run("tail -n 1 /var/lib/kelp/log/nbd.host1.log")).toContain("exit code 0");
     });

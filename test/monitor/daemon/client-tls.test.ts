@@ -17,9 +17,9 @@ test("S11: only loopback and anonymous-clients connect without a certificate", (
     expect(hosts.filter(admits)).toEqual(hosts.slice(0, count));
     expect(hosts.filter((host) => policy.allowsPlaintext(host))).toEqual(hosts.slice(0, count));
   };
-  const set = (who: string, data: string) => {
+  const set = (who: string, text: string) => {
     fixture.create(client, `/kelp/config/${who}`);
-    fixture.create(client, `/kelp/config/${who}/anonymous-clients`, { data });
+    fixture.create(client, `/kelp/config/${who}/anonymous-clients`, { data: Buffer.from(text) });
   };
   expectAdmitted(1);
   for (const path of ["/kelp", "/kelp/config"]) fixture.create(client, path);
