@@ -66,7 +66,7 @@ export class Access {
   }
 
   deriveSecret(purpose: string): string {
-    const hmac = createHmac("sha256", this.#context.options.keyring.clusterKey);
+    const hmac = createHmac("sha256", this.#context.options.keyring.secret("signIns"));
     return hmac.update(`admin API ${purpose}`).digest("hex");
   }
 
@@ -141,10 +141,11 @@ export class Access {
   }
 
   #checkPrometheusToken({ headers }: FastifyRequest): void {
-    const token = toHex(this.#context.options.keyring.secret("prometheusToken"));
-    const expected = Buffer.from(`Bearer ${token}`);
     const actual = Buffer.from(headers.authorization ?? "");
-    if (actual.byteLength === expected.byteLength && timingSafeEqual(actual, expected)) return;
+    for (const token of this.#context.options.keyring.secrets("prometheusToken")) {
+      const expected = Buffer.from(`Bearer ${toHex(token)}`);
+      if (actual.byteLength === expected.byteLength && timingSafeEqual(actual, expected)) return;
+    }
     throw accessDenied("Send the output of kelp auth prometheus-token as a bearer token.");
   }
 

@@ -7,6 +7,8 @@ import { createDamageReporter } from "../../client/damage-reports.ts";
 import { CATALOG_OBJECT } from "../../client/record-catalog.ts";
 import { isMissing, REQUIRE_OBJECT } from "../../client/required-object.ts";
 import { findPool } from "../../client/service-pools.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import { EMPTY_BYTES, successorOf, toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
@@ -67,7 +69,8 @@ export const BACKUP_SOURCES: readonly BackupSource[] = [
   },
 ];
 
-export interface CopierContext extends Pick<LeaderJobContext, "client" | "log" | "map"> {
+export interface CopierContext
+  extends Pick<LeaderJobContext, "client" | "keyring" | "log" | "map"> {
   readonly openOsds: () => Promise<Pick<ClusterClient, "operate">>;
 }
 
@@ -114,7 +117,7 @@ export class CatalogCopier {
       throw new ClusterError("UNAVAILABLE", "its PG was declared lost; run kelp check");
     }
     if (subject.kind === "key-store") {
-      if (lacksKeys(entries, decodeBackup(stored)?.entries ?? []))
+      if (lacksKeys(entries, decodeBackup(stored)?.entries ?? [], this.#context.keyring))
         return this.#reportDamage(subject, "master keys are missing");
       // A corrupt key in the backup would fail every later comparison.
       for (const { value } of entries) decode(masterKeyRecord, value);
@@ -155,8 +158,13 @@ export class CatalogCopier {
   }
 }
 
-/** A key version is never removed or changed, so either is damage. */
-function lacksKeys(current: readonly OmapEntry[], backup: readonly OmapEntry[]): boolean {
+/** A version's key material is never removed or changed, so either is damage. */
+function lacksKeys(
+  current: readonly OmapEntry[],
+  backup: readonly OmapEntry[],
+  keyring: Keyring,
+): boolean {
+  const secrets = deriveGatewaySecrets(keyring, "keyStore");
   const byName = new Map(current.map(({ key, value }) => [toHex(key), value]));
-  return backup.some(({ key, value }) => !hasAllVersions(byName.get(toHex(key)), value));
+  return backup.some((entry) => !hasAllVersions(byName.get(toHex(entry.key)), entry, secrets));
 }

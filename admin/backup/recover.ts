@@ -171,7 +171,7 @@ async function withMonitor<T>(
   const text = `dataDir=/\nclientPort=2181\nmaxSessionTimeout=${SESSION_TIMEOUT_MS}\n`;
   const cfg = { ...parseZooCfg({ path: "zoo.cfg", text }), maxTreeBytes: Number.MAX_SAFE_INTEGER };
   // The recovered tree may have revoked the caller's credential, or it may have expired.
-  const keyring = new Keyring(given.clusterKey);
+  const keyring = Keyring.parse("the cluster key", given.exportClusterKeys());
   const shutdown = new Shutdown(SILENT_LOG);
   let fail: (error: unknown) => void = () => {};
   const failed = new Promise<never>((_, reject) => {

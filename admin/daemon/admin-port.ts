@@ -38,7 +38,8 @@ export interface AdminSettings {
   /** The name of the daemon, such as "mon.1". */
   readonly name: string;
   readonly coordinator: string;
-  readonly clusterKey: Uint8Array;
+  /** The contents of a key file. */
+  readonly clusterKeys: string;
   readonly tls: TlsSettings;
   /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
@@ -49,7 +50,7 @@ export interface AdminSettings {
   readonly logLevel: LogLevel;
 }
 
-export interface AdminPortOptions extends Omit<AdminSettings, "clusterKey" | "tls" | "https"> {
+export interface AdminPortOptions extends Omit<AdminSettings, "clusterKeys" | "tls" | "https"> {
   /** The port's certificate. If undefined, `chooseCertificate` selects one or plain HTTP. */
   readonly https?: CertificateChoice | undefined;
   /** Must have the cluster key. */
@@ -171,13 +172,14 @@ class AdminChild {
         Promise.resolve(metrics?.expose()).then(send, () => send());
       }
     });
-    const { clusterKey, credential } = keyring;
+    const { credential } = keyring;
+    const clusterKeys = keyring.exportClusterKeys();
     const ownHosts = [parseAddress(listen).host, publicUrl && new URL(publicUrl).hostname];
     const hosts = toCertificateHosts([...(keyring.tls.hosts ?? []), ...ownHosts]);
     const tls: TlsSettings = { ...keyring.tls, hosts, ...(credential && { mode: "always" }) };
     this.#send({
       type: "start",
-      settings: { name, coordinator, clusterKey, tls, listen, publicUrl, https, logLevel },
+      settings: { name, coordinator, clusterKeys, tls, listen, publicUrl, https, logLevel },
     });
   }
 

@@ -6,6 +6,7 @@ import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
+import { readRotation } from "../../cluster/coordination/key-rotation.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
 import type { CatalogCopier } from "../backup/catalog-copier.ts";
@@ -53,7 +54,21 @@ export class LeaderJobs {
       if (source.role === "nfs") this.#checkServers(copier).catch(context.fail);
       return this.#runCopier(copier, formatSubject(source.subject), alert);
     });
-    await Promise.all(loops);
+    await Promise.all([...loops, this.#reportKeyRotation()]);
+  }
+
+  async #reportKeyRotation(): Promise<void> {
+    const { client, keyring, name } = this.#context;
+    const alert = new AlertReporter({ ...this.#context, name: `${name}.key-rotation` });
+    const details = ["the old cluster key has not been retired"];
+    while (!this.#isStopped) {
+      // A failed read means that the session is ending, which also removes the alert.
+      const isUnfinished = keyring.isRotating || (await readRotation(client).catch(() => false));
+      if (isUnfinished) alert.raise({ code: "KEY_ROTATION_UNFINISHED", count: 1, details });
+      else alert.clear();
+      await this.#pause(MIN_PAUSE_MS);
+    }
+    alert.clear();
   }
 
   async #runCopier(copier: CatalogCopier, title: string, alert: AlertReporter): Promise<void> {

@@ -15,7 +15,7 @@ let context: AdminContext | undefined;
 
 async function serve(settings: AdminSettings): Promise<void> {
   const log = createLog({ name: `${settings.name}.admin`, level: settings.logLevel });
-  const keyring = new Keyring(settings.clusterKey, settings.tls);
+  const keyring = Keyring.parse("the cluster key", settings.clusterKeys, settings.tls);
   context = await openContext({
     ...settings,
     keyring,

@@ -63,8 +63,9 @@ const openHttpsAgent = perSession(async ({ keyring }) => {
         () => [],
       )
     : [];
-  const { certificate } = await keyring.authority();
-  return new https.Agent({ ca: [...rootCertificates, ...extra, certificate.toString()] });
+  return new https.Agent({
+    ca: [...rootCertificates, ...extra, await keyring.exportAuthorities()],
+  });
 });
 
 async function forward(

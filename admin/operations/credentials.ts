@@ -226,7 +226,7 @@ export async function createToken(
   }
   const secret = randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
-  await storeToken(client, secret, { roles, expiresAtMs, usesLeft });
+  await storeToken({ client, keyring }, secret, { roles, expiresAtMs, usesLeft });
   const authority = Buffer.from(keyIdOf((await keyring.authority()).certificate.publicKey), "hex");
   const token = formatToken({ authority, secret, roles, servers });
   return { id: tokenIdOf(secret), token, roles, expiresAtMs, usesLeft };

@@ -1,7 +1,7 @@
 /** Operations on the gateways' index pool: master keys, webhooks and garbage collection. */
 
 import { randomBytes, randomUUID } from "node:crypto";
-import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
+import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { formatBytes, sanitize } from "../../cluster/base/format.ts";
 import {
@@ -70,7 +70,7 @@ export const openMasterKeys = perSession(async (session) => {
 
 export const openWebhooks = perSession(async (session) => {
   const { index } = await openIndex({ session });
-  return new WebhookStore(index, deriveGatewaySecret(session.keyring, "webhooks"), randomBytes);
+  return new WebhookStore(index, deriveGatewaySecrets(session.keyring, "webhooks"), randomBytes);
 });
 
 export const listMasterKeys = defineOperation({

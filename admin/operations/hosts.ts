@@ -23,6 +23,7 @@ import {
   updateHost,
 } from "../../cluster/coordination/host-store.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
+import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
 import { type MonitorAddress, readMonitors } from "../../cluster/coordination/monitor-list.ts";
 import { joinNames, probeMember } from "../../cluster/coordination/monitor-probe.ts";
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
@@ -85,6 +86,7 @@ export const setHostServers = defineOperation({
   input: serverChanges,
   async run(context, input) {
     const { session } = context;
+    requireNoRotation(session.keyring, "change the servers of a host");
     const { address, send, changes } = await planServers(context, input);
     for (const { role, name, isWanted, listen } of changes) {
       const record = () =>

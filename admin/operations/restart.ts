@@ -25,14 +25,14 @@ import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { type OperationContext, waitUntil } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
-const DEFAULT_TIMEOUT_MS = 600_000;
+export const DEFAULT_TIMEOUT_MS = 600_000;
 const QUERY_TIMEOUT_MS = 10_000;
 const PROBE_TIMEOUT_MS = 2_000;
 /** The prefixes of daemon names, in the order of their restart. */
 const KINDS = ["mon", "controller", "osd", ...SERVICE_ROLES, "agent"];
 
-const options = { force: optionalFlag, timeoutMs: json.optional(count) };
-type RestartOptions = Shape<typeof options>;
+export const restartOptions = { force: optionalFlag, timeoutMs: json.optional(count) };
+type RestartOptions = Shape<typeof restartOptions>;
 
 interface Step {
   readonly name: string;
@@ -45,25 +45,54 @@ export const restartDaemons = defineOperation({
   name: "cluster.restart",
   summary: "Restart all daemons without downtime",
   allow: [],
-  input: options,
+  input: restartOptions,
   run: (context, input) => restartAll(context, input, false),
   dryRun: (context, input) => restartAll(context, input, true),
   audit: (_, { daemons }) => `restarted ${formatQuantity(daemons.length, "daemon")}`,
 });
 
-async function restartAll(context: OperationContext, input: RestartOptions, isDryRun: boolean) {
+export async function requireRestartable(context: OperationContext, input: RestartOptions) {
   const [host] = (await context.map()).maintenance;
   if (host !== undefined) {
     // Its OSDs may stop at any moment, so ok-to-stop would prove nothing about the others.
     const hint = `Run kelp host maintenance exit ${host} first.`;
     throw errorWithHint("REJECTED", `host ${host} is in maintenance`, hint);
   }
-  const steps = await listSteps(context);
   if (input.force !== true) await requireRedundancy(context);
-  const restart = new RollingRestart(context, steps, input);
+}
+
+async function restartAll(context: OperationContext, input: RestartOptions, isDryRun: boolean) {
+  const agents = await listAgents(context);
+  if (agents.length === 0) {
+    const hint = "This command needs kelp bootstrap or kelp up. Restart the daemons yourself.";
+    throw errorWithHint("REJECTED", "the cluster has no agents", hint);
+  }
+  await requireRestartable(context, input);
+  const steps = await listSteps(context, agents);
+  if (!isDryRun) await context.audit("started a rolling restart");
+  return await runSteps(context, new RollingRestart(context, steps, input), steps, isDryRun);
+}
+
+/** Restarts the named daemons of these agents. */
+export async function restartSelected(
+  context: OperationContext,
+  input: RestartOptions,
+  agents: readonly AgentEndpoint[],
+  names: ReadonlySet<string>,
+): Promise<void> {
+  const steps = await listSteps(context, agents);
+  const selected = steps.filter(({ name }) => names.has(name));
+  await runSteps(context, new RollingRestart(context, steps, input), selected, false);
+}
+
+async function runSteps(
+  context: OperationContext,
+  restart: RollingRestart,
+  steps: readonly Step[],
+  isDryRun: boolean,
+) {
   const remaining = [...steps];
   const restarted: string[] = [];
-  if (!isDryRun) await context.audit("started a rolling restart");
   while (remaining.length > 0) {
     const step = await restart.takeNext(remaining);
     restarted.push(step.name);
@@ -76,16 +105,20 @@ async function restartAll(context: OperationContext, input: RestartOptions, isDr
   return { daemons: restarted };
 }
 
-async function listSteps({ session: { client, keyring } }: OperationContext): Promise<Step[]> {
+export async function listAgents({
+  session: { client, keyring },
+}: OperationContext): Promise<AgentEndpoint[]> {
   // The agent of `kelp up` is registered for several hosts.
   const agents = new Map([...(await readAgents(client)).values()].map((each) => [each.uuid, each]));
-  if (agents.size === 0) {
-    const hint = "This command needs kelp bootstrap or kelp up. Restart the daemons yourself.";
-    throw errorWithHint("REJECTED", "the cluster has no agents", hint);
-  }
+  return [...agents.values()].map((location) => ({ ...location, keyring }));
+}
+
+async function listSteps(
+  { session: { client } }: OperationContext,
+  agents: readonly AgentEndpoint[],
+): Promise<Step[]> {
   const steps: Step[] = [];
-  for (const location of agents.values()) {
-    const agent = { ...location, keyring };
+  for (const agent of agents) {
     const response = await requestAgent(agent, { type: "queryDaemons" }, QUERY_TIMEOUT_MS);
     if (response?.type !== "daemons") {
       const problem = `no response from the agent of ${agent.uuid}; nothing was restarted`;
@@ -187,7 +220,10 @@ class RollingRestart {
   }
 
   async #findMissingMonitor(): Promise<string | undefined> {
-    const missing = (await this.#probeMonitors()).find(({ report }) => report === undefined);
+    const isRequired = (name: string) =>
+      this.#input.force !== true || this.#steps.some((step) => step.name === name);
+    const members = await this.#probeMonitors();
+    const missing = members.find(({ name, report }) => report === undefined && isRequired(name));
     return missing && `${missing.name} is out of quorum: ${missing.problem}`;
   }
 

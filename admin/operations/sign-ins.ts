@@ -36,11 +36,11 @@ export function formatSignInLink(dashboardUrl: string, token: string): string {
 
 export class SignIns {
   readonly #client: ZooKeeperClient;
-  readonly #clusterKey: Uint8Array;
+  readonly #secret: Uint8Array;
 
-  constructor(client: ZooKeeperClient, { clusterKey }: Keyring) {
+  constructor(client: ZooKeeperClient, keyring: Keyring) {
     this.#client = client;
-    this.#clusterKey = clusterKey;
+    this.#secret = keyring.secret("signIns");
   }
 
   /** Returns the new token. */
@@ -113,6 +113,6 @@ export class SignIns {
   }
 
   #hmac(text: string): string {
-    return createHmac("sha256", this.#clusterKey).update(`sign-in ${text}`).digest("base64url");
+    return createHmac("sha256", this.#secret).update(`sign-in ${text}`).digest("base64url");
   }
 }

@@ -52,6 +52,10 @@ export async function handleJoin(
   request: JoinRequest,
   source: string,
 ): Promise<JoinResult> {
+  // A thief of the old key must not obtain the new one (invariant S20).
+  if (context.keyring.isRotating) {
+    return { type: "refused", message: "the cluster key is being rotated; join afterwards" };
+  }
   try {
     const message = await checkToken(context, request, source);
     if (message !== undefined) return { type: "refused", message };
@@ -74,8 +78,12 @@ async function auditJoin(access: ControllerAccess, { name, address, roles, token
 }
 
 /** Returns the reason that the token does not permit the request (invariant S5). */
-async function checkToken({ client }: ControllerAccess, request: JoinRequest, source: string) {
-  const token = await findToken(client, request.token);
+async function checkToken(
+  { client, keyring }: ControllerAccess,
+  request: JoinRequest,
+  source: string,
+) {
+  const token = await findToken({ client, keyring }, request.token);
   const advice = "get a new one with kelp token create";
   if (token === undefined) return `the token is unknown, revoked or expired; ${advice}`;
   if (token.expiresAtMs <= client.clock.wallMs()) {
@@ -133,7 +141,7 @@ async function recordHost(access: ControllerAccess, applicant: Applicant, token?
     const hosts = await readJoinedHosts(client);
     const earlier = [...hosts].find(([, host]) => host.secretHash === secretHash);
     if (earlier !== undefined) return checkRepeat(applicant, ...earlier);
-    const transaction = token ? await spendToken(client, token) : client.transaction();
+    const transaction = token ? await spendToken(access, token) : client.transaction();
     if (transaction === undefined)
       return "the token is used up; get a new one with kelp token create";
     const result =

@@ -70,7 +70,6 @@ const DELETE = { recursive: true, force: true } as const;
 export interface HostAgentOptions extends DaemonAgentOptions<JoinedLayout> {
   readonly version: string;
   readonly log: Log;
-  readonly restart: () => void;
 }
 
 export class HostAgent extends DaemonAgent<JoinedLayout> {

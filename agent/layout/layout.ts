@@ -71,6 +71,8 @@ export interface Layout {
   readonly blobStore?: BlobStoreKind | undefined;
   /** Memory budget in bytes for all daemons together. */
   readonly memory?: number | undefined;
+  /** The daemons that have not been restarted since a rotation changed their key files. */
+  readonly outdated?: readonly string[] | undefined;
   /** Set by `kelp osd corrupt` until the repair is done, so that a restart resumes the repair. */
   readonly corruptReplica?: Replica | undefined;
 }
@@ -159,6 +161,7 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
       Object.values(layout.ports).every((port) => isCount(port) && port <= MAX_PORT),
     blobStore: isOptional(layout.blobStore, (kind) => BLOB_STORE_KINDS.includes(kind)),
     memory: isOptional(layout.memory, isCount),
+    outdated: isOptional(layout.outdated, (names) => names.every(isText)),
     corruptReplica: isOptional(
       layout.corruptReplica,
       ({ osd, pg, object }) => [osd, pg.pool, pg.seed].every(isCount) && isText(object),

@@ -151,14 +151,18 @@ export class LocalCluster {
     await access.client.connected();
     const options = { keyring, hostCount: hostCount(layout), settings: SNAPSHOTS };
     const key = await bootstrapCluster(access.client, { id: layout.cluster, ...options });
-    if (layout.tls)
-      await saveCredential(directory, "ca", `${(await keyring.authority()).certificate}`);
+    if (layout.tls) await saveCredential(directory, "ca", await keyring.exportAuthorities());
     await withDirectoryErrors(directory, () => reconcileCredentials(access, directory, layout));
     for (const daemon of deferred) supervisor.run(daemon);
     agent.register(access.client);
     await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));
     await this.#waitForClean();
     return await createConnectionInfo(access, directory, layout, key);
+  }
+
+  /** Takes over the daemons of a cluster that has already started. */
+  resume(): void {
+    this.#options.agent.register(this.#zookeeper);
   }
 
   async close(): Promise<void> {

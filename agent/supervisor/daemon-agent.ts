@@ -3,6 +3,7 @@
  * starts, stops, restarts and removes daemons. Layout changes are serialized.
  */
 
+import { generateKeyPairSync } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { isExpected } from "../../admin/operations/context.ts";
@@ -11,6 +12,9 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { agentName } from "../../cluster/coordination/agent-requests.ts";
+import { fingerprintOf, openKeyFiles, stageIdOf } from "../../cluster/coordination/key-rotation.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
 import {
   createDeferredMessenger,
@@ -21,10 +25,17 @@ import type { Daemon } from "../layout/daemons.ts";
 import { addressOf, listDaemons } from "../layout/daemons.ts";
 import { writeLayout } from "../layout/data-directory.ts";
 import {
+  fingerprintPath,
+  listKeyNeeds,
+  prepareKeyFiles,
+  readAdvancedFiles,
+} from "../layout/key-files.ts";
+import {
   credentialPath,
   type DaemonEntry,
   findEntry,
   type Layout,
+  tlsDirectory,
   withDaemon,
   withoutDaemon,
 } from "../layout/layout.ts";
@@ -44,12 +55,14 @@ export interface DaemonAgentOptions<L extends Layout = Layout> {
   readonly notify: (text: string) => void;
   /** Starts a graceful shutdown of all daemons and the agent. */
   readonly shutdown: () => void;
+  /** Replaces this agent with one that reads its files again. The daemons keep running. */
+  readonly restart: () => void;
   readonly fail: (error: unknown) => void;
 }
 
 export type AgentResponse = Extract<
   AgentMessage,
-  { readonly type: "agentDone" | "agentError" | "agent" | "daemons" }
+  { readonly type: "agentDone" | "agentError" | "agent" | "daemons" | "keyStatus" }
 >;
 
 export interface PendingStart {
@@ -65,6 +78,9 @@ export abstract class DaemonAgent<L extends Layout> {
   protected layout: L;
   readonly #messenger: DeferredMessenger<AgentMessage>;
   #queue: Promise<unknown> = Promise.resolve();
+  /** Decrypts new key files. It is never stored, so a copy of the host's disk does not reveal it. */
+  readonly #deliveryKey = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  #hasChangedKeys = false;
 
   constructor(options: DaemonAgentOptions<L>) {
     const { layout, keyring, fail } = options;
@@ -117,6 +133,11 @@ export abstract class DaemonAgent<L extends Layout> {
         return await this.enqueue(() => this.#removeOsd(message.osd));
       case "restartDaemon":
         return await this.enqueue(() => this.#restart(message.name));
+      case "queryKeys":
+        return await this.enqueue(() => this.#describeKeys());
+      case "installKeys":
+      case "advanceKeys":
+        return await this.enqueue(() => this.#changeKeys(message));
       default:
         return refuse(`this agent does not support ${message.type}`);
     }
@@ -171,7 +192,40 @@ export abstract class DaemonAgent<L extends Layout> {
   async #restart(name: string): Promise<AgentResponse | PendingStart> {
     if (this.#findDaemon(name) === undefined) return refuse(`this agent does not run ${name}`);
     await this.options.supervisor.stop(name);
-    return this.launch(name, `${name} restarted`);
+    const started = this.launch(name, `${name} restarted`);
+    const { outdated } = this.layout;
+    if (outdated?.includes(name))
+      await this.saveLayout({ ...this.layout, outdated: outdated.filter((each) => each !== name) });
+    return started;
+  }
+
+  async #describeKeys(): Promise<AgentResponse> {
+    const { directory, keyring } = this.options;
+    const publicKey = this.#deliveryKey.publicKey.export({ type: "spki", format: "der" });
+    const request = { ...listKeyNeeds(this.layout), publicKey };
+    await createDirectory(tlsDirectory(directory));
+    await writeDurableFile(fingerprintPath(directory), `${fingerprintOf(request)}\n`);
+    const outdated = this.layout.outdated?.filter((name) => this.#findDaemon(name)) ?? [];
+    return { type: "keyStatus", stageId: stageIdOf(keyring), request, outdated };
+  }
+
+  async #changeKeys(message: Extract<AgentMessage, { type: "installKeys" | "advanceKeys" }>) {
+    const { directory, keyring, restart } = this.options;
+    if (this.#hasChangedKeys) return done("the agent is restarting");
+    // Otherwise the old key could add a key of its own just before it is retired (invariant S20).
+    if (message.type === "installKeys" && keyring.isRotating) {
+      return refuse(`${this.layout.address} is in another key rotation; finish that one first`);
+    }
+    const files =
+      message.type === "installKeys"
+        ? await openKeyFiles(this.#deliveryKey.privateKey, message.sealed)
+        : await readAdvancedFiles(directory, this.layout, message.keepsPrevious);
+    const write = prepareKeyFiles(directory, this.layout, files, message.stageId);
+    await this.saveLayout({ ...this.layout, outdated: this.listDaemons().map(({ name }) => name) });
+    await write();
+    this.#hasChangedKeys = true;
+    restart();
+    return done("the agent is restarting");
   }
 
   async #stopOsd(osd: OsdId, method: "stop" | "kill"): Promise<AgentResponse> {

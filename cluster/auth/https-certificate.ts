@@ -28,7 +28,7 @@ export async function openCertificate(
   requireHostNames(keyring, "HTTPS", ", or use --tls-cert and --tls-key");
   let latest: { readonly own: OwnCertificate; readonly pem: ServerCertificate } | undefined;
   const current = async (): Promise<ServerCertificate> => {
-    const own = await keyring.certificate();
+    const own = await keyring.oldest.certificate();
     if (latest?.own !== own) {
       latest = {
         own,

@@ -1,7 +1,9 @@
 /**
  * Key files, which only their owner may read. A key file holds a credential, or the cluster key as
- * 64 hexadecimal digits. The cluster key is never overwritten, because losing it means losing
+ * hexadecimal digits. Only a rotation overwrites the cluster key, because losing it means losing
  * access to the cluster.
+ *
+ * During a rotation the file has a second generation, after a line `# next` or `# previous`.
  */
 
 import { randomBytes } from "node:crypto";
@@ -11,11 +13,32 @@ import { type ClusterError, configError, messageOf } from "../base/error.ts";
 import { writeDurableFile } from "../kv/durable-file.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 import { type Credential, parseCredential } from "./credential.ts";
+import { isClusterKeySize } from "./secrets.ts";
 
 /** Group and other permission bits. */
 const GROUP_AND_OTHER = 0o077;
 const GROUP_READ = 0o040;
-const MAX_FILE_SIZE = 64 << 10;
+const MAX_FILE_SIZE = 128 << 10;
+
+/** The generations in a key file. At most one of `next` and `previous` is set. */
+export interface KeySet<T> {
+  readonly current: T;
+  readonly next?: T | undefined;
+  readonly previous?: T | undefined;
+}
+
+export function splitKeyFile(text: string): KeySet<string> {
+  const separator = /^# (next|previous)\r?\n/m.exec(text);
+  if (separator === null) return { current: text };
+  const current = text.slice(0, separator.index);
+  const other = text.slice(separator.index + separator[0].length);
+  return separator[1] === "next" ? { current, next: other } : { current, previous: other };
+}
+
+export function formatKeyFile({ current, next, previous }: KeySet<string>): string {
+  const parts = [current, next && `# next\n${next}`, previous && `# previous\n${previous}`];
+  return parts.map((part) => (part ? `${part.trimEnd()}\n` : "")).join("");
+}
 
 /**
  * Writes a cluster key, by default a new one. Throws CONFIG_INVALID if the file exists or cannot be
@@ -25,12 +48,16 @@ export async function createKeyFile(
   path: string,
   key: Uint8Array = new Uint8Array(randomBytes(CLUSTER_KEY_SIZE)),
 ): Promise<Uint8Array> {
+  await writeNewKeyFile(path, `${toHex(key)}\n`);
+  return key;
+}
+
+export async function writeNewKeyFile(path: string, text: string): Promise<void> {
   try {
-    await writeDurableFile(path, `${toHex(key)}\n`, { exclusive: true });
+    await writeDurableFile(path, text, { exclusive: true });
   } catch (cause) {
     throw createError(path, cause);
   }
-  return key;
 }
 
 export async function readKeyFile(path: string): Promise<string> {
@@ -57,7 +84,7 @@ export function isPrivate(
   return (mode & GROUP_AND_OTHER & ~allowed) === 0;
 }
 
-/** Returns the cluster key or the credential. */
+/** Returns the cluster key or the credential in the text of one generation. */
 export function parseKeyFile(path: string, text: string): Uint8Array | Credential {
   if (text.includes("-----BEGIN")) {
     const credential = parseCredential(text);
@@ -65,7 +92,7 @@ export function parseKeyFile(path: string, text: string): Uint8Array | Credentia
     throw configError(`${path} is damaged, or is not a credential from kelp auth create`);
   }
   const digits = text.trim();
-  if (!/^[0-9a-fA-F]{64}$/.test(digits)) {
+  if (!/^[0-9a-fA-F]+$/.test(digits) || !isClusterKeySize(digits.length / 2)) {
     throw configError(
       `${path} does not hold a cluster key: expected ${2 * CLUSTER_KEY_SIZE} hexadecimal digits, as printed by openssl rand -hex 32`,
     );

@@ -3,19 +3,37 @@
  *
  * An admin or monitor credential starts out locked, and obtains the cluster key from a wrapped key.
  * A process that was given the cluster key itself issues its own certificate on first use.
+ *
+ * During a rotation of the cluster key, a keyring has two generations. The process connects, signs
+ * and encrypts with the current one, and accepts both. It needs a restart to change generations.
  */
 import type { KeyObject, X509Certificate } from "node:crypto";
 import { hostname, networkInterfaces } from "node:os";
 import { assert } from "../base/assert.ts";
-import { ClusterError, isClusterError } from "../base/error.ts";
+import { toHex } from "../base/bytes.ts";
+import { ClusterError, configError, isClusterError } from "../base/error.ts";
 import { describePrincipal, type Role } from "../base/principal.ts";
-import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 import type { Authority } from "./authority.ts";
 import { renewalTimeOf } from "./certificate.ts";
 import { type Credential, formatCredential } from "./credential.ts";
-import { parseKeyFile, readKeyFile, replaceKeyFile } from "./key-file.ts";
+import {
+  formatKeyFile,
+  type KeySet,
+  parseKeyFile,
+  readKeyFile,
+  replaceKeyFile,
+  splitKeyFile,
+} from "./key-file.ts";
 import type { Revocations } from "./revocations.ts";
-import { deriveSecret, type SecretName, unwrapKey, type WrappedKey } from "./secrets.ts";
+import {
+  deriveSecret,
+  type Generations,
+  isClusterKeySize,
+  mapGenerations,
+  type SecretName,
+  unwrapKey,
+  type WrappedKey,
+} from "./secrets.ts";
 
 const SELF_ISSUED_LIFETIME_MS = 30 * 86_400_000;
 /** Minimum time between two reads of the credential file. */
@@ -50,6 +68,8 @@ interface CredentialFile {
 
 export class Keyring {
   readonly tls: TlsSettings;
+  readonly next: Keyring | undefined;
+  readonly previous: Keyring | undefined;
   /** Returns the current revocation list. Set by `loadRevocations`, or by a monitor at startup. */
   revocations: () => Revocations | undefined = () => undefined;
   /** Whether the cluster has ever issued a credential. It is set with the revocation list. */
@@ -60,10 +80,16 @@ export class Keyring {
   #authority: Promise<Authority> | undefined;
   #selfIssued: Promise<OwnCertificate> | undefined;
 
-  constructor(source: Uint8Array | CredentialFile, tls: TlsSettings = { mode: "auto" }) {
+  constructor(
+    source: Uint8Array | CredentialFile,
+    tls: TlsSettings = { mode: "auto" },
+    { next, previous }: Omit<KeySet<Keyring>, "current"> = {},
+  ) {
     this.tls = tls;
+    this.next = next;
+    this.previous = previous;
     if (source instanceof Uint8Array) {
-      assert(source.byteLength === CLUSTER_KEY_SIZE, `a cluster key has ${CLUSTER_KEY_SIZE} bytes`);
+      assert(isClusterKeySize(source.byteLength), `invalid cluster key size ${source.byteLength}`);
       this.#clusterKey = source;
     } else {
       this.#file = source;
@@ -72,10 +98,41 @@ export class Keyring {
 
   /** Reads a cluster key or a credential. Throws CONFIG_INVALID. */
   static async open(path: string, tls?: TlsSettings): Promise<Keyring> {
-    const text = await readKeyFile(path);
-    const parsed = parseKeyFile(path, text);
-    const source = parsed instanceof Uint8Array ? parsed : { path, text, credential: parsed };
-    return new Keyring(source, tls);
+    return Keyring.parse(path, await readKeyFile(path), tls);
+  }
+
+  /** Throws CONFIG_INVALID. */
+  static parse(path: string, text: string, tls?: TlsSettings): Keyring {
+    const toSource = (part: string) => {
+      const parsed = parseKeyFile(path, part);
+      return parsed instanceof Uint8Array ? parsed : { path, text, credential: parsed };
+    };
+    const parts = splitKeyFile(text);
+    const [next, previous] = [parts.next, parts.previous].map((part) =>
+      part === undefined ? undefined : new Keyring(toSource(part), tls),
+    );
+    const keyring = new Keyring(toSource(parts.current), tls, { next, previous });
+    const holders = keyring.generations.map(({ credential }) => credential?.principal.keyId);
+    if (new Set(holders).size === 1) return keyring;
+    throw configError(`${path} is damaged: its two generations belong to different holders`);
+  }
+
+  get generations(): Generations<Keyring> {
+    const other = this.next ?? this.previous;
+    return other === undefined ? [this] : [this, other];
+  }
+
+  get isRotating(): boolean {
+    return this.generations.length > 1;
+  }
+
+  /** The generation that third-party clients see, so that they have time to trust the new CA. */
+  get oldest(): Keyring {
+    return this.previous ?? this;
+  }
+
+  get newest(): Keyring {
+    return this.next ?? this;
   }
 
   /** Undefined if the process was given the cluster key. */
@@ -117,6 +174,29 @@ export class Keyring {
     return this.credential?.secrets.get(name) ?? deriveSecret(this.clusterKey, name);
   }
 
+  /** Returns the secret of each generation. Encrypt with the first, and decrypt with any. */
+  secrets(name: SecretName): Generations<Uint8Array> {
+    return mapGenerations(this.generations, (generation) => generation.secret(name));
+  }
+
+  /** Returns the contents of a key file with each cluster key. Throws FORBIDDEN. */
+  exportClusterKeys(): string {
+    const { clusterKey, next, previous } = this;
+    return formatKeyFile({
+      current: toHex(clusterKey),
+      next: next && toHex(next.clusterKey),
+      previous: previous && toHex(previous.clusterKey),
+    });
+  }
+
+  /** Returns the PEM certificates of the CAs that clients should trust. */
+  async exportAuthorities(): Promise<string> {
+    const certificates = this.generations.map(
+      async (each) => each.credential?.authority ?? (await each.authority()).certificate,
+    );
+    return (await Promise.all(certificates)).join("");
+  }
+
   /** Obtains the cluster key, if one of the wrapped keys was made for this credential. */
   unlock(wrappedKeys: readonly WrappedKey[]): void {
     for (const { id, wrapped } of wrappedKeys) {
@@ -154,6 +234,9 @@ export class Keyring {
     try {
       const text = await readKeyFile(path);
       if (text === before.text || this.#file !== before) return undefined;
+      if (this.isRotating || splitKeyFile(text).current !== text) {
+        return `${path} has changed during a rotation of the cluster key; restart to use it`;
+      }
       const credential = parseKeyFile(path, text);
       if (credential instanceof Uint8Array || !isSameHolder(credential, current)) {
         return `${path} no longer holds ${describePrincipal(current.principal)}; restart to use it`;

@@ -1,10 +1,12 @@
 /**
  * The secrets that are derived from the cluster key with HKDF, and the roles whose credentials
  * contain them (invariant S2). The labels must never change.
+ * admin/operations/secret-registry.ts says what happens to each secret when the key is rotated.
  */
-import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
+import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
 import { concatBytes } from "../base/bytes.ts";
 import { ROLES, type Role } from "../base/principal.ts";
+import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 
 const SECRET_SIZE = 32;
 /** AES key wrap with the default initial value (RFC 3394). */
@@ -16,8 +18,11 @@ const SECRETS = {
   snapshots: { label: "kelp snapshot wrapping key 1", roles: [] },
   snapshotKeyId: { label: "kelp snapshot key id 1", roles: [] },
   prometheusToken: { label: "kelp prometheus token 1", roles: [] },
+  joinTokens: { label: "kelp join tokens 1", roles: [] },
+  signIns: { label: "kelp sign-ins 1", roles: [] },
   userRecords: { label: "kelp user records 1", roles: ["gateway"] },
   userClaims: { label: "kelp user claims 1", roles: ["gateway"] },
+  customerKeys: { label: "kelp key store 1", roles: ["gateway"] },
   dashboardOrigin: { label: "kelp dashboard origin 1", roles: ["gateway"] },
   // Passwords of the coordinator accounts in coordination/identity.ts.
   ownerPassword: { label: "kelp tree identity 1", roles: [] },
@@ -30,8 +35,30 @@ const SECRETS = {
 
 export type SecretName = keyof typeof SECRETS;
 
+/**
+ * Salts that a rotation cannot replace, because Kelp does not store what was hashed with them: the
+ * IDs of removed users, and the keys of SSE-C. They grant no access. A rotated cluster key carries
+ * them after its random bytes, so they cannot be lost separately. The order must never change.
+ */
+const INHERITED_SECRETS: readonly SecretName[] = ["userClaims", "customerKeys"];
+
+export function isClusterKeySize(size: number): boolean {
+  return [0, INHERITED_SECRETS.length * SECRET_SIZE].includes(size - CLUSTER_KEY_SIZE);
+}
+
+export function generateNextKey(clusterKey: Uint8Array): Uint8Array {
+  const inherited = INHERITED_SECRETS.map((name) => deriveSecret(clusterKey, name));
+  return concatBytes(randomBytes(CLUSTER_KEY_SIZE), ...inherited);
+}
+
 export function deriveSecret(clusterKey: Uint8Array, name: SecretName): Uint8Array {
-  return derive(clusterKey, SECRETS[name].label);
+  if (clusterKey.byteLength > CLUSTER_KEY_SIZE && INHERITED_SECRETS.includes(name)) {
+    const start = CLUSTER_KEY_SIZE + INHERITED_SECRETS.indexOf(name) * SECRET_SIZE;
+    return new Uint8Array(clusterKey.subarray(start, start + SECRET_SIZE));
+  }
+  // The salt of SSE-C is the first cluster key's gateway secret `keyStore`.
+  const parent = name === "customerKeys" ? deriveSecret(clusterKey, "userRecords") : clusterKey;
+  return derive(parent, SECRETS[name].label);
 }
 
 export function deriveRoleSecrets(clusterKey: Uint8Array, role: Role): Map<string, Uint8Array> {
@@ -71,13 +98,30 @@ const GATEWAY_SECRET_LABELS = {
   swiftTokens: "kelp swift tokens 1",
   webhooks: "kelp webhook records 1",
 } as const;
+export type GatewaySecretName = keyof typeof GATEWAY_SECRET_LABELS;
+
+/** One value for each generation of the cluster key, with the current generation first. */
+export type Generations<T> = readonly [T, ...T[]];
+
+export function mapGenerations<T, U>(
+  [current, ...others]: Generations<T>,
+  convert: (value: T) => U,
+): Generations<U> {
+  return [convert(current), ...others.map(convert)];
+}
+
+/** Returns the first result of `open` that is not undefined. */
+export function openWithAny<T, U>(keys: Generations<T>, open: (key: T) => U | undefined) {
+  return keys.reduce<U | undefined>((opened, key) => opened ?? open(key), undefined);
+}
 
 /** Derived from the secret `userRecords`, so that gateway credentials of every release have it. */
-export function deriveGatewaySecret(
-  keyring: { secret(name: "userRecords"): Uint8Array },
-  name: keyof typeof GATEWAY_SECRET_LABELS,
-): Uint8Array {
-  return derive(keyring.secret("userRecords"), GATEWAY_SECRET_LABELS[name]);
+export function deriveGatewaySecrets(
+  keyring: { secrets(name: "userRecords"): Generations<Uint8Array> },
+  name: GatewaySecretName,
+): Generations<Uint8Array> {
+  const label = GATEWAY_SECRET_LABELS[name];
+  return mapGenerations(keyring.secrets("userRecords"), (secret) => derive(secret, label));
 }
 
 export function wrapKey(wrappingKey: Uint8Array, key: Uint8Array): Uint8Array {
@@ -90,7 +134,7 @@ export function unwrapKey(wrappingKey: Uint8Array, wrapped: Uint8Array): Uint8Ar
   try {
     const decipher = createDecipheriv(KEY_WRAP, wrappingKey, KEY_WRAP_IV);
     const key = concatBytes(decipher.update(wrapped), decipher.final());
-    return key.byteLength === SECRET_SIZE ? key : undefined;
+    return isClusterKeySize(key.byteLength) ? key : undefined;
   } catch {
     return undefined;
   }

@@ -5,7 +5,7 @@ import { formatTime } from "../base/format.ts";
 import { describePrincipal, type Principal } from "../base/principal.ts";
 import { isLoopbackHost } from "../net/tcp.ts";
 import type { TlsIdentity, TlsPeer, TlsPolicy, TlsSession } from "../net/tls.ts";
-import { expiryOf, readPrincipal } from "./certificate.ts";
+import { expiryOf, keyIdOf, readPrincipal } from "./certificate.ts";
 import { formatPrivateKey } from "./credential.ts";
 import type { Keyring, OwnCertificate } from "./keyring.ts";
 import { checkRevocation } from "./revocations.ts";
@@ -20,7 +20,7 @@ const TRUST_HINT = "check that this is a secure port, and that it trusts the CA 
 export class ClusterTlsPolicy implements TlsPolicy {
   readonly #keyring: Keyring;
   readonly #otherAuthorities: readonly string[];
-  #current: { readonly own: OwnCertificate; readonly identity: TlsIdentity } | undefined;
+  #current: { readonly all: readonly OwnCertificate[]; readonly identity: TlsIdentity } | undefined;
   readonly #watched = new Map<(reason: string) => void, Principal>();
   #timer: NodeJS.Timeout | undefined;
 
@@ -50,10 +50,13 @@ export class ClusterTlsPolicy implements TlsPolicy {
     if (expiryOf(own.certificate) < Date.now()) {
       throw new ClusterError("FORBIDDEN", describeExpiry(own.certificate));
     }
-    if (this.#current?.own !== own) {
-      const ca = [own.authority.toString(), ...this.#otherAuthorities];
-      const cert = own.certificate.toString();
-      this.#current = { own, identity: { key: formatPrivateKey(own.privateKey), cert, ca } };
+    const { generations, oldest, isRotating } = this.#keyring;
+    const all = await Promise.all(generations.map((each) => each.certificate()));
+    if (!this.#current?.all.every((each, index) => each === all[index])) {
+      const ca = [...all.map(({ authority }) => authority.toString()), ...this.#otherAuthorities];
+      const forCluster = isRotating ? all.map(toIdentity) : undefined;
+      const identity = { ...toIdentity(all[generations.indexOf(oldest)] ?? own), ca, forCluster };
+      this.#current = { all, identity };
     }
     return this.#current.identity;
   }
@@ -72,7 +75,13 @@ export class ClusterTlsPolicy implements TlsPolicy {
 
   /** Whether the cluster's CA signed the certificate. Always false until `identity` resolves. */
   isFromCluster(certificate: X509Certificate): boolean {
-    return this.#current !== undefined && certificate.verify(this.#current.own.authority.publicKey);
+    return this.findGeneration(certificate) >= 0;
+  }
+
+  /** Returns the index in `Keyring.generations` of the CA that signed the certificate, or -1. */
+  protected findGeneration(certificate: X509Certificate): number {
+    const all = this.#current?.all ?? [];
+    return all.findIndex(({ authority }) => certificate.verify(authority.publicKey));
   }
 
   watch(principal: Principal, close: (reason: string) => void): () => void {
@@ -129,6 +138,10 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
       if (error === undefined) return { certificate, principal: undefined };
       return `the certificate ${describeVerifyError(error)}; check KELP_COORDINATOR_TLS`;
     }
+    // A thief of the previous key must not receive the current passwords (invariant S20).
+    if (certificate !== undefined && this.findGeneration(certificate) > 0) {
+      return "the server does not have the current cluster key";
+    }
     const principal = certificate && readPrincipal(certificate);
     if (principal?.isSelfIssued === false) {
       return `the server has ${describePrincipal(principal)} and is not a monitor`;
@@ -138,6 +151,15 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
       ? `${session}; ${COORDINATOR_HINT}`
       : session;
   }
+}
+
+function toIdentity({ privateKey, certificate, authority }: OwnCertificate): TlsIdentity {
+  return {
+    key: formatPrivateKey(privateKey),
+    cert: certificate.toString(),
+    ca: [authority.toString()],
+    serverName: `${keyIdOf(authority.publicKey)}.cluster.kelp.invalid`,
+  };
 }
 
 /** Completes "the certificate ..." for the code of a failed verification. */

@@ -61,7 +61,7 @@ export async function loadRevocations(
  */
 export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
   const { credential } = session.keyring;
-  if (credential === undefined) return false;
+  if (credential === undefined || session.keyring.isRotating) return false;
   if (session.client.clock.wallMs() < renewalTimeOf(credential.certificate)) return false;
   const writeProblem = await session.keyring.checkWritable();
   const willSave = writeProblem === undefined;

@@ -5,6 +5,7 @@
 import { createPublicKey, type X509Certificate } from "node:crypto";
 import { expiryOf, keyIdOf } from "../auth/certificate.ts";
 import { formatCredential } from "../auth/credential.ts";
+import { formatKeyFile } from "../auth/key-file.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import {
   decodeRevocations,
@@ -28,19 +29,19 @@ import {
   list,
   oneOf,
   optional,
-  record,
   str,
   type TypeOf,
   u32,
   u53,
 } from "../wire/codec.ts";
-import { versioned } from "../wire/versioned.ts";
+import { extendedRecord } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
-import { digestOf } from "./identity.ts";
+import { digestOf, resetAcls } from "./identity.ts";
+import { generationIdOf } from "./key-rotation.ts";
 import { CREDENTIALS_PATH, PATHS, ROLE_DIRECTORIES, SERVER_PATHS } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
 
@@ -55,17 +56,14 @@ export const MAX_ADMINS = 255;
 const MAX_PREVIOUS_KEYS = 32;
 /** A revocation outlasts its certificates by this long, for clock skew and open connections. */
 const REVOCATION_MARGIN_MS = 30 * DAY_MS;
-/** Number of concurrent requests when updating ACLs. */
-const ACL_BATCH_SIZE = 64;
 /** The roles whose credentials can obtain the cluster key. */
 const WRAPPED_KEY_ROLES: readonly Role[] = ["admin", "monitor"];
 /** The roles whose daemons can share one credential. */
 export const SHARED_ROLES = ["osd", "gateway", "nbd", "nfs"] as const;
 export type SharedRole = (typeof SHARED_ROLES)[number];
 
-export const credentialRecord = versioned(
-  1,
-  record({
+export const credentialRecord = extendedRecord(
+  {
     role: oneOf(...ROLES),
     pools: list(u32, { max: MAX_POOLS }),
     hosts: list(str, { max: MAX_HOSTS }),
@@ -80,7 +78,11 @@ export const credentialRecord = versioned(
     /** The keys that this one replaced, newest first. Only for roles with a wrapped key. */
     previousKeyIds: list(str, { max: MAX_PREVIOUS_KEYS }),
     wrappedKey: optional(bytes),
-  }),
+  },
+  {
+    /** The ID of the newest cluster key that has certified this key. */
+    generation: optional(str),
+  },
 );
 export type CredentialRecord = TypeOf<typeof credentialRecord>;
 export type CredentialSpec = Pick<CredentialRecord, "role" | "pools" | "hosts" | "lifetimeMs">;
@@ -141,6 +143,23 @@ export class CredentialStore {
     throw new ClusterError("REMOTE_FAILED", `credential "${name}" was changed concurrently`);
   }
 
+  /**
+   * Returns a daemon's file for the keyring's generations. Its private key is derived from the
+   * newest cluster key, so a repeated call does not invalidate a file that is already in use.
+   * `defaultHosts` apply if the credential has no record.
+   */
+  async reissue(name: string, role: Role, defaultHosts: readonly string[]): Promise<string> {
+    for (;;) {
+      const previous = await readCredential(this.#client, name);
+      const { hosts = defaultHosts, createdMs = this.#wallMs() } = previous?.record ?? {};
+      const spec = { role, pools: [], hosts, lifetimeMs: DEFAULT_LIFETIME_MS };
+      const signed = await this.#sign(name, spec, { previous, sharedKeyMs: createdMs });
+      // The replaced key stays valid until its CA is retired.
+      const graceMs = this.#keyring.isRotating ? MAX_LIFETIME_MS : 0;
+      if (await this.commit(signed, graceMs)) return signed.text;
+    }
+  }
+
   /** Generates a key and signs it. The caller saves the file and then calls `commit`. */
   async prepare(
     name: string,
@@ -175,23 +194,25 @@ export class CredentialStore {
         if (await this.commit(signed)) return { ...signed, isNew: true };
         continue;
       }
-      if (existing.role !== role || existing.keyId !== signed.record.keyId) return undefined;
+      if (existing.role !== role || !(await this.#isShared(name, existing))) return undefined;
+      if (existing.keyId !== signed.record.keyId) await this.reissue(name, role, spec.hosts);
       // Record the new expiry. A conflict means that another replica has just done so.
-      const principal = { ...existing, name, isSelfIssued: false };
-      await ignoreError("BADVERSION", this.renew(principal, true, hosts));
+      const principal = { ...signed.record, name, isSelfIssued: false };
+      await ignoreError("BADVERSION", this.#renew(principal, true, hosts));
       return { ...signed, isNew: false };
     }
   }
 
   async #isShared(name: string, { createdMs, keyId }: CredentialRecord): Promise<boolean> {
-    return keyIdOf((await this.#keyPair(name, createdMs)).publicKey) === keyId;
+    const pairs = this.#keyring.generations.map((each) => this.#keyPair(name, createdMs, each));
+    return (await Promise.all(pairs)).some(({ publicKey }) => keyIdOf(publicKey) === keyId);
   }
 
   /** Returns the shared key that was created at `sharedKeyMs`, or else a random one. */
-  async #keyPair(name: string, sharedKeyMs: number | undefined) {
+  async #keyPair(name: string, sharedKeyMs: number | undefined, { clusterKey }: Keyring) {
     const { deriveKeyPair, generateKeyPair } = await import("../auth/authority.ts");
     if (sharedKeyMs === undefined) return generateKeyPair();
-    return deriveKeyPair(deriveSharedKey(this.#keyring.clusterKey, name, sharedKeyMs));
+    return deriveKeyPair(deriveSharedKey(clusterKey, name, sharedKeyMs));
   }
 
   async #sign(
@@ -202,14 +223,16 @@ export class CredentialStore {
       sharedKeyMs,
     }: { previous?: StoredCredential | undefined; sharedKeyMs: number | undefined },
   ): Promise<PreparedCredential> {
-    const { clusterKey } = this.#keyring;
-    const authority = await this.#keyring.authority();
-    const { publicKey, privateKey } = await this.#keyPair(name, sharedKeyMs);
+    const keyring = this.#keyring;
+    const { clusterKey } = keyring;
+    // Only daemons accept connections, so other holders need only the current generation.
+    const isDaemon = sharedKeyMs !== undefined || SHARED_ROLES.some((each) => each === role);
+    const newest = isDaemon ? keyring.newest : keyring;
+    const { publicKey, privateKey } = await this.#keyPair(name, sharedKeyMs, newest);
     const spec = { role, pools, hosts, lifetimeMs };
     const issuedAtMs = this.#wallMs();
     const createdMs = sharedKeyMs ?? issuedAtMs;
     const request = { ...spec, name, publicKey, isSelfIssued: false, issuedAtMs };
-    const certificate = await authority.issue(request);
     const keyId = keyIdOf(publicKey);
     const hasWrappedKey = WRAPPED_KEY_ROLES.includes(role);
     const earlier = previous && hasWrappedKey ? [previous.record.keyId] : [];
@@ -218,20 +241,33 @@ export class CredentialStore {
       MAX_PREVIOUS_KEYS,
     );
     const wrappedKeyIds = hasWrappedKey ? [keyId, ...previousKeyIds] : [];
-    const text = formatCredential({
-      privateKey,
-      certificate,
-      authority: authority.certificate,
-      ownerDigest: digestOf(this.#keyring, "owner"),
-      secrets: deriveRoleSecrets(clusterKey, role),
-      wrappingKeys: new Map(wrappedKeyIds.map((id) => [id, deriveWrappingKey(clusterKey, id)])),
+    const certify = async (generation: Keyring) => {
+      const authority = await generation.authority();
+      const key = generation.clusterKey;
+      return {
+        privateKey,
+        certificate: await authority.issue(request),
+        authority: authority.certificate,
+        ownerDigest: digestOf(generation, "owner"),
+        secrets: deriveRoleSecrets(key, role),
+        wrappingKeys: new Map(wrappedKeyIds.map((id) => [id, deriveWrappingKey(key, id)])),
+      };
+    };
+    const formatOther = async (other?: Keyring) =>
+      isDaemon && other ? formatCredential(await certify(other)) : undefined;
+    const current = await certify(keyring);
+    const text = formatKeyFile({
+      current: formatCredential(current),
+      next: await formatOther(keyring.next),
+      previous: await formatOther(keyring.previous),
     });
     const record = {
       ...spec,
       keyId,
       publicKey: publicKey.export({ type: "spki", format: "der" }),
       createdMs,
-      expiresAtMs: expiryOf(certificate),
+      expiresAtMs: expiryOf(current.certificate),
+      generation: generationIdOf(newest),
       previousKeyIds,
       wrappedKey: hasWrappedKey
         ? wrapKey(deriveWrappingKey(clusterKey, keyId), clusterKey)
@@ -274,7 +310,13 @@ export class CredentialStore {
    * Signs the principal's key again. If the holder cannot save the certificate, the record keeps
    * the old expiry, so that the health check warns. Throws FORBIDDEN if the key is not current.
    */
-  async renew(
+  async renew(principal: Principal, willSave: boolean): Promise<X509Certificate> {
+    if (!this.#keyring.isRotating) return await this.#renew(principal, willSave);
+    // The old key can forge both the principal and its record (invariant S20).
+    throw new ClusterError("FORBIDDEN", "cannot renew a certificate during a cluster key rotation");
+  }
+
+  async #renew(
     principal: Principal,
     willSave: boolean,
     hosts?: readonly string[],
@@ -289,7 +331,14 @@ export class CredentialStore {
     const record = { ...stored.record, hosts: hosts ?? stored.record.hosts };
     const key = Buffer.from(record.publicKey);
     const publicKey = createPublicKey({ key, type: "spki", format: "der" });
-    const request = { ...record, name, publicKey, isSelfIssued, issuedAtMs: this.#wallMs() };
+    // The role and pools come from the old certificate, so an altered record cannot widen them.
+    const request = {
+      ...record,
+      ...principal,
+      hosts: record.hosts,
+      publicKey,
+      issuedAtMs: this.#wallMs(),
+    };
     const certificate = await (await this.#keyring.authority()).issue(request);
     if (willSave) {
       const data = encode(credentialRecord, { ...record, expiresAtMs: expiryOf(certificate) });
@@ -366,14 +415,8 @@ export class CredentialStore {
     await withRetries(client, async () => {
       if ((await client.exists(CREDENTIALS_PATH)) !== undefined) return;
       for (const path of ROLE_DIRECTORIES) await ensurePath(client, path);
-      const pending: string[] = [PATHS.root];
-      while (pending.length > 0) {
-        const batch = pending.splice(0, ACL_BATCH_SIZE);
-        const found = await Promise.all(
-          batch.map((path) => ignoreError("NONODE", fixAcl(client, path))),
-        );
-        for (const child of found.flatMap((children) => children ?? [])) pending.push(child);
-      }
+      // During a rotation, the ACL of a registration shows the stage of its daemon.
+      await resetAcls(client, { skipsEphemerals: this.#keyring.isRotating });
       await ensurePath(client, CREDENTIALS_PATH);
     });
   }
@@ -384,7 +427,10 @@ export class CredentialStore {
     await withRetries(client, async () => {
       for (const path of SERVER_PATHS[role] ?? []) {
         await ensurePath(client, path);
-        await fixAcl(client, path);
+        const wanted = client.aclFor(path);
+        // An ACL from before roles has only the owner's entry.
+        if ((await client.getAcl(path)).acl.length < wanted.length)
+          await client.setAcl(path, wanted);
       }
     });
   }
@@ -406,12 +452,3 @@ type DecideChange = (
       /** Undefined leaves the revocation list as it is. */
       readonly validKeys: Revocation["validKeys"] | undefined;
     };
-
-/** Gives the znode the ACL of the current policy, and returns the paths of its children. */
-async function fixAcl(client: ZooKeeperClient, path: string): Promise<string[]> {
-  const wanted = client.aclFor(path);
-  const { acl } = await client.getAcl(path);
-  // An ACL from before roles has only the owner's entry.
-  if (acl.length !== wanted.length) await client.setAcl(path, wanted);
-  return (await client.getChildren(path)).children.map((name) => childPath(path, name));
-}

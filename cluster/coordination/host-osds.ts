@@ -10,6 +10,7 @@ import type { Command } from "../message/command.ts";
 import { AGENT_TIMEOUT_MS, type AgentEndpoint, requestAgent } from "./agent-requests.ts";
 import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
 import { CredentialStore, type SharedRole } from "./credential-store.ts";
+import { requireNoRotation } from "./key-rotation.ts";
 
 export interface EnrolledOsd {
   readonly osd: OsdId;
@@ -45,6 +46,7 @@ export async function enrollOsd(
   host: string,
   uuid: string,
 ): Promise<EnrolledOsd> {
+  requireNoRotation(access.keyring, "add an OSD");
   const json = await executeCommand(access, host, { type: "osdNew", uuid });
   const osd = osdId(JSON.parse(json ?? "{}").osd);
   return { osd, uuid, credential: await issueDaemonCredential(access, "osd", `${osd}`) };

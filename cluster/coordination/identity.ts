@@ -14,8 +14,10 @@ import { type Log, SILENT_LOG } from "../base/log.ts";
 import { type StreamNetwork, withTls } from "../net/stream.ts";
 import { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import type { StatusListener } from "../zookeeper/client/status-feed.ts";
-import { type Acl, digestId, PERMS } from "../zookeeper/protocol/acl.ts";
+import { type Acl, digestId, formatAcl, PERMS } from "../zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
+import { childPath } from "../zookeeper/protocol/path.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import {
   CREDENTIALS_PATH,
   DASHBOARDS_PATH,
@@ -38,6 +40,8 @@ import {
 } from "./paths.ts";
 
 const THROTTLE_LOG_INTERVAL_MS = 10_000;
+/** Number of concurrent requests when updating ACLs. */
+const ACL_BATCH_SIZE = 64;
 const MAX_SEED = 2 ** 32;
 
 export type Account = "owner" | "reader" | "osd" | "gateway" | "nbd" | "nfs";
@@ -91,7 +95,10 @@ export function createAclPolicy(keyring: Keyring): (path: string) => readonly Ac
     ACCOUNTS.flatMap((account) => {
       const perms = account === "owner" ? PERMS.ALL : grants[account];
       if (perms === undefined) return [];
-      return [{ perms, id: { scheme: "digest", id: digestOf(keyring, account) } }];
+      return keyring.generations.map((each) => ({
+        perms,
+        id: { scheme: "digest", id: digestOf(each, account) },
+      }));
     });
   const cache = new Map<string, readonly Acl[]>();
   return (path) => {
@@ -103,6 +110,32 @@ export function createAclPolicy(keyring: Keyring): (path: string) => readonly Ac
     cache.set(subtree, acl);
     return acl;
   };
+}
+
+/**
+ * Gives Kelp's znodes the ACLs of the client's policy. A znode is updated before its children are
+ * listed, so an account that loses its access cannot add a child that is missed.
+ */
+export async function resetAcls(
+  client: ZooKeeperClient,
+  { skipsEphemerals = false } = {},
+): Promise<void> {
+  const reset = async (path: string): Promise<string[]> => {
+    const { acl, stat } = await client.getAcl(path);
+    if (skipsEphemerals && stat.ephemeralOwner !== 0n) return [];
+    const wanted = client.aclFor(path);
+    if (acl.map(formatAcl).join() !== wanted.map(formatAcl).join())
+      await client.setAcl(path, wanted);
+    return (await client.getChildren(path)).children.map((name) => childPath(path, name));
+  };
+  const pending: string[] = [PATHS.root];
+  while (pending.length > 0) {
+    const batch = pending.splice(-ACL_BATCH_SIZE);
+    const found = await Promise.all(
+      batch.map((path) => withRetries(client, () => ignoreError("NONODE", reset(path)))),
+    );
+    for (const child of found.flatMap((children) => children ?? [])) pending.push(child);
+  }
 }
 
 /** Returns the network for connections to the coordinator's servers. */
@@ -140,9 +173,12 @@ export function openCoordinator(options: CoordinatorOptions): ZooKeeperClient {
   const accounts = keyring.hasClusterKey
     ? (["owner"] as const)
     : ACCOUNTS.filter((account) => keyring.hasSecret(`${account}Password`));
-  // If authentication fails, later requests report AUTHFAILED.
-  for (const account of accounts)
-    client.addAuth("digest", loginOf(keyring, account)).catch(() => {});
+  // The next generation's passwords are withheld: the server has only proved the current key.
+  for (const generation of new Set([keyring, keyring.oldest])) {
+    // If authentication fails, later requests report AUTHFAILED.
+    for (const account of accounts)
+      client.addAuth("digest", loginOf(generation, account)).catch(() => {});
+  }
   return client;
 }
 

@@ -2,8 +2,9 @@
  * The join tokens that are valid. `/kelp/token/<id>` holds the hash of a token's secret, its roles
  * and its expiry, and never the secret itself (invariant S5).
  */
-import { createHash, timingSafeEqual } from "node:crypto";
+import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 import { isIP } from "node:net";
+import type { Keyring } from "../auth/keyring.ts";
 import { toHex } from "../base/bytes.ts";
 import { ClusterError } from "../base/error.ts";
 import {
@@ -24,6 +25,7 @@ import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
+import type { ControllerAccess } from "./client-messenger.ts";
 import { hostRoles } from "./host-store.ts";
 import { PATHS, TOKENS_PATH } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
@@ -46,6 +48,11 @@ export function hashSecret(secret: Uint8Array): Uint8Array {
   return createHash("sha256").update(secret).digest();
 }
 
+/** Keyed, so that a token which an earlier cluster key has stored is invalid (invariant S20). */
+function signSecret(keyring: Keyring, secret: Uint8Array): Uint8Array {
+  return createHmac("sha256", keyring.secret("joinTokens")).update(secret).digest();
+}
+
 export function tokenIdOf(secret: Uint8Array): string {
   return toHex(hashSecret(secret).subarray(0, TOKEN_ID_SIZE));
 }
@@ -56,7 +63,11 @@ export async function listTokens(client: ZooKeeperClient): Promise<Map<string, T
 }
 
 /** Also deletes expired tokens. Throws OVERLOADED if MAX_TOKENS valid ones remain. */
-export async function storeToken(client: ZooKeeperClient, secret: Uint8Array, grant: TokenGrant) {
+export async function storeToken(
+  { client, keyring }: ControllerAccess,
+  secret: Uint8Array,
+  grant: TokenGrant,
+) {
   const tokens = await listTokens(client);
   for (const [id, { expiresAtMs }] of tokens) {
     if (expiresAtMs > client.clock.wallMs()) continue;
@@ -67,7 +78,7 @@ export async function storeToken(client: ZooKeeperClient, secret: Uint8Array, gr
     const message = `the limit of ${MAX_TOKENS} join tokens is reached; revoke one first`;
     throw new ClusterError("OVERLOADED", message);
   }
-  const data = encode(tokenRecord, { ...grant, hash: hashSecret(secret) });
+  const data = encode(tokenRecord, { ...grant, hash: signSecret(keyring, secret) });
   await withRetries(client, async () => {
     await ensurePath(client, TOKENS_PATH);
     await ignoreError("NODEEXISTS", client.create(childPath(TOKENS_PATH, tokenIdOf(secret)), data));
@@ -81,7 +92,7 @@ export async function revokeToken(client: ZooKeeperClient, id: string): Promise<
 
 /** Returns undefined if the token is unknown or revoked. The caller checks the expiry. */
 export async function findToken(
-  client: ZooKeeperClient,
+  { client, keyring }: ControllerAccess,
   secret: Uint8Array,
 ): Promise<TypeOf<typeof tokenRecord> | undefined> {
   const node = await withRetries(client, async () => {
@@ -89,15 +100,15 @@ export async function findToken(
     return await ignoreError("NONODE", client.getData(childPath(TOKENS_PATH, tokenIdOf(secret))));
   });
   const token = node && decode(tokenRecord, node.data);
-  return token && timingSafeEqual(token.hash, hashSecret(secret)) ? token : undefined;
+  return token && timingSafeEqual(token.hash, signSecret(keyring, secret)) ? token : undefined;
 }
 
 /**
  * Returns a transaction that counts one use, or undefined if the token has none left. The record
  * stays until it expires, so that an interrupted join can be repeated.
  */
-export async function spendToken(client: ZooKeeperClient, secret: Uint8Array) {
-  const token = await findToken(client, secret);
+export async function spendToken({ client, keyring }: ControllerAccess, secret: Uint8Array) {
+  const token = await findToken({ client, keyring }, secret);
   if (token === undefined || token.usesLeft === 0) return undefined;
   const data = encode(tokenRecord, { ...token, usesLeft: token.usesLeft && token.usesLeft - 1 });
   return client.transaction().setData(childPath(TOKENS_PATH, tokenIdOf(secret)), data);

@@ -24,6 +24,7 @@
  *   /kelp/user/<name>         gateway users
  *   /kelp/event/<first>.<n>   cluster log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
+ *   /kelp/key-rotation        exists while a rotation of the cluster key is unfinished
  *   /kelp/host/<name>         hosts added by `kelp bootstrap` and `kelp join`
  *   /kelp/token/<id>          hashes of join tokens
  *   /kelp/volume-wakeup       the name of the last volume whose servers should reread the catalog
@@ -75,6 +76,7 @@ export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
+export const KEY_ROTATION_PATH = `${KELP}/key-rotation`;
 export const HOSTS_PATH = `${KELP}/host`;
 export const TOKENS_PATH = `${KELP}/token`;
 export const VOLUME_WAKEUP_PATH = `${KELP}/volume-wakeup`;

@@ -3,7 +3,18 @@
  * has one agent, whose peer name is `agent.<uuid>`. A joined host uses its name as the UUID.
  */
 import { osdIdCodec } from "../map/osd-info.ts";
-import { bool, list, oneOf, optional, record, str, type TypeOf, u53 } from "../wire/codec.ts";
+import {
+  bool,
+  bytes,
+  list,
+  map,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u53,
+} from "../wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
 
@@ -11,6 +22,25 @@ const MAX_DAEMONS = 4_096;
 
 const serverRole = oneOf("gateway", "nbd", "nfs");
 const done = record({ text: str, osd: optional(osdIdCodec) });
+
+/** The key files that a host needs, and the public key to encrypt them for. */
+export const keyRequest = record({
+  host: str,
+  address: str,
+  hasClusterKey: bool,
+  credentials: list(record({ name: str, role: oneOf("osd", "gateway", "nbd", "nfs", "client") }), {
+    max: MAX_DAEMONS,
+  }),
+  /** DER-encoded SubjectPublicKeyInfo. */
+  publicKey: bytes,
+});
+export type KeyRequest = TypeOf<typeof keyRequest>;
+export type KeyNeeds = Omit<KeyRequest, "publicKey">;
+
+/** The contents of key files, by the name of the credential or CLUSTER_KEY_FILE. */
+export const hostKeyFiles = map(str, str, { max: MAX_DAEMONS });
+export type HostKeyFiles = TypeOf<typeof hostKeyFiles>;
+export const CLUSTER_KEY_FILE = "the cluster key";
 
 export const agentRegistry = createRegistry(
   {
@@ -49,7 +79,21 @@ export const agentRegistry = createRegistry(
       body: messageBody({ role: serverRole, listen: optional(str), credential: str }),
     },
     removeServer: { id: 0x060f, body: messageBody({ role: serverRole }) },
+    queryKeys: { id: 0x0620, body: messageBody({}) },
+    /** Starts a key rotation with encrypted `hostKeyFiles`. The agent then restarts itself. */
+    installKeys: { id: 0x0621, body: messageBody({ stageId: str, sealed: bytes }) },
+    /** Makes the new key current in each key file. The agent then restarts itself. */
+    advanceKeys: { id: 0x0622, body: messageBody({ stageId: str, keepsPrevious: bool }) },
 
+    /** `outdated` lists the daemons that have not restarted since their key files changed. */
+    keyStatus: {
+      id: 0x0614,
+      body: messageBody({
+        stageId: str,
+        request: keyRequest,
+        outdated: list(str, { max: MAX_DAEMONS }),
+      }),
+    },
     agentDone: { id: 0x0610, body: versioned(1, done) },
     agentError: { id: 0x0611, body: messageBody({ message: str }) },
     agent: { id: 0x0612, body: messageBody({ pid: u53 }) },

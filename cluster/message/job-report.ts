@@ -16,6 +16,7 @@ export const JOB_HEALTH_CODES = [
   "CATALOG_UPDATE_FAILED",
   "SERVER_DOWN",
   "FS_OFFLINE",
+  "KEY_ROTATION_UNFINISHED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

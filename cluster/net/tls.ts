@@ -22,8 +22,6 @@ import type { Principal } from "../base/principal.ts";
 export const HANDSHAKE_RECORD = 0x16;
 const REFUSAL_PREFIX = Buffer.from("Connection refused by Kelp: ");
 const MAX_REFUSAL_LENGTH = 512;
-/** The SNI name with which a client asks for a certificate from the cluster's CA. */
-const CLUSTER_SERVER_NAME = "cluster.kelp.invalid";
 
 /** PEM-encoded keys and certificates. Contexts are cached per object, so never modify one. */
 export interface TlsIdentity {
@@ -31,8 +29,13 @@ export interface TlsIdentity {
   readonly cert: string;
   /** The CAs that may sign the peer's certificate. If empty, a server requests no certificate. */
   readonly ca: readonly string[];
-  /** The identity presented to Kelp's own clients, if `cert` is not from the cluster's CA. */
-  readonly forCluster?: TlsIdentity | undefined;
+  /** The SNI name with which Kelp's processes ask for a certificate from this identity's CA. */
+  readonly serverName?: string | undefined;
+  /**
+   * The identities for connections between Kelp's processes, if they differ from this one. A client
+   * uses the first, and a server the one that the client names.
+   */
+  readonly forCluster?: readonly TlsIdentity[] | undefined;
 }
 
 export interface TlsSession {
@@ -80,13 +83,14 @@ export function connectTls(
   { checksHostName }: TlsPolicy,
 ): TLSSocket {
   const { host } = target;
+  const own = checksHostName === true ? identity : (identity.forCluster?.[0] ?? identity);
   return connect({
     ...target,
-    secureContext: contextOf(identity),
+    secureContext: contextOf(own),
     rejectUnauthorized: false,
     ...(isIP(host) === 0 && { servername: host }),
     ...(checksHostName !== true && {
-      servername: CLUSTER_SERVER_NAME,
+      servername: own.serverName,
       checkServerIdentity: () => undefined,
     }),
   }).setNoDelay();
@@ -114,8 +118,9 @@ class TlsAcceptor {
     const options = { ...identity, ca: [...identity.ca] };
     const requestCert = identity.ca.length > 0;
     this.#server = createServer({ ...options, requestCert, rejectUnauthorized: false });
-    if (identity.forCluster !== undefined)
-      this.#server.addContext(CLUSTER_SERVER_NAME, contextOf(identity.forCluster));
+    for (const each of identity.forCluster ?? []) {
+      if (each.serverName !== undefined) this.#server.addContext(each.serverName, contextOf(each));
+    }
     this.#server.on("tlsClientError", (_, socket) => socket.destroy());
     this.#server.on("secureConnection", (socket) => {
       socket.disableRenegotiation();

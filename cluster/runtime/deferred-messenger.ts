@@ -44,8 +44,9 @@ export function createDeferredMessenger<Message>({
     resolveHandler = resolve;
   });
   const clusterKey = keyring.credential === undefined ? keyring.clusterKey : undefined;
+  const otherKey = clusterKey && keyring.generations[1]?.clusterKey;
   const messenger = new Messenger<Message>({
-    identity: { name, clusterKey, ...SUPPORTED_PROTOCOL },
+    identity: { name, clusterKey, otherKey, ...SUPPORTED_PROTOCOL },
     registry,
     clock: machine.clock,
     network: withTls(machine.network, new ClusterTlsPolicy(keyring)),

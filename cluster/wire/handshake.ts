@@ -86,6 +86,8 @@ export interface HandshakeIdentity {
   readonly name: PeerName;
   /** Undefined if the process accepts only TLS. */
   readonly clusterKey: Uint8Array | undefined;
+  /** During a rotation of the cluster key, an initiator may prove this key instead. */
+  readonly otherKey?: Uint8Array | undefined;
   readonly minVersion: number;
   readonly maxVersion: number;
   /** At most 64 names of up to 32 characters from [a-z0-9-], fitting in one handshake frame. */
@@ -164,7 +166,7 @@ export class HandshakeInitiator {
       case "helloSent":
         return this.#handleChallenge(expectFrame(frame, TRANSPORT_FRAMES.CHALLENGE), principal);
       case "proofSent":
-        checkMac(expectFrame(frame, TRANSPORT_FRAMES.WELCOME), state.expectedMac);
+        checkMac(expectFrame(frame, TRANSPORT_FRAMES.WELCOME), [state]);
         return { send: [], session: state.session };
       case "new":
       case "finished":
@@ -195,7 +197,12 @@ export class HandshakeInitiator {
 
 type AcceptorState =
   | { readonly step: "new" | "finished" }
-  | ({ readonly step: "challengeSent"; readonly welcomeMac: Uint8Array } & PendingSession);
+  | {
+      readonly step: "challengeSent";
+      readonly session: HandshakeSession;
+      /** One pair for each accepted key. */
+      readonly macs: readonly { expectedMac: Uint8Array; welcomeMac: Uint8Array }[];
+    };
 
 /** The listening side of the handshake. */
 export class HandshakeAcceptor {
@@ -216,8 +223,8 @@ export class HandshakeAcceptor {
       case "new":
         return this.#handleHello(expectFrame(frame, TRANSPORT_FRAMES.HELLO), principal);
       case "challengeSent": {
-        checkMac(expectFrame(frame, TRANSPORT_FRAMES.PROOF), state.expectedMac);
-        const body = encode(proof, { mac: state.welcomeMac });
+        const { welcomeMac } = checkMac(expectFrame(frame, TRANSPORT_FRAMES.PROOF), state.macs);
+        const body = encode(proof, { mac: welcomeMac });
         return {
           send: encodeHandshakeFrame(TRANSPORT_FRAMES.WELCOME, body),
           session: state.session,
@@ -233,10 +240,13 @@ export class HandshakeAcceptor {
     const localBytes = encode(challenge, { ...this.#hello, version: session.version });
     const send = encodeHandshakeFrame(TRANSPORT_FRAMES.CHALLENGE, localBytes);
     if (principal !== undefined) return { send, session: checkName(session, principal) };
-    const clusterKey = requireClusterKey(this.#identity);
-    const expectedMac = computeMac(clusterKey, INITIATOR_LABEL, control, localBytes);
-    const welcomeMac = computeMac(clusterKey, ACCEPTOR_LABEL, control, localBytes);
-    this.#state = { step: "challengeSent", expectedMac, welcomeMac, session };
+    const macs = [requireClusterKey(this.#identity), this.#identity.otherKey]
+      .filter((key) => key !== undefined)
+      .map((key) => ({
+        expectedMac: computeMac(key, INITIATOR_LABEL, control, localBytes),
+        welcomeMac: computeMac(key, ACCEPTOR_LABEL, control, localBytes),
+      }));
+    this.#state = { step: "challengeSent", macs, session };
     return { send };
   }
 }
@@ -244,8 +254,8 @@ export class HandshakeAcceptor {
 function createHello(identity: HandshakeIdentity, nonceBytes: Uint8Array): Hello {
   const { name, clusterKey, minVersion, maxVersion, features, requiredFeatures } = identity;
   assert(
-    clusterKey === undefined || clusterKey.byteLength === CLUSTER_KEY_SIZE,
-    "cluster key must be 32 bytes",
+    clusterKey === undefined || clusterKey.byteLength >= CLUSTER_KEY_SIZE,
+    "cluster key must be at least 32 bytes",
   );
   assert(minVersion <= maxVersion, `empty version range ${minVersion} to ${maxVersion}`);
   const local = { name, minVersion, maxVersion, features, requiredFeatures, nonce: nonceBytes };
@@ -302,8 +312,13 @@ function computeMac(
 }
 
 /** Every invalid MAC gets the same error, so the error reveals nothing about the key. */
-function checkMac(control: Uint8Array, expected: Uint8Array): void {
-  if (timingSafeEqual(parse(proof, control).mac, expected)) return;
+function checkMac<T extends { expectedMac: Uint8Array }>(
+  control: Uint8Array,
+  options: readonly T[],
+): T {
+  const { mac } = parse(proof, control);
+  const found = options.find(({ expectedMac }) => timingSafeEqual(mac, expectedMac));
+  if (found !== undefined) return found;
   throw handshakeError("authentication failed: cluster key mismatch");
 }
 

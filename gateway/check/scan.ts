@@ -16,7 +16,7 @@ export interface S3CheckerOptions {
   readonly pools: GatewayPools;
   readonly marker: RootMarker;
   readonly clock: Clock;
-  readonly keyring: Pick<Keyring, "secret">;
+  readonly keyring: Keyring;
   readonly randomBytes: (size: number) => Uint8Array;
 }
 

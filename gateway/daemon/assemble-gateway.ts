@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { deriveGatewaySecret } from "../../cluster/auth/secrets.ts";
+import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -60,7 +60,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
   const index = { client: withRequestTimeout(client), pool: pools.index, ...roots };
   const listing = { client, pool: pools.index, timeoutMs: CLUSTER_TIMEOUT_MS };
   const stripes = { client: index.client, pool: pools.data };
-  const webhooks = new WebhookStore(index, deriveGatewaySecret(keyring, "webhooks"), randomBytes);
+  const webhooks = new WebhookStore(index, deriveGatewaySecrets(keyring, "webhooks"), randomBytes);
   const notifier = startNotifier(options, webhooks, metrics);
   const buckets = new Buckets({ ...index, listing, clock, newId, delivery: notifier });
   const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
@@ -74,8 +74,8 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     findClassPool: (storageClass) =>
       findClassPool({ config, map: client.map, pools }, storageClass),
   });
-  const secret = deriveGatewaySecret(keyring, "sessionTokens");
-  const signers = new Signers({ users, secret, clock, randomBytes });
+  const secrets = deriveGatewaySecrets(keyring, "sessionTokens");
+  const signers = new Signers({ users, secrets, clock, randomBytes });
   const gateway: SwiftGateway = {
     ...shared,
     objects,
@@ -84,7 +84,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),
     swift: createSwiftServices(shared, {
       index,
-      secret: deriveGatewaySecret(keyring, "swiftTokens"),
+      secrets: deriveGatewaySecrets(keyring, "swiftTokens"),
       isEnabled: () => config.values.swift,
       keystone: keystone && { config: keystone, fetch },
     }),
@@ -103,7 +103,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     async run(signal, alerts) {
       // Like garbage collection, the sweep has no request timeout and waits for an unavailable PG.
       const pool = { ...index, client };
-      const store = new WebhookStore(pool, deriveGatewaySecret(keyring, "webhooks"), randomBytes);
+      const store = new WebhookStore(pool, deriveGatewaySecrets(keyring, "webhooks"), randomBytes);
       await sweepNotifications(
         { ...pool, clock, buckets, notifier, webhooks: store, alerts },
         signal,

@@ -10,9 +10,15 @@ import { createHmac } from "node:crypto";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { call } from "../../client/class/class-method.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { deriveGatewaySecret, unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
+import {
+  deriveGatewaySecrets,
+  type Generations,
+  openWithAny,
+  unwrapKey,
+  wrapKey,
+} from "../../cluster/auth/secrets.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, decodeUtf8Lossy, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
@@ -52,6 +58,7 @@ export const masterKeyRecord = versioned(
   }),
 );
 type KeyRecord = TypeOf<typeof masterKeyRecord>;
+type KeyVersion = KeyRecord["versions"][number];
 
 /** A master key without its key material, as the CLI and the admin API show it. */
 export interface KeySummary {
@@ -73,7 +80,7 @@ export interface MasterKey {
 
 export interface KeyStoreOptions extends RootedPool {
   readonly clock: Clock;
-  readonly keyring: Pick<Keyring, "secret">;
+  readonly keyring: Keyring;
   readonly randomBytes: (size: number) => Uint8Array;
 }
 
@@ -87,13 +94,19 @@ export function deriveKey(parent: Uint8Array, label: string, context: unknown): 
 export class KeyStore {
   readonly #options: KeyStoreOptions;
   readonly #root: RootObject;
-  readonly #secret: Uint8Array;
+  readonly #secrets: Generations<Uint8Array>;
+  readonly #customerSalt: Uint8Array;
   readonly #cache: PromiseCache<KeyRecord | undefined>;
 
   constructor(options: KeyStoreOptions) {
     this.#options = options;
     this.#root = new RootObject(options, KEY_STORE_OBJECT);
-    this.#secret = deriveGatewaySecret(options.keyring, "keyStore");
+    const { keyring } = options;
+    this.#secrets = deriveGatewaySecrets(keyring, "keyStore");
+    // A credential from an earlier build lacks the salt, but its cluster key was never rotated.
+    this.#customerSalt = keyring.hasSecret("customerKeys")
+      ? keyring.secret("customerKeys")
+      : this.#secrets[0];
     this.#cache = new PromiseCache(options.clock, {
       ttlMs: KEY_CACHE_TTL_MS,
       maxSize: MAX_CACHED_KEYS,
@@ -126,9 +139,9 @@ export class KeyStore {
     return this.#options.randomBytes(KEY_SIZE);
   }
 
-  /** Mixes the store's secret into an SSE-C key, so that a weak key cannot be guessed from a disk. */
+  /** Mixes a secret salt into an SSE-C key, so that a weak key cannot be guessed from a disk. */
   strengthen(customerKey: Uint8Array): Uint8Array {
-    return deriveKey(this.#secret, "customer key", toHex(customerKey));
+    return deriveKey(this.#customerSalt, "customer key", toHex(customerKey));
   }
 
   /** Returns all keys in name order. */
@@ -141,8 +154,9 @@ export class KeyStore {
   }
 
   /** Whether the store has every version of a key from a backup. */
-  async includes({ key, value }: OmapEntry): Promise<boolean> {
-    return hasAllVersions((await this.#root.getOmapValues(key))[0]?.value, value);
+  async includes(backup: OmapEntry): Promise<boolean> {
+    const [stored] = await this.#root.getOmapValues(backup.key);
+    return hasAllVersions(stored?.value, backup, this.#secrets);
   }
 
   /** Restores a key's lost or altered versions from a backup. Keeps its state and other versions. */
@@ -152,7 +166,10 @@ export class KeyStore {
     for (let isWritten = false; !isWritten; ) {
       const [stored] = await this.#root.getOmapValues(key);
       const old = (stored && tryDecode(masterKeyRecord, stored.value)) ?? backup;
-      const versions = [...backup.versions, ...old.versions.filter(({ id }) => !ids.has(id))];
+      const restored = backup.versions.map(
+        (version) => findIntact(old, decodeUtf8(key), version, this.#secrets) ?? version,
+      );
+      const versions = [...restored, ...old.versions.filter(({ id }) => !ids.has(id))];
       const entry = { key, value: encode(masterKeyRecord, { ...old, versions }) };
       isWritten = await this.#root.write(
         { type: "compareOmapValue", key, value: stored?.value },
@@ -176,6 +193,25 @@ export class KeyStore {
         throw usageError(`key ${name} has reached the limit of ${MAX_KEY_VERSIONS} versions`);
       }
       return { ...key, versions: [...key.versions, this.#newVersion(name)] };
+    });
+  }
+
+  /**
+   * Wraps each version under the current cluster key. If that changes the key, it also gets a new
+   * version, which the previous cluster key has never protected, unless it is at MAX_KEY_VERSIONS.
+   * A corrupt version is left for `kelp check --repair`.
+   */
+  rewrap(name: string): Promise<KeySummary> {
+    return this.#change(name, (key) => {
+      const versions = key.versions.map((version) => {
+        const material = unwrapVersion(this.#secrets, name, version);
+        if (material === undefined) return version;
+        const wrapped = wrapKey(wrappingKey(this.#secrets[0], name, version.id), material);
+        return equalBytes(wrapped, version.wrapped) ? version : { ...version, wrapped };
+      });
+      const isChanged = versions.some((version, index) => version !== key.versions[index]);
+      if (isChanged && versions.length < MAX_KEY_VERSIONS) versions.push(this.#newVersion(name));
+      return { ...key, versions };
     });
   }
 
@@ -235,10 +271,10 @@ export class KeyStore {
     return { isEnabled: true, versions: [this.#newVersion(name)] };
   }
 
-  #newVersion(name: string): KeyRecord["versions"][number] {
+  #newVersion(name: string): KeyVersion {
     const { clock, randomBytes } = this.#options;
     const id = toHex(randomBytes(VERSION_ID_SIZE));
-    const wrapped = wrapKey(this.#wrappingKey(name, id), randomBytes(KEY_SIZE));
+    const wrapped = wrapKey(wrappingKey(this.#secrets[0], name, id), randomBytes(KEY_SIZE));
     return { id, createdMs: Math.floor(clock.wallMs()), wrapped };
   }
 
@@ -247,28 +283,53 @@ export class KeyStore {
       throw new ServiceError("MASTER_KEY_DISABLED", `The KMS key ${name} is disabled.`);
     }
     const found = key?.versions.find(({ id }) => id === version);
-    const material = found && unwrapKey(this.#wrappingKey(name, found.id), found.wrapped);
+    const material = found && unwrapVersion(this.#secrets, name, found);
     if (found !== undefined && material !== undefined) return { name, version: found.id, material };
     const problem = found === undefined ? "is missing" : "is corrupt or from another cluster";
     throw new ServiceError("DECRYPTION_FAILED", `Version ${version} of key ${name} ${problem}.`);
   }
+}
 
-  #wrappingKey(name: string, version: string): Uint8Array {
-    return deriveKey(this.#secret, "master key", [name, version]);
-  }
+function wrappingKey(secret: Uint8Array, name: string, version: string): Uint8Array {
+  return deriveKey(secret, "master key", [name, version]);
+}
+
+function unwrapVersion(
+  secrets: Generations<Uint8Array>,
+  name: string,
+  { id, wrapped }: KeyVersion,
+) {
+  return openWithAny(secrets, (secret) => unwrapKey(wrappingKey(secret, name, id), wrapped));
 }
 
 /** Whether the encoded key `current` has the same key material for each version of `backup`. */
-export function hasAllVersions(current: Uint8Array | undefined, backup: Uint8Array): boolean {
-  // If an ID is repeated, a gateway uses its first entry.
-  const index = ({ versions }: KeyRecord) =>
-    new Map(versions.toReversed().map(({ id, wrapped }) => [id, toHex(wrapped)]));
+export function hasAllVersions(
+  current: Uint8Array | undefined,
+  backup: OmapEntry,
+  secrets: Generations<Uint8Array>,
+): boolean {
   const key = current && tryDecode(masterKeyRecord, current);
   if (key === undefined) return false;
-  const present = index(key);
-  return [...index(decode(masterKeyRecord, backup))].every(
-    ([id, wrapped]) => present.get(id) === wrapped,
-  );
+  const name = decodeUtf8Lossy(backup.key);
+  // If an ID is repeated, a gateway uses its first entry.
+  const { versions } = decode(masterKeyRecord, backup.value);
+  const byId = new Map(versions.toReversed().map((version) => [version.id, version]));
+  return [...byId.values()].every((version) => findIntact(key, name, version, secrets));
+}
+
+/** Returns the key's copy of a version from a backup, if it is identical or was only rewrapped. */
+function findIntact(
+  key: KeyRecord,
+  name: string,
+  backup: KeyVersion,
+  secrets: Generations<Uint8Array>,
+) {
+  const found = key.versions.find(({ id }) => id === backup.id);
+  if (found === undefined || equalBytes(found.wrapped, backup.wrapped)) return found;
+  const material = unwrapVersion(secrets, name, found);
+  // A backup from before a rotation is unreadable, and must not replace a readable version.
+  const expected = unwrapVersion(secrets, name, backup);
+  return material && equalBytes(material, expected ?? material) ? found : undefined;
 }
 
 function summarize(name: string, { isEnabled, versions }: KeyRecord): KeySummary {

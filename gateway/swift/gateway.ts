@@ -1,5 +1,6 @@
 /** The state that the Swift API adds to a gateway. */
 
+import type { Generations } from "../../cluster/auth/secrets.ts";
 import type { ContainerAcls, Gateway } from "../s3/handlers/gateway.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
 import { Quotas } from "../store/quotas.ts";
@@ -27,20 +28,20 @@ export interface SwiftOptions {
   isEnabled(): boolean;
   readonly index: RootedPool;
   /** The key that signs TempAuth tokens. */
-  readonly secret: Uint8Array;
+  readonly secrets: Generations<Uint8Array>;
   readonly keystone?: Pick<KeystoneOptions, "config" | "fetch"> | undefined;
 }
 
 export function createSwiftServices(
   { buckets, users, clock }: Pick<Gateway, "buckets" | "users" | "clock">,
-  { index, secret, keystone, isEnabled }: SwiftOptions,
+  { index, secrets, keystone, isEnabled }: SwiftOptions,
 ): SwiftServices {
   return {
     withPublicContainerGrant,
     isEnabled,
     accounts: new AccountStore(new BucketCatalog(index).ownerLists, clock),
     quotas: new Quotas(buckets, clock),
-    tempAuth: new TempAuth(secret, users),
+    tempAuth: new TempAuth(secrets, users),
     keystone: keystone && new Keystone({ ...keystone, users, clock }),
   };
 }

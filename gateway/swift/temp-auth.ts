@@ -7,6 +7,7 @@
  * secret key, so a token stops working when its key is removed or replaced.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
+import type { Generations } from "../../cluster/auth/secrets.ts";
 import { identityPoliciesOf } from "../s3/access/identity-policy.ts";
 import type { Users } from "../s3/handlers/gateway.ts";
 import type { KeyHolder } from "../users/user-directory.ts";
@@ -18,12 +19,12 @@ export const TOKEN_PREFIX = "AUTH_tk";
 export const TOKEN_LIFETIME_SECONDS = 86_400;
 
 export class TempAuth {
-  readonly #key: Uint8Array;
+  readonly #keys: Generations<Uint8Array>;
   readonly #users: Users;
 
-  /** All gateways must have the same `secret`. */
-  constructor(secret: Uint8Array, users: Users) {
-    this.#key = secret;
+  /** All gateways must have the same `secrets`. */
+  constructor(secrets: Generations<Uint8Array>, users: Users) {
+    this.#keys = secrets;
     this.#users = users;
   }
 
@@ -38,9 +39,9 @@ export class TempAuth {
     const holder = this.findLogin(login);
     if (holder !== undefined) {
       const expires = String(Math.floor(nowMs / 1_000) + TOKEN_LIFETIME_SECONDS);
-      const mac = this.#sign(holder, expires);
+      const mac = this.#sign(this.#keys[0], holder, expires);
       // Comparing HMACs takes the same time for a secret of any length.
-      if (isSameText(mac, this.#sign(holder, expires, secret))) {
+      if (isSameText(mac, this.#sign(this.#keys[0], holder, expires, secret))) {
         const accessKey = Buffer.from(holder.accessKey).toString("base64url");
         const token = `${TOKEN_PREFIX}${accessKey}.${expires}.${mac}`;
         return { token, account: accountOfOwner(holder.user.id) };
@@ -56,7 +57,11 @@ export class TempAuth {
     const accessKey = Buffer.from(encodedKey, "base64url").toString();
     const holder = this.#users.byAccessKey(accessKey);
     const isCurrent = extra === undefined && nowMs < Number(expires) * 1_000;
-    if (holder === undefined || !isCurrent || !isSameText(mac, this.#sign(holder, expires))) {
+    if (
+      holder === undefined ||
+      !isCurrent ||
+      !this.#keys.some((key) => isSameText(mac, this.#sign(key, holder, expires)))
+    ) {
       throw unauthorized("The token is invalid or has expired.");
     }
     const { id, name } = holder.user;
@@ -81,9 +86,14 @@ export class TempAuth {
     };
   }
 
-  #sign(holder: KeyHolder, expires: string, secret = holder.secretKey.reveal()): string {
+  #sign(
+    key: Uint8Array,
+    holder: KeyHolder,
+    expires: string,
+    secret = holder.secretKey.reveal(),
+  ): string {
     const text = `${holder.user.id}\n${holder.accessKey}\n${expires}\n${secret}`;
-    return createHmac("sha256", this.#key).update(text).digest("base64url");
+    return createHmac("sha256", key).update(text).digest("base64url");
   }
 }
 

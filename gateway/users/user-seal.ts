@@ -10,6 +10,7 @@
 import { createHmac } from "node:crypto";
 import { NONCE_SIZE, openGcm, sealGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { type Generations, openWithAny } from "../../cluster/auth/secrets.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
@@ -22,11 +23,11 @@ const HEADER_SIZE = 1 + NONCE_SIZE;
 const CLAIM_NAME_LENGTH = 32;
 
 export class UserSeal {
-  readonly #recordKey: Uint8Array;
+  readonly #recordKeys: Generations<Uint8Array>;
   readonly #claimKey: Uint8Array;
 
   constructor(keyring: Keyring) {
-    this.#recordKey = keyring.secret("userRecords");
+    this.#recordKeys = keyring.secrets("userRecords");
     this.#claimKey = keyring.secret("userClaims");
   }
 
@@ -36,7 +37,7 @@ export class UserSeal {
     { path, nonce }: { readonly path: string; readonly nonce: Uint8Array },
   ): Uint8Array {
     assert(nonce.byteLength === NONCE_SIZE, `nonce must be ${NONCE_SIZE} bytes`);
-    const parameters = { key: this.#recordKey, nonce, additionalData: additionalData(path) };
+    const parameters = { key: this.#recordKeys[0], nonce, additionalData: additionalData(path) };
     return concatBytes(
       Uint8Array.of(VERSION),
       nonce,
@@ -53,8 +54,9 @@ export class UserSeal {
     if (version !== VERSION)
       throw new CodecError("UNKNOWN_VERSION", `unsupported user record version ${version}`, 0);
     const nonce = data.subarray(1, HEADER_SIZE);
-    const parameters = { key: this.#recordKey, nonce, additionalData: additionalData(path) };
-    const body = openGcm(parameters, data.subarray(HEADER_SIZE));
+    const body = openWithAny(this.#recordKeys, (key) =>
+      openGcm({ key, nonce, additionalData: additionalData(path) }, data.subarray(HEADER_SIZE)),
+    );
     if (body !== undefined) return decode(userRecord, body);
     throw new CodecError(
       "BAD_CHECKSUM",

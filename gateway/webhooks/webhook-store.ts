@@ -10,6 +10,7 @@
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { call } from "../../client/class/class-method.ts";
 import { NONCE_SIZE, openGcm, sealGcm } from "../../cluster/auth/gcm.ts";
+import { type Generations, openWithAny } from "../../cluster/auth/secrets.ts";
 import { concatBytes, decodeUtf8, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { configError } from "../../cluster/base/error.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
@@ -44,14 +45,14 @@ export interface WebhookState {
 
 export class WebhookStore {
   readonly #root: RootObject;
-  readonly #key: Uint8Array;
+  readonly #secrets: Generations<Uint8Array>;
   readonly #randomBytes: RandomBytes;
 
-  /** `key` encrypts the webhooks. */
-  constructor(index: RootedPool, key: Uint8Array, randomBytes: RandomBytes) {
+  /** `secrets` encrypt the webhooks. */
+  constructor(index: RootedPool, secrets: Generations<Uint8Array>, randomBytes: RandomBytes) {
     this.#randomBytes = randomBytes;
     this.#root = new RootObject(index, WEBHOOKS_OBJECT);
-    this.#key = key;
+    this.#secrets = secrets;
   }
 
   async get(name: string): Promise<WebhookState | undefined> {
@@ -83,6 +84,16 @@ export class WebhookStore {
       if (entry === undefined) return undefined;
       const webhook = { ...settings, id: this.#unseal(entry).id };
       if (await this.#swap(webhook.name, entry.value, webhook)) return webhook;
+    }
+  }
+
+  /** Encrypts every webhook with the current secret. */
+  async reseal(): Promise<void> {
+    for (const { webhook } of (await this.list()) ?? []) {
+      for (let isDone = false; !isDone; ) {
+        const [entry] = await this.#root.getOmapValues(webhookKey(webhook.name));
+        isDone = !entry || (await this.#swap(webhook.name, entry.value, this.#unseal(entry)));
+      }
     }
   }
 
@@ -129,17 +140,15 @@ export class WebhookStore {
 
   #seal(key: Uint8Array, webhook: Webhook): Uint8Array {
     const nonce = this.#randomBytes(NONCE_SIZE);
-    const parameters = { key: this.#key, nonce, additionalData: key };
+    const parameters = { key: this.#secrets[0], nonce, additionalData: key };
     return concatBytes(nonce, sealGcm(parameters, encode(webhookRecord, webhook)));
   }
 
   #unseal({ key, value }: OmapEntry): Webhook {
-    const parameters = {
-      key: this.#key,
-      nonce: value.subarray(0, NONCE_SIZE),
-      additionalData: key,
-    };
-    const plaintext = openGcm(parameters, value.subarray(NONCE_SIZE));
+    const nonce = value.subarray(0, NONCE_SIZE);
+    const plaintext = openWithAny(this.#secrets, (secret) =>
+      openGcm({ key: secret, nonce, additionalData: key }, value.subarray(NONCE_SIZE)),
+    );
     if (plaintext !== undefined) return decode(webhookRecord, plaintext);
     const message = `cannot decrypt webhook ${decodeUtf8(key).slice(1)}; remove it and add it again`;
     throw configError(message);

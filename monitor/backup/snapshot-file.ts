@@ -141,11 +141,14 @@ async function readDataKey(input: ByteReader, keyring: Keyring): Promise<Uint8Ar
         "that existed when the snapshot was taken",
     );
   }
-  const found = entries.find(({ id }) => id === clusterKeyId(keyring));
-  if (found === undefined) throw invalid("the snapshot was encrypted with a different key");
-  const dataKey = unwrapKey(keyring.secret("snapshots"), found.wrapped);
-  if (dataKey === undefined) throw invalid("the snapshot's header is corrupt");
-  return dataKey;
+  for (const generation of keyring.generations) {
+    const found = entries.find(({ id }) => id === clusterKeyId(generation));
+    if (found === undefined) continue;
+    const dataKey = unwrapKey(generation.secret("snapshots"), found.wrapped);
+    if (dataKey?.byteLength !== KEY_SIZE) throw invalid("the snapshot's header is corrupt");
+    return dataKey;
+  }
+  throw invalid("the snapshot was encrypted with a different key");
 }
 
 function clusterKeyId(keyring: Keyring): string {

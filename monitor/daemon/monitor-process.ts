@@ -295,7 +295,7 @@ async function buildServerOptions(
   cfg: ZooCfg,
   keyring?: Keyring,
 ): Promise<MonitorOptions["server"]> {
-  const clusterDigest = keyring && digestOf(keyring, "owner");
+  const clusterDigests = keyring?.generations.map((each) => digestOf(each, "owner")) ?? [];
   return {
     minSessionTimeoutMs: cfg.minSessionTimeoutMs,
     maxSessionTimeoutMs: cfg.maxSessionTimeoutMs,
@@ -308,14 +308,16 @@ async function buildServerOptions(
     sasl: await loadSaslOptions(cfg),
     roleDigests:
       keyring &&
-      new Map<string, readonly Role[]>([
-        [digestOf(keyring, "reader"), ROLES],
-        [digestOf(keyring, "osd"), ["osd"]],
-        [digestOf(keyring, "gateway"), ["gateway"]],
-        [digestOf(keyring, "nbd"), ["nbd"]],
-        [digestOf(keyring, "nfs"), ["nfs"]],
-      ]),
-    requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigest },
+      new Map(
+        keyring.generations.flatMap((each): [string, readonly Role[]][] => [
+          [digestOf(each, "reader"), ROLES],
+          [digestOf(each, "osd"), ["osd"]],
+          [digestOf(each, "gateway"), ["gateway"]],
+          [digestOf(each, "nbd"), ["nbd"]],
+          [digestOf(each, "nfs"), ["nfs"]],
+        ]),
+      ),
+    requiredAuth: cfg.requiredSchemes && { schemes: cfg.requiredSchemes, clusterDigests },
   };
 }
 
@@ -492,6 +494,7 @@ function createPeers(
         identity: {
           name: monitorName(member.id),
           clusterKey,
+          otherKey: keyring?.generations[1]?.clusterKey,
           ...SUPPORTED_PROTOCOL,
         },
         registry: monitorRegistry,

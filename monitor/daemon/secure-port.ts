@@ -79,7 +79,8 @@ export class SecurePortTlsPolicy implements TlsPolicy {
     const [own, operators, trusted] = inputs;
     const { key, cert } = assertDefined(operators ?? own, "the secure port's certificate");
     const ca = [...(own?.ca ?? []), ...(trusted === undefined ? [] : [trusted])];
-    this.#current = { inputs, identity: { key, cert, ca, forCluster: operators && own } };
+    const forCluster = own?.forCluster ?? (operators && own && [own]);
+    this.#current = { inputs, identity: { key, cert, ca, forCluster } };
     return this.#current.identity;
   }
 

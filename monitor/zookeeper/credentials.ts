@@ -102,8 +102,8 @@ export function addIdentity(
 export interface RequiredAuth {
   /** A client needs an identity in one of these schemes. */
   readonly schemes: readonly string[];
-  /** The digest identity that is derived from the cluster key, if this monitor has the key. */
-  readonly clusterDigest: string | undefined;
+  /** The digest identity of each cluster key that this monitor has. */
+  readonly clusterDigests: readonly string[];
 }
 
 /**
@@ -111,7 +111,7 @@ export interface RequiredAuth {
  * and the super user are accepted whichever schemes are required.
  */
 export function hasRequiredAuth(
-  { schemes, clusterDigest }: RequiredAuth,
+  { schemes, clusterDigests }: RequiredAuth,
   identities: readonly Identity[],
 ): boolean {
   return identities.some(
@@ -119,7 +119,7 @@ export function hasRequiredAuth(
       schemes.includes(scheme) ||
       scheme === "super" ||
       scheme === ROLE_SCHEME ||
-      (scheme === "digest" && id === clusterDigest),
+      (scheme === "digest" && clusterDigests.includes(id)),
   );
 }
 

@@ -176,7 +176,8 @@ function catalogBackupFormat(): FileFormat {
       ]),
     async read(data) {
       const stored = { path: "/", header: key, version: 0, partitions: new Map([["0", data]]) };
-      for (const { value } of decodeBackup(stored)?.entries ?? []) hasAllVersions(key, value);
+      for (const entry of decodeBackup(stored)?.entries ?? [])
+        hasAllVersions(key, entry, [new Uint8Array(32)]);
     },
     isRejection: (error) => error instanceof CodecError,
   };

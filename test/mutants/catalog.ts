@@ -14,6 +14,7 @@ import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
+import { KEY_ROTATION_MUTANTS } from "./catalog/key-rotation.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { NBD_MUTANTS } from "./catalog/nbd.ts";
 import { NFS_MUTANTS } from "./catalog/nfs.ts";
@@ -42,6 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
   ...EXPOSURE_MUTANTS,
+  ...KEY_ROTATION_MUTANTS,
   ...NBD_MUTANTS,
   ...NFS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,

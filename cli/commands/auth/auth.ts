@@ -23,6 +23,7 @@ import { formatTime } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { ROLES } from "../../../cluster/base/principal.ts";
 import { MAX_LIFETIME_MS, SHARED_ROLES } from "../../../cluster/coordination/credential-store.ts";
+import { digestOf } from "../../../cluster/coordination/identity.ts";
 import { renameDurably } from "../../../cluster/kv/durable-file.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
@@ -37,6 +38,7 @@ import {
 } from "../../connect/coordinator.ts";
 import { type OutputFlags, print, printLine } from "../../output/output.ts";
 import { formatFields, formatTable } from "../../output/table.ts";
+import { registerClusterKey } from "./cluster-key.ts";
 
 const DEFAULT_GRACE_MS = 3_600_000;
 const MAX_HOST_LENGTH = 253;
@@ -120,6 +122,7 @@ export function registerAuth(program: Command): void {
   const tokenSummary = "print the token for Prometheus service discovery";
   addQueryOptions(subcommand(auth, "prometheus-token", tokenSummary)).action(printPrometheusToken);
   registerIdempotentCommands(auth);
+  registerClusterKey(auth);
 }
 
 async function printPrometheusToken(flags: MapFlags): Promise<void> {
@@ -190,16 +193,17 @@ async function requireReplaceable(
 }
 
 async function isFileOf(name: string, path: string, { keyring }: ClusterSession): Promise<boolean> {
-  const { credential } = await Keyring.open(path);
-  const { publicKey } = (await keyring.authority()).certificate;
-  return credential?.principal.name === name && credential.authority.publicKey.equals(publicKey);
+  const owners = keyring.generations.map((each) => digestOf(each, "owner"));
+  return (await Keyring.open(path)).generations.some(
+    ({ credential }) =>
+      credential?.principal.name === name && owners.includes(credential.ownerDigest),
+  );
 }
 
 /** Prints the CA's certificate from the key file alone, so the cluster need not be running. */
 async function printAuthority(flags: MapFlags): Promise<void> {
   const keyring = await openKeyring(resolveKeyFile(flags));
-  const certificate = keyring.credential?.authority ?? (await keyring.authority()).certificate;
-  const pem = certificate.toString();
+  const pem = await keyring.exportAuthorities();
   await print(flags, { certificate: pem }, () => [pem]);
 }
 

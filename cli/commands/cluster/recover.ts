@@ -22,7 +22,7 @@ import {
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { daemonsOf, keyPath, osdDirectory, osdsOf } from "../../../agent/layout/layout.ts";
 import { lockDirectory } from "../../../agent/layout/lock.ts";
-import { createKeyFile } from "../../../cluster/auth/key-file.ts";
+import { writeNewKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
@@ -86,7 +86,7 @@ async function recoverToFile(
   const { report, file } = await withExtracts(sources, (extracts) =>
     rebuild(extracts, keyring, flags),
   );
-  if (flags.keyOut !== undefined) await saveClusterKey(flags.keyOut, keyring.clusterKey);
+  if (flags.keyOut !== undefined) await saveClusterKey(flags.keyOut, keyring.exportClusterKeys());
   await writeOutputFile(out, file(), (path) => readSnapshotFile(path, keyring));
   const next = [
     "Run this on every monitor's host, then start the monitors and the OSDs:",
@@ -96,10 +96,10 @@ async function recoverToFile(
 }
 
 /** Accepts a file that already holds the key, so that a failed recovery can be repeated. */
-async function saveClusterKey(path: string, key: Uint8Array): Promise<void> {
+async function saveClusterKey(path: string, key: string): Promise<void> {
   const existing = await Keyring.open(path).catch(() => undefined);
-  if (existing?.hasClusterKey && Buffer.compare(existing.clusterKey, key) === 0) return;
-  await createKeyFile(path, key);
+  if (existing?.hasClusterKey && existing.exportClusterKeys() === key) return;
+  await writeNewKeyFile(path, key);
 }
 
 async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
@@ -127,7 +127,7 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
     );
     const tree = restoreTree(await decodeSnapshot(file(), keyring));
     if (!existsSync(keyPath(directory)))
-      await createKeyFile(keyPath(directory), keyring.clusterKey);
+      await writeNewKeyFile(keyPath(directory), keyring.exportClusterKeys());
     await writeLayout(directory, layout);
     for (const { name } of monitors) {
       await restoreStore(await readZooCfg(join(directory, name, "zoo.cfg")), tree);

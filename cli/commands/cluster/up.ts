@@ -121,16 +121,33 @@ async function up(flags: Flags): Promise<void> {
  */
 async function run(directory: string, flags: Flags): Promise<ConnectionInfo | undefined> {
   const layout = await prepareDirectory(directory, flags, notify, lockDirectory);
-  const keyring = await openKeyring(keyPath(directory));
   const shutdown = new Shutdown(SILENT_LOG);
   const log = { ...SILENT_LOG, error: notify, flush: () => {} };
   exitOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: SHUTDOWN_TIMEOUT_MS });
   const supervisor = createSupervisor(directory, { notify });
   shutdown.register({ name: "daemons", phase: "drain", close: () => supervisor.close() });
-  const context = { directory, layout, keyring, supervisor, notify };
-  const agent = new LocalAgent({ ...context, shutdown: requestShutdown, fail });
-  await agent.listen();
-  const cluster = new LocalCluster({ ...context, agent });
+  const openAgent = async () => {
+    const keyring = await openKeyring(keyPath(directory));
+    const context = {
+      directory,
+      layout: readLayout(directory) ?? layout,
+      keyring,
+      supervisor,
+      notify,
+    };
+    const restart = () => void restartAgent().catch(fail);
+    const agent = new LocalAgent({ ...context, shutdown: requestShutdown, restart, fail });
+    await agent.listen();
+    return { agent, cluster: new LocalCluster({ ...context, agent }) };
+  };
+  const restartAgent = async (): Promise<void> => {
+    await started;
+    await agent.close();
+    await cluster.close();
+    ({ agent, cluster } = await openAgent());
+    cluster.resume();
+  };
+  let { agent, cluster } = await openAgent();
   let isStopping = false;
   let isReady = false;
   const closeAgent = async (): Promise<void> => {
@@ -152,8 +169,9 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
     fail(new OperationError("FAILED", message));
   });
   notify(`starting ${describeLayout(layout)} in ${displayPath(directory)}`);
+  const started = cluster.start();
   try {
-    const connection = await cluster.start();
+    const connection = await started;
     isReady = true;
     sendToParent({ type: "ready", ready: connection });
     return connection;

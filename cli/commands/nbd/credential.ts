@@ -4,6 +4,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
 import { issueNbdCredential, type SaveKey } from "../../../admin/operations/credentials.ts";
+import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { isNbdClient } from "../../../block/nbd/negotiation.ts";
 import { formatPrivateKey, parseCredential } from "../../../cluster/auth/credential.ts";
 import { assert } from "../../../cluster/base/assert.ts";
@@ -15,7 +16,7 @@ import { writeOutputFile } from "../../args/output-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
-import { addQueryOptions } from "../../connect/coordinator.ts";
+import { addQueryOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { parseLifetime, parseName } from "../auth/auth.ts";
@@ -52,8 +53,11 @@ async function issue(name: string, flags: Flags): Promise<void> {
   const paths = FILE_NAMES.map((file) => join(out, file));
   checkArguments(name, flags, paths);
   const save: SaveKey = async (credential, keyId) => {
+    const authorities = await (
+      await openKeyring(resolveCluster(flags).keyFile)
+    ).exportAuthorities();
     await createDirectory(out);
-    for (const [index, text] of splitCredential(credential).entries())
+    for (const [index, text] of splitCredential(credential, authorities).entries())
       await writeOutputFile(paths[index] as string, [utf8(text)]);
     const hint = `Unless kelp auth ls --json shows the key ID ${keyId}, delete the files in ${out}.`;
     return { hint, discard: () => Promise.all(paths.map((path) => rm(path))) };
@@ -87,9 +91,9 @@ function checkArguments(name: string, { rotate, grace }: Flags, paths: readonly 
 }
 
 /** Returns the contents of FILE_NAMES. They omit the credential's password for the coordinator. */
-function splitCredential(text: string): readonly string[] {
+function splitCredential(text: string, authorities: string): readonly string[] {
   const credential = parseCredential(text);
   assert(credential !== undefined, "a new credential must be valid");
-  const { authority, certificate, privateKey } = credential;
-  return [authority.toString(), certificate.toString(), formatPrivateKey(privateKey)];
+  const { certificate, privateKey } = credential;
+  return [authorities, certificate.toString(), formatPrivateKey(privateKey)];
 }

@@ -5,6 +5,7 @@
  */
 import { hash } from "node:crypto";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { type Generations, openWithAny } from "../../../cluster/auth/secrets.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Secret } from "../../../cluster/config/config-value.ts";
 import type { RandomBytes } from "../../users/user.ts";
@@ -26,7 +27,7 @@ export interface Signer {
 export interface SignersOptions {
   readonly users: { byAccessKey(accessKey: string): KeyHolder | undefined };
   /** Shared by all gateways. It is used only as input to HKDF. */
-  readonly secret: Uint8Array;
+  readonly secrets: Generations<Uint8Array>;
   readonly clock: Clock;
   readonly randomBytes: RandomBytes;
 }
@@ -62,7 +63,7 @@ export class Signers {
   openToken(token: string): Session | undefined {
     const cached = this.#sessions.get(token);
     if (cached !== undefined) return cached;
-    const session = openSession(this.#options.secret, token);
+    const session = openWithAny(this.#options.secrets, (secret) => openSession(secret, token));
     if (session === undefined) return undefined;
     const [oldest = ""] = this.#sessions.keys();
     if (this.#sessions.size >= MAX_CACHED_SESSIONS) this.#sessions.delete(oldest);
@@ -79,9 +80,9 @@ export class Signers {
       const message = "Temporary credentials cannot request a session. Use a long-term access key.";
       throw new S3Error("AccessDenied", message);
     }
-    const { secret, randomBytes } = this.#options;
+    const { secrets, randomBytes } = this.#options;
     const parent = { parentKey: holder.accessKey, parentDigest: digestKey(holder) };
-    return sealSession(secret, { ...claims, ...parent }, randomBytes);
+    return sealSession(secrets[0], { ...claims, ...parent }, randomBytes);
   }
 }
 

@@ -306,6 +306,12 @@ export const HEALTH_CODES = {
       "The cluster cannot survive the loss of a host yet. Replicas and monitors are added as hosts join, up to three of each.",
     command: "kelp token create --roles monitor,osd,gateway,nbd",
   },
+  KEY_ROTATION_UNFINISHED: {
+    severity: WARN,
+    explanation:
+      "The old cluster key still works. Until it is retired, hosts cannot join and certificates are not renewed.",
+    command: "kelp auth rotate-cluster-key --help",
+  },
   CERTIFICATE_EXPIRING: {
     severity: WARN,
     explanation:

@@ -129,6 +129,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
   SERVER_DOWN: "S3, NBD or NFS servers are down",
   FS_OFFLINE: "file systems have no NFS server",
+  KEY_ROTATION_UNFINISHED: "a rotation of the cluster key is unfinished",
   TOO_FEW_HOSTS: "too few hosts for three replicas and three monitors",
 };
 

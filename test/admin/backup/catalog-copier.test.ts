@@ -7,7 +7,7 @@ import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { masterKeyRecord } from "../../../gateway/store/key-store.ts";
-import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
 
@@ -32,7 +32,13 @@ async function setUp(kind: Subject["kind"]) {
     if (result.type === "failed" || result.results.at(-1)?.type !== "stat") return result;
     return { ...result, results: [{ type: "stat", size: 0, version }] };
   };
-  const context = { client, log: fixture.log, map: () => MAP, openOsds: async () => ({ operate }) };
+  const context = {
+    client,
+    keyring: KEYRING,
+    log: fixture.log,
+    map: () => MAP,
+    openOsds: async () => ({ operate }),
+  };
   const copier = new CatalogCopier(
     {
       ...ADDRESS,

@@ -94,6 +94,9 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "monitor.remove": ["monitor rm 2", MEMBERS],
   "token.create": ["token create", { stub: { id: "a", token: SECRET } }],
   "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
+  // These need a cluster of their own. See cluster-key.cluster.test.ts.
+  "cluster-key.rotate": "",
+  "cluster-key.rekey-host": "",
   "credential.create": "auth create one --role admin --out ~/key",
   "credential.rotate": "auth rotate one --out ~/key",
   "credential.revoke": "auth revoke one",

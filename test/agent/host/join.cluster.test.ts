@@ -137,7 +137,7 @@ describe("a join changes nothing", () => {
 
   test("with an expired token", async () => {
     const token = { ...(await newToken()), secret: randomBytes(16) };
-    await storeToken(cluster.owner.client, token.secret, { roles: HOST_ROLES, expiresAtMs: 1 });
+    await storeToken(cluster.owner, token.secret, { roles: HOST_ROLES, expiresAtMs: 1 });
     await expectRefusal(/token expired at 1970/, token);
   });
 

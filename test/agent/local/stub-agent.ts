@@ -18,6 +18,7 @@ export async function startStubAgent(
       ...supervisor,
     },
     notify: () => {},
+    restart: () => {},
     shutdown: () => {},
     fail: (error) => expect.unreachable(String(error)),
     ...options,

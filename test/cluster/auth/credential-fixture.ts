@@ -4,7 +4,7 @@ import { generateKeyPair } from "../../../cluster/auth/authority.ts";
 import { formatCredential } from "../../../cluster/auth/credential.ts";
 import { parseKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring, type TlsSettings } from "../../../cluster/auth/keyring.ts";
-import { deriveRoleSecrets } from "../../../cluster/auth/secrets.ts";
+import { deriveRoleSecrets, generateNextKey } from "../../../cluster/auth/secrets.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -21,6 +21,15 @@ export function newClusterKeyring(tls?: TlsSettings): Keyring {
   const keyring = new Keyring(randomBytes(32), tls);
   keyring.revocations = () => new Map();
   return keyring;
+}
+
+/** Returns the keyrings before a rotation and at each of its three stages. */
+export function rotationStages(before = newClusterKeyring()) {
+  const { clusterKey, tls } = before;
+  const retire = new Keyring(generateNextKey(clusterKey), tls);
+  const accept = new Keyring(clusterKey, tls, { next: retire });
+  const switched = new Keyring(retire.clusterKey, tls, { previous: before });
+  return { before, accept, switched, retire };
 }
 
 export async function credentialText(

@@ -5,7 +5,7 @@ import { rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { addressOf, connectStringOf, serverLineOf } from "../../../agent/layout/daemons.ts";
-import { LOOPBACK } from "../../../agent/layout/layout.ts";
+import { type Layout, LOOPBACK } from "../../../agent/layout/layout.ts";
 import { embeddedMonitorConfigs } from "../../../agent/testing/storage.ts";
 import { ClusterClient } from "../../../client/cluster-client.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
@@ -65,14 +65,16 @@ export class SecureCluster {
   /** Errors that would have ended a daemon. */
   readonly failures: unknown[] = [];
   readonly warnings: string[] = [];
-  readonly clientAddresses: string[] = [];
-  readonly peerAddresses: string[] = [];
+  clientAddresses: string[] = [];
+  peerAddresses: string[] = [];
   /** A session with the cluster key. */
   owner!: ControllerAccess;
   controller!: RunningController;
   readonly #machine: Machine;
   readonly #mode: TlsSettings["mode"];
   readonly #shutdowns: Shutdown[] = [];
+  #layout: Layout | undefined;
+  readonly #stores: MemoryStore[] = [];
 
   private constructor({ mode = "auto", network = tcpNetwork }: SecureClusterOptions) {
     this.#mode = mode;
@@ -82,20 +84,34 @@ export class SecureCluster {
   static async start(options: SecureClusterOptions = {}): Promise<SecureCluster> {
     const cluster = new SecureCluster(options);
     await createKeyFile(cluster.pathOf("key"));
-    await cluster.#startMonitors(options.monitors ?? 1);
-    cluster.owner = await cluster.connect("key");
-    await initCluster(cluster.owner.client, { id: randomUUID(), wallMs: Date.now() });
-    const daemon = await cluster.#daemonOptions("key");
-    cluster.controller = await runController({ ...daemon, name: "a", listen: ANY_PORT });
-    await waitFor("the controller is active", () => cluster.controller.controller.isLeading);
+    await cluster.#start(options.monitors ?? 1);
     return cluster;
   }
 
+  /** Stops all daemons, and starts the monitors and the controller with their key file as it is now. */
+  async restart(): Promise<void> {
+    await this.#stop();
+    await this.#start(this.#stores.length);
+  }
+
+  async #start(monitors: number): Promise<void> {
+    await this.#startMonitors(monitors);
+    this.owner = await this.connect("key");
+    await initCluster(this.owner.client, { id: randomUUID(), wallMs: Date.now() });
+    const daemon = await this.#daemonOptions("key");
+    this.controller = await runController({ ...daemon, name: "a", listen: ANY_PORT });
+    await waitFor("the controller is active", () => this.controller.controller.isLeading);
+  }
+
   async close(): Promise<void> {
+    await this.#stop();
+    await rm(this.directory, { recursive: true });
+  }
+
+  async #stop(): Promise<void> {
     for (const shutdown of this.#shutdowns.splice(0).reverse()) {
       await shutdown.close().catch(() => {}); // A revoked daemon cannot remove its znodes.
     }
-    await rm(this.directory, { recursive: true });
   }
 
   get coordinator(): string {
@@ -208,22 +224,21 @@ export class SecureCluster {
   }
 
   async #startMonitors(count: number): Promise<void> {
-    const layout = await monitorLayout(Array(count).fill(LOOPBACK));
-    this.peerAddresses.push(
-      ...layout.daemons.map(({ name }) => addressOf(layout, `${name} peers`)),
-    );
-    this.clientAddresses.push(...connectStringOf(layout).split(","));
+    this.#layout ??= await monitorLayout(Array(count).fill(LOOPBACK));
+    const layout = this.#layout;
+    this.peerAddresses = layout.daemons.map(({ name }) => addressOf(layout, `${name} peers`));
+    this.clientAddresses = connectStringOf(layout).split(",");
     // As on a joined host, even a single monitor has a server line and a peer port.
     const serverLines = layout.daemons.map(({ name }) =>
       serverLineOf(name, LOOPBACK, layout.ports),
     );
     const member = { id: 1, name: "test", hasClusterKey: true, coordinator: "", serverLines };
-    const starting = embeddedMonitorConfigs({ ...layout, member }).map(async (config) =>
+    const starting = embeddedMonitorConfigs({ ...layout, member }).map(async (config, index) =>
       runMonitor({
         ...this.#processOptions(),
         config,
         keyring: await this.open("key"),
-        store: new MemoryStore(),
+        store: this.#reopenStore(index),
         network: this.#machine.network,
         version: "test",
       }),
@@ -232,6 +247,11 @@ export class SecureCluster {
     await waitFor("the monitors serve", () =>
       running.every(({ monitor }) => monitor.whyNotServing === undefined),
     );
+  }
+
+  #reopenStore(index: number): MemoryStore {
+    this.#stores[index] = new MemoryStore(this.#stores[index]);
+    return this.#stores[index];
   }
 
   async #daemonOptions(keyName: string) {

@@ -13,7 +13,13 @@ import { parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { createRegistry, type MessageOf, messageBody } from "../../../cluster/wire/registry.ts";
 import { expectRejection } from "../../support/expect-rejection.ts";
-import { HOUR_MS, issueKeyring, newClusterKeyring, openMessenger } from "./credential-fixture.ts";
+import {
+  HOUR_MS,
+  issueKeyring,
+  newClusterKeyring,
+  openMessenger,
+  rotationStages,
+} from "./credential-fixture.ts";
 
 const registry = createRegistry(
   { open: { id: 0x0100, body: messageBody({}) }, closed: { id: 0x0101, body: messageBody({}) } },
@@ -200,5 +206,54 @@ describe("a client refuses", () => {
     const { signal } = new AbortController();
     const connecting = tcpNetwork.connect(address, signal, new CoordinatorTlsPolicy(cluster));
     await expectRejection(connecting, "UNREACHABLE", "is not a monitor");
+  });
+});
+
+describe("during a rotation of the cluster key", () => {
+  test.each(["always", "off"] as const)(
+    "a server must have the client's current key (TLS %s)",
+    async (mode) => {
+      const stages = Object.entries(rotationStages(newClusterKeyring({ mode })));
+      const accepted: Record<string, string[]> = {};
+      for (const [server, keyring] of stages) {
+        const address = await serve(keyring);
+        const attempts = stages.map(([name, client]) =>
+          dial(client, address, `client.${name}`)
+            .request(SERVER, OPEN)
+            .then(
+              () => [name],
+              () => [],
+            ),
+        );
+        accepted[server] = (await Promise.all(attempts)).flat();
+      }
+      const all = stages.map(([name]) => name);
+      expect(accepted).toEqual({
+        before: ["before", "accept"],
+        accept: all,
+        switched: all,
+        retire: ["switched", "retire"],
+      });
+    },
+  );
+
+  test("third-party clients see the old CA until it is retired", async () => {
+    const { before, switched } = rotationStages();
+    const socket = connect({
+      ...parseAddress(await serve(switched)),
+      ca: await before.exportAuthorities(),
+    });
+    onTestFinished(() => void socket.destroy());
+    await once(socket, "secureConnect");
+    expect(socket.authorized).toBe(true);
+  });
+
+  test("the old key cannot pose as an external coordinator", async () => {
+    const coordinator = { ca: await newClusterKeyring().exportAuthorities() };
+    const { before, switched } = rotationStages(newClusterKeyring({ mode: "always", coordinator }));
+    const policy = new CoordinatorTlsPolicy(switched);
+    await policy.identity();
+    const { certificate } = await before.certificate();
+    expect(policy.admit({ certificate, error: undefined })).toBeTypeOf("string");
   });
 });

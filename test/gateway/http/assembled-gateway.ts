@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import type { ReportDamage } from "../../../client/damage.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
@@ -36,7 +37,7 @@ import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.
 import { createMemoryMarker } from "../store/fake-cluster.ts";
 import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 
-export const KEYRING = { secret: () => Buffer.alloc(32, "secret") };
+export const KEYRING = new Keyring(Buffer.alloc(32, "secret"));
 const HOST = "s3.test";
 export const WEBSITE_DOMAIN = "website.test";
 export const REQUEST_IDS = {
@@ -84,7 +85,7 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
   const newId = () => `${name}.${(count++).toString(36).padStart(8, "0")}`;
   const prng = createPrng(1);
   const index = { client, pool: pools.index, marker, reportDamage };
-  const webhooks = new WebhookStore(index, new Uint8Array(32), (size) => seededBytes(prng, size));
+  const webhooks = new WebhookStore(index, [new Uint8Array(32)], (size) => seededBytes(prng, size));
   const sender = { post, close: () => {} };
   const notifier = new Notifier({
     webhooks,
@@ -108,14 +109,14 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
     log,
     newId,
   };
-  const signers = new Signers({ users, clock, secret: new Uint8Array(32), randomBytes });
+  const signers = new Signers({ users, clock, secrets: [new Uint8Array(32)], randomBytes });
   return {
     ...parts,
     client,
     objects: new ObjectService(parts),
     swift: createSwiftServices(parts, {
       index,
-      secret: KEYRING.secret(),
+      secrets: [KEYRING.clusterKey],
       keystone,
       isEnabled: () => true,
     }),

@@ -1,9 +1,12 @@
 import { randomBytes } from "node:crypto";
 import { expect, test } from "vitest";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { deriveGatewaySecrets } from "../../../cluster/auth/secrets.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import {
   DEFAULT_KEY,
+  deriveKey,
   KEY_CACHE_TTL_MS,
   KeyStore,
   MAX_KEY_VERSIONS,
@@ -11,6 +14,7 @@ import {
 } from "../../../gateway/store/key-store.ts";
 import { omapEntriesOf, operateOrThrow } from "../../../gateway/store/operation.ts";
 import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
+import { rotationStages } from "../../cluster/auth/credential-fixture.ts";
 import { FakeClient, FakeClock, FakeCluster, INDEX_POOL } from "./fake-cluster.ts";
 
 const ADDRESS = { pool: INDEX_POOL, object: KEY_STORE_OBJECT };
@@ -18,8 +22,8 @@ const ADDRESS = { pool: INDEX_POOL, object: KEY_STORE_OBJECT };
 function start() {
   const clock = new FakeClock();
   const cluster = new FakeCluster(clock);
-  const open = (secret = "secret", client = new FakeClient(cluster)) => {
-    const keyring = { secret: () => Buffer.alloc(32, secret) };
+  const open = (secret: string | Keyring = "secret", client = new FakeClient(cluster)) => {
+    const keyring = typeof secret === "string" ? new Keyring(Buffer.alloc(32, secret)) : secret;
     const { marker } = cluster;
     return new KeyStore({ client, marker, clock, pool: INDEX_POOL, keyring, randomBytes });
   };
@@ -117,4 +121,59 @@ test("rejects invalid changes", async () => {
   const versions = Array(MAX_KEY_VERSIONS).fill(key.versions[0]);
   await writeEntry("a", encode(masterKeyRecord, { ...key, versions }));
   await expect(store.rotate("a")).rejects.toMatchObject(invalid);
+});
+
+test("rewrapping keeps old versions, and adds one that the old cluster key cannot read", async () => {
+  const { open } = start();
+  const { before, switched, retire } = rotationStages();
+  const old = await open(before).getNewest(DEFAULT_KEY);
+  await open(switched).rewrap(DEFAULT_KEY);
+  expect(await open(switched).rewrap(DEFAULT_KEY)).toMatchObject({ versionCount: 2 });
+  expect(await open(retire).getVersion(DEFAULT_KEY, old.version)).toEqual(old);
+  await expect(open(before).getNewest(DEFAULT_KEY)).rejects.toMatchObject(
+    withCode("DECRYPTION_FAILED"),
+  );
+});
+
+test("a backup from before a rewrap neither counts as damage nor replaces a version", async () => {
+  const { open, readEntry } = start();
+  const { before, switched, retire } = rotationStages();
+  const old = await open(before).getNewest(DEFAULT_KEY);
+  const backup = { key: utf8(DEFAULT_KEY), value: await readEntry(DEFAULT_KEY) };
+  await open(switched).rewrap(DEFAULT_KEY);
+  expect(await open(switched).includes(backup)).toBe(true);
+  await open(retire).merge(backup);
+  expect(await open(retire).getVersion(DEFAULT_KEY, old.version)).toEqual(old);
+});
+
+test("a version with other key material does not count as rewrapped", async () => {
+  const { client, clock, cluster, readEntry } = start();
+  const { before, switched } = rotationStages();
+  const create = async (keyring: Keyring) => {
+    // Both stores choose the same version ID.
+    const random = (size: number) => (size === 32 ? randomBytes(size) : new Uint8Array(size));
+    const { marker } = cluster;
+    const store = new KeyStore({
+      client,
+      marker,
+      clock,
+      pool: INDEX_POOL,
+      keyring,
+      randomBytes: random,
+    });
+    await store.create("a");
+    return store;
+  };
+  await create(before);
+  const backup = { key: utf8("a"), value: await readEntry("a") };
+  await operateOrThrow(client, ADDRESS, [{ type: "removeOmapKeys", keys: [backup.key] }]);
+  expect(await (await create(switched)).includes(backup)).toBe(false);
+});
+
+test("customer keys keep the salt of the first cluster key", () => {
+  const { before, retire } = rotationStages();
+  const expected = deriveKey(deriveGatewaySecrets(before, "keyStore")[0], "customer key", "01");
+  for (const keyring of [before, retire, rotationStages(retire).retire]) {
+    expect(start().open(keyring).strengthen(Uint8Array.of(1))).toEqual(expected);
+  }
 });

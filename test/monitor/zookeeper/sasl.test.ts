@@ -142,7 +142,7 @@ describe("required authentication", () => {
   const requiring = (scheme: string) =>
     setUp(
       { allowFailedClients: true },
-      { requiredAuth: { schemes: [scheme], clusterDigest: digestId("kelp:key") } },
+      { requiredAuth: { schemes: [scheme], clusterDigests: [digestId("kelp:key")] } },
     );
 
   test.each<[string, (client: TestClient) => Uint8Array]>([

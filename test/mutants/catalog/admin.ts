@@ -74,8 +74,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/backup-accepts-altered-keys",
     invariant: "C13: altered key material does not replace its backup.",
     file: "gateway/store/key-store.ts",
-    find: "[id, toHex(wrapped)]",
-    replace: "[id, wrapped !== undefined]",
+    find: "equalBytes(found.wrapped, backup.wrapped)",
+    replace: "found.id === backup.id",
     killedBy: {
       test: "test/admin/backup/catalog-copier.test.ts",
       title: "key material was replaced",

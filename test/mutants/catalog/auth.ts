@@ -130,8 +130,8 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     name: "auth/shared-key-outlives-revocation",
     invariant: "A shared credential gets a new key when it is rotated or created again.",
     file: "cluster/coordination/credential-store.ts",
-    find: "deriveSharedKey(this.#keyring.clusterKey, name, sharedKeyMs)",
-    replace: "deriveSharedKey(this.#keyring.clusterKey, name, 0)",
+    find: "deriveSharedKey(clusterKey, name, sharedKeyMs)",
+    replace: "deriveSharedKey(clusterKey, name, 0)",
     killedBy: { test: COMMANDS, title: "keeps its key until" },
   },
   {

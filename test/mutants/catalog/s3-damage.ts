@@ -56,7 +56,7 @@ export const S3_DAMAGE_MUTANTS: readonly Mutant[] = [
     name: "s3-damage/backup-replaces-keys",
     invariant: "A restored key keeps its newer versions (G19).",
     file: "gateway/store/key-store.ts",
-    find: "[...backup.versions, ...old.versions.filter(({ id }) => !ids.has(id))]",
+    find: "[...restored, ...old.versions.filter(({ id }) => !ids.has(id))]",
     replace: "backup.versions.filter(({ id }) => ids.has(id))",
     killedBy: { test: TESTS, title: "a backup is merged" },
   },

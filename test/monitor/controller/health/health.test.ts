@@ -125,6 +125,9 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   },
   SERVER_DOWN: { jobAlerts: [{ code: "SERVER_DOWN", count: 1, details: ["a"] }] },
   FS_OFFLINE: { jobAlerts: [{ code: "FS_OFFLINE", count: 1, details: ["a"] }] },
+  KEY_ROTATION_UNFINISHED: {
+    jobAlerts: [{ code: "KEY_ROTATION_UNFINISHED", count: 1, details: ["a"] }],
+  },
   TOO_FEW_HOSTS: { jobAlerts: [{ code: "TOO_FEW_HOSTS", count: 1, details: ["a"] }] },
   CATALOG_BACKUP_STALE: { jobAlerts: [{ code: "CATALOG_BACKUP_STALE", count: 1, details: ["a"] }] },
   DATA_DAMAGED: { damage: ["volume v: map page 0 is missing"] },

@@ -1,0 +1,224 @@
+/**
+ * Rotation of the cluster key (invariants S20 and S21).
+ *
+ *   stage    key files         once every daemon has restarted with them
+ *   accept   old, next new
+ *   switch   new, previous old   add the new accounts to all ACLs, reseal secrets, back up
+ *   retire   new                 remove the old accounts and credentials, back up
+ *
+ * Processes at adjacent stages work together. The stage is that of the operator's key file, and is
+ * not read from the cluster, which a thief of the old key can write. Each stage may be repeated.
+ */
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { EMPTY_BYTES, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { formatQuantity } from "../../cluster/base/format.ts";
+import { isOperationError, refusalError } from "../../cluster/base/operation-error.ts";
+import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { loadRevocations } from "../../cluster/coordination/credential-renewal.ts";
+import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { loginOf, resetAcls } from "../../cluster/coordination/identity.ts";
+import { generationIdOf, readRotation } from "../../cluster/coordination/key-rotation.ts";
+import { KEY_ROTATION_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import type { KeyNeeds } from "../../cluster/message/agent.ts";
+import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import {
+  KEY_STORE_OBJECT,
+  ROOT_TITLES,
+  RootObject,
+  WEBHOOKS_OBJECT,
+} from "../../gateway/store/roots.ts";
+import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import { decodeBackup, loadBackup } from "../backup/catalog-backup.ts";
+import { findSnapshotPool, SnapshotPool } from "../backup/snapshot-pool.ts";
+import { count, json, type Shape, text } from "../view/json-schema.ts";
+import { resolveSettings } from "../view/settings.ts";
+import { type OperationContext, openOsds, type Session, waitUntil } from "./context.ts";
+import { openIndex } from "./gateway.ts";
+import {
+  issueHostFiles,
+  listMonitorsWithKey,
+  listOutdatedDaemons,
+  queryHosts,
+  requireConfirmedHosts,
+  updateHostKeys,
+} from "./key-distribution.ts";
+import { defineOperation } from "./operation.ts";
+import {
+  DEFAULT_TIMEOUT_MS,
+  requireRestartable,
+  restartOptions,
+  restartSelected,
+} from "./restart.ts";
+import { resealSecrets } from "./secret-registry.ts";
+
+/** The registration of a daemon that did not stop cleanly lasts until its session expires. */
+const REGISTRATION_WAIT_MS = 60_000;
+
+const input = { ...restartOptions, confirm: json.array(text), skip: json.array(text) };
+type RotationInput = Shape<typeof input>;
+
+export interface RotationFiles {
+  /** Reads the fingerprint of this machine's agent, which needs no confirmation. */
+  readLocalFingerprint(): Promise<string>;
+  /** In the last stage: the keyring of the stage before, unless its file was lost. */
+  readonly bothKeys?: Keyring | undefined;
+}
+
+export function stageOf({ next, previous }: Keyring) {
+  if (next !== undefined) return "accept";
+  return previous === undefined ? "retire" : "switch";
+}
+
+export const rotateClusterKey = defineOperation({
+  name: "cluster-key.rotate",
+  summary: "Complete one stage of a rotation of the cluster key",
+  allow: [],
+  input,
+  async run(context, input, files: RotationFiles) {
+    const { session, caller } = context;
+    const { client, keyring } = session;
+    const stage = stageOf(keyring);
+    await distributeKeys(context, input, files);
+    if (stage === "accept") return { stage, oldCredentials: [], hasSnapshot: false };
+    // Until the last restart, a command with the old key could still create znodes and secrets.
+    const { bothKeys } = files;
+    if (bothKeys !== undefined) {
+      await client.addAuth("digest", loginOf(bothKeys.oldest, "owner"));
+      await withRetries(client, () => loadRevocations({ client, keyring: bothKeys }));
+    }
+    caller.progress?.printLine("updating the ACLs");
+    await resetAcls(client, { skipsEphemerals: stage === "switch" });
+    caller.progress?.printLine("encrypting the stored secrets");
+    await resealSecrets({ ...session, keyring: bothKeys ?? keyring });
+    const store = new CredentialStore(session);
+    const oldCredentials = [...(await store.list())].flatMap(([name, { generation }]) =>
+      generation === generationIdOf(keyring) ? [] : [name],
+    );
+    if (stage === "retire") {
+      for (const name of oldCredentials) await store.revoke(name);
+      await withRetries(client, () => ignoreError("NONODE", client.delete(KEY_ROTATION_PATH)));
+    }
+    caller.progress?.printLine("waiting for the automatic backups");
+    return { stage, oldCredentials, hasSnapshot: await waitForBackups(context, input) };
+  },
+  audit: (_, { stage }) => `completed the stage "${stage}" of a cluster key rotation`,
+});
+
+export const rekeyHost = defineOperation({
+  name: "cluster-key.rekey-host",
+  summary: "Issue new key files for a host that has missed a rotation",
+  allow: [],
+  input: { host: text, id: count },
+  async run({ session }, { host, id }, needs: KeyNeeds) {
+    if ((await readJoinedHosts(session.client)).get(host)?.id !== id) {
+      throw refusalError(`host ${host} was removed from the cluster`, "Add it with kelp join.");
+    }
+    if (session.keyring.credential && (await readRotation(session.client)) !== undefined) {
+      const hint = "Pass the file of kelp auth rotate-cluster-key with --key-file.";
+      throw refusalError("an admin credential cannot do this during a rotation", hint);
+    }
+    return await issueHostFiles(session, needs);
+  },
+  audit: ({ host }) => `issued new key files for host ${host}`,
+});
+
+async function distributeKeys(
+  context: OperationContext,
+  input: RotationInput,
+  files: RotationFiles,
+) {
+  const { session, caller } = context;
+  const { client, keyring } = session;
+  const hosts = await queryHosts(context, input.skip);
+  if (hosts.length > 0) await requireRestartable(context, input);
+  if (keyring.next !== undefined) {
+    requireConfirmedHosts(context, hosts, [...input.confirm, await files.readLocalFingerprint()]);
+    const id = utf8(generationIdOf(keyring.next));
+    await withRetries(client, async () => {
+      await ignoreError("NODEEXISTS", client.create(KEY_ROTATION_PATH));
+      await client.setData(KEY_ROTATION_PATH, id);
+    });
+    await context.audit("started distributing a new cluster key");
+  }
+  const outdated = new Set<string>();
+  for (const host of hosts) {
+    caller.progress?.printLine(`updating the key files at ${host.request.address}`);
+    for (const name of await updateHostKeys(context, host)) outdated.add(name);
+  }
+  if (outdated.size > 0)
+    await restartSelected(
+      context,
+      input,
+      hosts.map(({ agent }) => agent),
+      outdated,
+    );
+  const whyNot = async () => {
+    // Without a controller, an empty list could mean that no daemon is running.
+    await context.request({ type: "queryStatus" }, "status");
+    const all = [
+      ...(await listOutdatedMonitors(session, files)),
+      ...(await listOutdatedDaemons(session)),
+    ];
+    const names = all.filter((name) => !input.skip.includes(name));
+    if (names.length === 0) return undefined;
+    return `${formatQuantity(names.length, "daemon")} must restart with new key files: ${names.join(", ")}`;
+  };
+  const hint =
+    "Give them this rotation's key file, or credentials issued with it. Restart them one at a " +
+    "time, and then repeat this command.";
+  if (outdated.size > 0)
+    return await waitUntil(whyNot, { ...caller, timeoutMs: REGISTRATION_WAIT_MS, hint });
+  const problem = await whyNot();
+  if (problem !== undefined) throw refusalError(problem, hint);
+}
+
+async function listOutdatedMonitors(session: Session, { bothKeys }: RotationFiles) {
+  const { keyring } = session;
+  if (bothKeys?.previous) return await listMonitorsWithKey(session, bothKeys.previous);
+  if (keyring.next === undefined) return [];
+  const updated = await listMonitorsWithKey(session, keyring.next);
+  return (await listMonitorsWithKey(session, keyring)).filter((name) => !updated.includes(name));
+}
+
+/** Waits until disaster recovery needs only the new key. Returns false if snapshots are off. */
+async function waitForBackups(
+  context: OperationContext,
+  { timeoutMs = DEFAULT_TIMEOUT_MS }: RotationInput,
+) {
+  const { client } = context.session;
+  const hint = "Check kelp health --detail, and then repeat this command.";
+  const options = { ...context.caller, timeoutMs, hint };
+  await waitUntil(() => findStaleBackup(context), options);
+  const settings = resolveSettings(controllerConfig, await listCentralConfig(client), "controller");
+  const pool = settings.find(({ name }) => name === "snapshot-pool")?.value;
+  if (!pool) return false;
+  // Any write to the configuration makes a snapshot due.
+  const { mzxid } = await withRetries(client, () => client.setData(PATHS.config, EMPTY_BYTES));
+  const snapshots = new SnapshotPool(
+    await openOsds(context),
+    findSnapshotPool(await context.map(), pool),
+  );
+  await waitUntil(async () => {
+    const isFresh = (await snapshots.list()).some(({ zxid }) => zxid >= mzxid);
+    return isFresh ? undefined : "no new snapshot has been stored";
+  }, options);
+  return true;
+}
+
+async function findStaleBackup(context: OperationContext): Promise<string | undefined> {
+  const opened = await openIndex(context).catch((error: unknown) => {
+    if (!isOperationError(error, "NO_GATEWAY")) throw error;
+  });
+  if (opened === undefined) return undefined;
+  const { index } = opened;
+  for (const object of [KEY_STORE_OBJECT, WEBHOOKS_OBJECT] as const) {
+    const backup = await loadBackup(context.session.client, { pool: index.pool, object });
+    const copies = (decodeBackup(backup)?.entries ?? []).values();
+    for await (const { value } of new RootObject(index, object).listOmapEntries()) {
+      if (!equalBytes(value, copies.next().value?.value ?? EMPTY_BYTES))
+        return `the backup of ${ROOT_TITLES[object]} is not up to date`;
+    }
+  }
+  return undefined;
+}

@@ -1,0 +1,73 @@
+/**
+ * What a rotation of the cluster key does with each derived secret (invariant S21).
+ *
+ * A new secret does not compile until it is listed here. If it protects stored data, its readers
+ * must try each of `Keyring.secrets`, and its entry must encrypt that data again.
+ */
+import { randomBytes } from "node:crypto";
+import type { GatewaySecretName, SecretName } from "../../cluster/auth/secrets.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
+import { UserStore } from "../../gateway/users/user-store.ts";
+import type { Session } from "./context.ts";
+import { openMasterKeys, openWebhooks } from "./gateway.ts";
+
+type Treatment =
+  /** Encrypts the stored data with the current generation. It must be safe to repeat. */
+  | ((session: Session) => Promise<void>)
+  /** The rotation itself replaces the certificates, ACLs or snapshots that depend on the secret. */
+  | "replaced"
+  /** The secret protects only tokens, which stop working. */
+  | "expires"
+  /** The new key has the same value. See INHERITED_SECRETS. */
+  | "inherited";
+
+export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Treatment>> = {
+  userRecords: resealUsers,
+  keyStore: rewrapMasterKeys,
+  webhooks: async (session) => await (await openWebhooks({ session })).reseal(),
+  certificateAuthority: "replaced",
+  snapshots: "replaced",
+  snapshotKeyId: "replaced",
+  ownerPassword: "replaced",
+  readerPassword: "replaced",
+  osdPassword: "replaced",
+  gatewayPassword: "replaced",
+  nbdPassword: "replaced",
+  nfsPassword: "replaced",
+  prometheusToken: "expires",
+  joinTokens: "expires",
+  signIns: "expires",
+  dashboardOrigin: "expires",
+  sessionTokens: "expires",
+  swiftTokens: "expires",
+  userClaims: "inherited",
+  customerKeys: "inherited",
+};
+
+export async function resealSecrets(session: Session): Promise<void> {
+  for (const treatment of Object.values(SECRET_REGISTRY)) {
+    if (typeof treatment !== "function") continue;
+    await treatment(session).catch((error: unknown) => {
+      if (!isOperationError(error, "NO_GATEWAY")) throw error;
+    });
+  }
+}
+
+async function resealUsers({ client, keyring, log }: Session): Promise<void> {
+  const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
+  for (const { name } of await users.list(({ message }) => log.warn(message))) {
+    await users.update(name, (user) => user);
+  }
+}
+
+async function rewrapMasterKeys(session: Session): Promise<void> {
+  const keys = await openMasterKeys({ session });
+  for (const { name } of await keys.list()) {
+    if ((await keys.rewrap(name)).versionCount < MAX_KEY_VERSIONS) continue;
+    session.log.warn(
+      `master key ${name} has no room for new versions; use another key for new data`,
+    );
+  }
+}

@@ -1,0 +1,72 @@
+/** Reads and replaces all key files of a host, for a rotation of the cluster key. */
+import { join } from "node:path";
+import { formatKeyFile, readKeyFile, splitKeyFile } from "../../cluster/auth/key-file.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
+import { stageIdOf } from "../../cluster/coordination/key-rotation.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { CLUSTER_KEY_FILE, type HostKeyFiles, type KeyNeeds } from "../../cluster/message/agent.ts";
+import { definitionOf } from "./daemons.ts";
+import { saveCredential } from "./data-directory.ts";
+import { credentialPath, keyPath, type Layout, tlsDirectory } from "./layout.ts";
+
+/** Holds the fingerprint of the agent's key request, for the operator to compare. */
+export const fingerprintPath = (directory: string) => join(tlsDirectory(directory), "fingerprint");
+
+export function listKeyNeeds({ cluster, address, daemons, member, tls }: Layout): KeyNeeds {
+  const hasClusterKey = member?.hasClusterKey ?? true;
+  const credentials = daemons.flatMap(({ name }): KeyNeeds["credentials"] => {
+    const { role } = definitionOf(name);
+    return tls && role !== undefined ? [{ name, role }] : [];
+  });
+  if (!hasClusterKey) credentials.push({ name: `agent.${member?.name}`, role: "client" });
+  return { host: member?.name ?? cluster, address, hasClusterKey, credentials };
+}
+
+/** The agent's own file is last, so its stage proves that the others have been written. */
+function listFileNames(layout: Layout): string[] {
+  const { hasClusterKey, credentials } = listKeyNeeds(layout);
+  return [...credentials.map(({ name }) => name), ...(hasClusterKey ? [CLUSTER_KEY_FILE] : [])];
+}
+
+/** Returns the host's files with the new generation as the current one. */
+export async function readAdvancedFiles(
+  directory: string,
+  layout: Layout,
+  keepsPrevious: boolean,
+): Promise<HostKeyFiles> {
+  const files = new Map<string, string>();
+  for (const name of listFileNames(layout)) {
+    const path = name === CLUSTER_KEY_FILE ? keyPath(directory) : credentialPath(directory, name);
+    const { current, next, previous = next && current } = splitKeyFile(await readKeyFile(path));
+    files.set(
+      name,
+      formatKeyFile({ current: next ?? current, ...(keepsPrevious && { previous }) }),
+    );
+  }
+  return files;
+}
+
+/** Throws unless each of the host's files is at the stage. Returns the function that writes them. */
+export function prepareKeyFiles(
+  directory: string,
+  layout: Layout,
+  files: HostKeyFiles,
+  stageId: string,
+) {
+  const entries = listFileNames(layout).map((name) => {
+    const text = files.get(name) ?? "";
+    const keyring = Keyring.parse(`the key file of ${name}`, text);
+    const holder = keyring.credential?.principal.name ?? CLUSTER_KEY_FILE;
+    if (holder === name && stageIdOf(keyring) === stageId) return { name, text, keyring };
+    throw usageError(`the key file of ${name} is not from this rotation; use kelp auth rekey-host`);
+  });
+  return async (): Promise<void> => {
+    const authorities = layout.tls && (await entries[0]?.keyring.exportAuthorities());
+    if (authorities) await saveCredential(directory, "ca", authorities);
+    for (const { name, text } of entries) {
+      if (name === CLUSTER_KEY_FILE) await writeDurableFile(keyPath(directory), text);
+      else await saveCredential(directory, name, text);
+    }
+  };
+}

@@ -1,0 +1,213 @@
+/** Key rotation with daemons in this process, and a thief of the old key (invariants S20 and S21). */
+import { randomBytes } from "node:crypto";
+import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import fc from "fast-check";
+import { beforeEach, expect, test } from "vitest";
+import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
+import { writeLayout } from "../../../agent/layout/data-directory.ts";
+import { credentialPath, keyPath } from "../../../agent/layout/layout.ts";
+import { newLayout } from "../../../agent/local/local-layout.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
+import { readAgents, requestAgent } from "../../../cluster/coordination/agent-requests.ts";
+import { readCluster } from "../../../cluster/coordination/cluster-node.ts";
+import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
+import { enrollOsd } from "../../../cluster/coordination/host-osds.ts";
+import { storeToken } from "../../../cluster/coordination/join-tokens.ts";
+import {
+  fingerprintOf,
+  readRotation,
+  sealKeyFiles,
+  stageIdOf,
+} from "../../../cluster/coordination/key-rotation.ts";
+import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { type AgentMessage, CLUSTER_KEY_FILE } from "../../../cluster/message/agent.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { startStubAgent } from "../../agent/local/stub-agent.ts";
+import { rotationStages } from "../../cluster/auth/credential-fixture.ts";
+import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
+import { useCleanup } from "../../support/cleanup.ts";
+import { freePorts } from "../../support/free-ports.ts";
+
+const REJECTED = 3;
+const NO_DAEMONS = { monitors: 0, gateways: 0, osds: 0, nbd: false, nfs: false };
+const APPLICANT = { name: "host9", address: "127.0.0.9", disks: 0, hostSecret: randomBytes(16) };
+const onCleanup = useCleanup();
+let cluster: SecureCluster;
+
+beforeEach(async () => {
+  cluster = await SecureCluster.start();
+  copyFileSync(cluster.pathOf("key"), cluster.pathOf("stolen"));
+  await ensurePath(cluster.owner.client, HOSTS_PATH);
+  onCleanup(() => cluster.close());
+});
+
+/** `~NAME` is a file in the cluster's directory. */
+async function kelp(command: string, exitCode = 0, keyName = "key") {
+  const args = command.split(" ").map((word) => word.replace("~", `${cluster.directory}/`));
+  const outcome = await cluster.kelp(keyName, ...args);
+  expect(outcome.exitCode, outcome.err).toBe(exitCode);
+  return outcome;
+}
+
+const ROTATE = "auth rotate-cluster-key ~new";
+const admission = () => ({ ...cluster.owner, cluster: "id", coordinator: cluster.coordinator });
+
+/** Does what an operator of Helm does between two runs. */
+async function deploy(): Promise<void> {
+  copyFileSync(cluster.pathOf("new"), cluster.pathOf("key"));
+  await cluster.restart();
+}
+
+async function restartWith(keyring: Keyring): Promise<void> {
+  writeFileSync(cluster.pathOf("key"), keyring.exportClusterKeys());
+  await cluster.restart();
+}
+
+async function startAgent(keyring: Keyring) {
+  const directory = cluster.pathOf("agent");
+  mkdirSync(directory);
+  const [port = 0] = await freePorts(1);
+  const layout = { ...newLayout("one", { ...NO_DAEMONS, osds: 1 }), ports: { agent: port } };
+  const agent = await startStubAgent({ directory, layout, keyring });
+  onCleanup(() => agent.close());
+  agent.register(cluster.owner.client);
+  await expect.poll(async () => (await readAgents(cluster.owner.client)).size).toBe(1);
+  const endpoint = { uuid: "one", address: `127.0.0.1:${port}`, keyring: cluster.owner.keyring };
+  const send = (message: AgentMessage) => requestAgent(endpoint, message);
+  const status = await send({ type: "queryKeys" });
+  assert(status?.type === "keyStatus", "the agent must describe its keys");
+  return { send, request: status.request, hasKeyFile: () => existsSync(keyPath(directory)) };
+}
+
+test("without agents, each stage waits until the operator has restarted the daemons", async () => {
+  const share = "auth get-or-create osds --role osd --out ~osds";
+  for (const command of [share, "user create ann", "user create bob", "user rm bob --yes"])
+    await kelp(command);
+  await cluster.issue("alice", "admin");
+  await cluster.issue("leaver", "admin");
+  await kelp(ROTATE, REJECTED);
+  await kelp(`${ROTATE} --retire --yes`, REJECTED);
+  await deploy();
+  await cluster.startOsd("osds");
+  await expect.poll(() => [...cluster.map.osds.values()].some(({ up }) => up)).toBe(true);
+  expect((await kelp(ROTATE, REJECTED)).err).toContain("osd.0");
+  await deploy();
+  await kelp(share);
+  await kelp(ROTATE, REJECTED);
+  await deploy();
+  await kelp(share);
+  await kelp("auth ls", 0, "leaver");
+  await kelp("auth rotate alice --out ~alice");
+  rmSync(cluster.pathOf("new"));
+  expect(JSON.parse((await kelp(`${ROTATE} --json`)).out).oldCredentials).toEqual(["leaver"]);
+  await kelp(`${ROTATE} --retire`, REJECTED);
+  expect((await cluster.open("new")).isRotating).toBe(true);
+  await kelp(`${ROTATE} --retire --yes`, REJECTED);
+  await kelp("user create late", 0, "leaver");
+  await deploy();
+  await kelp(share);
+  await kelp(`${ROTATE} --retire`);
+
+  expect(await readRotation(cluster.owner.client)).toBeUndefined();
+  expect([...(await new CredentialStore(cluster.owner).list()).keys()]).toEqual(["alice", "osds"]);
+  await kelp("auth ls", 0, "osds");
+  for (const user of ["ann", "late"]) await kelp(`user info ${user}`, 0, "alice");
+  expect((await cluster.kelp("key", "user", "create", "bob")).err).toContain("--reuse-id");
+  expect((await cluster.kelp("stolen", "auth", "ls")).exitCode).not.toBe(0);
+  await kelp(ROTATE, REJECTED);
+});
+
+test("an agent gets no key unless its whole request is confirmed", async () => {
+  const { request, hasKeyFile } = await startAgent(await cluster.open("stolen"));
+  await kelp(`${ROTATE} --yes`, REJECTED);
+  await kelp(
+    `${ROTATE} --confirm ${fingerprintOf({ ...request, hasClusterKey: false })}`,
+    REJECTED,
+  );
+  expect(hasKeyFile()).toBe(false);
+  expect(await readRotation(cluster.owner.client)).toBeUndefined();
+});
+
+test("an agent in a rotation accepts no further key", async () => {
+  const { before, switched } = rotationStages(cluster.owner.keyring);
+  const { send, request, hasKeyFile } = await startAgent(switched);
+  const files = new Map([[CLUSTER_KEY_FILE, before.exportClusterKeys()]]);
+  await send({
+    type: "installKeys",
+    stageId: stageIdOf(before),
+    sealed: await sealKeyFiles(request, files),
+  });
+  expect(hasKeyFile()).toBe(false);
+});
+
+test("an agent writes no key file that is malformed", async () => {
+  const { before, accept } = rotationStages(cluster.owner.keyring);
+  const { send, request, hasKeyFile } = await startAgent(before);
+  const text = accept.exportClusterKeys();
+  const install = (sealed: Uint8Array) =>
+    send({ type: "installKeys", stageId: stageIdOf(accept), sealed });
+  const seal = (file: string) => sealKeyFiles(request, new Map([[CLUSTER_KEY_FILE, file]]));
+  await fc.assert(
+    fc.asyncProperty(fc.uint8Array(), fc.nat(text.length - 2), async (junk, length) => {
+      for (const sealed of [junk, await seal(text.slice(0, length))])
+        expect(await install(sealed)).toMatchObject({ type: "agentError" });
+    }),
+    { numRuns: 30 },
+  );
+  expect(hasKeyFile()).toBe(false);
+  await install(await seal(text));
+  expect(hasKeyFile()).toBe(true);
+});
+
+test("nothing renews, joins or gets an OSD's credential during a rotation", async () => {
+  await cluster.issue("thief", "admin");
+  await restartWith(rotationStages(cluster.owner.keyring).switched);
+  const { principal } = assertDefined((await cluster.open("thief")).credential, "a credential");
+  await expect(new CredentialStore(cluster.owner).renew(principal, true)).rejects.toMatchObject({
+    code: "FORBIDDEN",
+  });
+  await expect(enrollOsd(cluster.owner, "host9", crypto.randomUUID())).rejects.toMatchObject({
+    code: "REJECTED",
+  });
+  const request = { ...APPLICANT, roles: ["monitor"], token: randomBytes(16) } as const;
+  await storeToken(cluster.owner, request.token, { ...request, expiresAtMs: Date.now() + 600_000 });
+  expect(await handleJoin(admission(), request, request.address)).toMatchObject({
+    type: "refused",
+  });
+});
+
+test("a join token that the old key has stored does not yield the new key", async () => {
+  const request = { ...APPLICANT, roles: ["monitor"], token: randomBytes(16) } as const;
+  await storeToken(cluster.owner, request.token, { ...request, expiresAtMs: Date.now() + 600_000 });
+  const context = { ...admission(), keyring: rotationStages(cluster.owner.keyring).retire };
+  expect(await handleJoin(context, request, request.address)).toMatchObject({ type: "refused" });
+});
+
+test("the new password is not sent to a server that has only proved the old key", async () => {
+  await restartWith(rotationStages(cluster.owner.keyring).accept);
+  const { client } = cluster.owner;
+  // The scheme "auth" expands to the identities of the session.
+  await client.create("/probe", undefined, {
+    acl: [{ perms: 31, id: { scheme: "auth", id: "" } }],
+  });
+  expect((await client.getAcl("/probe")).acl).toHaveLength(1);
+});
+
+test("rekey-host gives a host its credentials, but not a cluster key that it never had", async () => {
+  const grant = await admitHost(admission(), { ...APPLICANT, roles: ["osd"] });
+  assert(grant.type === "granted", "the host must be admitted");
+  const { id } = assertDefined(await readCluster(cluster.owner.client), "the cluster");
+  const member = {
+    id: grant.id,
+    name: "host9",
+    hasClusterKey: false,
+    coordinator: cluster.coordinator,
+  };
+  const directory = cluster.pathOf("host9");
+  mkdirSync(directory);
+  await writeLayout(directory, { ...newLayout(id, NO_DAEMONS), tls: true, member });
+  await kelp("auth rekey-host --dir ~host9");
+  await kelp("auth ls", 0, credentialPath("host9", "agent.host9"));
+  expect(existsSync(keyPath(directory))).toBe(false);
+});

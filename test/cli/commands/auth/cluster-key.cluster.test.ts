@@ -1,0 +1,68 @@
+/** Rotates the key of a cluster of `kelp up`, and then recovers it from the loss of its monitor. */
+import { execFile } from "node:child_process";
+import { copyFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { beforeEach, expect, test } from "vitest";
+import { useCleanup } from "../../../support/cleanup.ts";
+import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { expectEncryptedObjects, openS3, putEncryptedObjects } from "./encrypted-objects.ts";
+
+const { KELP_LONG } = process.env;
+const ROTATE = "auth rotate-cluster-key new.key --force";
+const root = useTemporaryDirectory(beforeEach);
+const onCleanup = useCleanup();
+
+async function kelp(command: string): Promise<string> {
+  const args = [KELP_SCRIPT, ...command.split(" ")];
+  const env = { ...process.env, KELP_DIR: "cluster" };
+  return (await promisify(execFile)(process.execPath, args, { env, cwd: root })).stdout;
+}
+
+const readHealth = () => kelp("health --json").catch(({ stdout }) => stdout);
+
+async function up(options: string) {
+  const { s3 } = JSON.parse(await kelp(`up --detach --json --port 0 ${options}`));
+  return openS3(s3, await kelp("auth ca"));
+}
+
+test.each(KELP_LONG ? ["--tls", "--no-tls"] : ["--tls"])(
+  "kelp up %s",
+  { timeout: 600_000 },
+  async (tls) => {
+    onCleanup(() => kelp("down"));
+    const s3 = await up(`${tls} --monitors 1 --osds 1 --no-nbd --no-nfs`);
+    await kelp("kms create payroll");
+    await kelp("webhook create audit https://example.com/ --allow *");
+    await putEncryptedObjects(s3);
+    await kelp("monitor backup --out old.snapshot");
+    await kelp(ROTATE);
+    expect(await readHealth()).toContain("KEY_ROTATION_UNFINISHED");
+    await expectEncryptedObjects(s3);
+    await kelp(`${ROTATE} --retire --yes`);
+    await expect.poll(readHealth).not.toContain("KEY_ROTATION_UNFINISHED");
+
+    await kelp("down");
+    rmSync(join(root, "cluster/mon.1/kelp"), { recursive: true });
+    rmSync(join(root, "cluster/key"));
+    await kelp("cluster recover --key-file new.key");
+    await expectEncryptedObjects(await up(tls));
+    expect(await kelp("webhook ls")).toContain("audit");
+    expect(JSON.parse(await kelp("kms ls --json"))).toMatchObject([
+      { versionCount: 2 },
+      { versionCount: 2 },
+    ]);
+    if (!KELP_LONG) return;
+
+    // A snapshot from before the rotation needs both keys, and the last two stages again.
+    await kelp("down");
+    for (const name of ["cluster/key", "new.key"])
+      copyFileSync(join(root, "new.key.old"), join(root, name));
+    await kelp("cluster recover --force --snapshot old.snapshot");
+    await up(tls);
+    await kelp(`${ROTATE} --retire --yes`);
+    await kelp("down");
+    await expectEncryptedObjects(await up(tls));
+  },
+);

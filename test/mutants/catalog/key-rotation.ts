@@ -1,0 +1,80 @@
+/** Mutants of the rotation of the cluster key. */
+import type { Mutant } from "../mutant.ts";
+
+const STAGES = "test/admin/operations/cluster-key.cluster.test.ts";
+const KEY_STORE = "test/gateway/store/key-store.test.ts";
+
+export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
+  {
+    name: "key-rotation/unconfirmed-host",
+    invariant: "S20: only confirmed hosts receive new keys.",
+    file: "admin/operations/key-distribution.ts",
+    find: "if (unconfirmed.length === 0) return;",
+    replace: "if (unconfirmed.length >= 0) return;",
+    killedBy: { test: STAGES, title: "unless its whole request is confirmed" },
+  },
+  {
+    name: "key-rotation/second-key",
+    invariant: "S20: an agent in a rotation accepts no further key.",
+    file: "agent/supervisor/daemon-agent.ts",
+    find: '"installKeys" && keyring.isRotating',
+    replace: '"installKeys" && keyring.next !== undefined',
+    killedBy: { test: STAGES, title: "accepts no further key" },
+  },
+  {
+    name: "key-rotation/join-during-rotation",
+    invariant: "S20: no host joins during a rotation.",
+    file: "agent/host/admission.ts",
+    find: "if (context.keyring.isRotating) {",
+    replace: "if (context.keyring.next) {",
+    killedBy: { test: STAGES, title: "nothing renews, joins" },
+  },
+  {
+    name: "key-rotation/renewal-during-rotation",
+    invariant: "S20: renewal does not yield a certificate from the new CA.",
+    file: "cluster/coordination/credential-store.ts",
+    find: "if (!this.#keyring.isRotating) return",
+    replace: "if (!this.#keyring.next) return",
+    killedBy: { test: STAGES, title: "nothing renews, joins" },
+  },
+  {
+    name: "key-rotation/planted-token",
+    invariant: "S20: join tokens end with their cluster key.",
+    file: "cluster/coordination/join-tokens.ts",
+    find: 'keyring.secret("joinTokens")',
+    replace: 'keyring.secret("userClaims")',
+    killedBy: { test: STAGES, title: "a join token that the old key" },
+  },
+  {
+    name: "key-rotation/password-sent-early",
+    invariant: "S20: new passwords go only to servers with the new key.",
+    file: "cluster/coordination/identity.ts",
+    find: "new Set([keyring, keyring.oldest])",
+    replace: "keyring.generations",
+    killedBy: { test: STAGES, title: "the new password is not sent" },
+  },
+  {
+    name: "key-rotation/stage-does-not-wait",
+    invariant: "S21: a stage ends only when every running daemon has reached it.",
+    file: "admin/operations/key-distribution.ts",
+    find: "owners.join() === expected",
+    replace: "owners.length > 0",
+    killedBy: { test: STAGES, title: "each stage waits" },
+  },
+  {
+    name: "key-rotation/no-new-version",
+    invariant: "S21: new data gets a master key version that the old key never protected.",
+    file: "gateway/store/key-store.ts",
+    find: "isChanged && versions.length <",
+    replace: "isChanged && versions.length >",
+    killedBy: { test: KEY_STORE, title: "rewrapping keeps old versions" },
+  },
+  {
+    name: "key-rotation/rewrap-changes-material",
+    invariant: "C13: a rewrapped version has the same key material as its backup.",
+    file: "gateway/store/key-store.ts",
+    find: "expected ?? material",
+    replace: "material ?? expected",
+    killedBy: { test: KEY_STORE, title: "other key material" },
+  },
+];
