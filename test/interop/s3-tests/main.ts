@@ -21,6 +21,7 @@ import {
   parseOutcomes,
   readTable,
   skipReason,
+  summarizeOutcomes,
   type TestTable,
 } from "./outcomes.ts";
 
@@ -128,7 +129,9 @@ try {
   if (isFullRun) await recordOutcomes(outcomes);
   const regressions = findRegressions(outcomes, readTable("passing.tsv"));
   for (const name of regressions) process.stdout.write(`regression: ${name}\n`);
-  process.stdout.write(`${regressions.length} regressions\n`);
+  process.stdout.write(
+    `passed ${summarizeOutcomes(outcomes)}; ${regressions.length} regressions\n`,
+  );
   process.exitCode = regressions.length === 0 ? 0 : 1;
 } finally {
   await rm(folder, { recursive: true });

@@ -1,10 +1,13 @@
+import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import {
   collectedTests,
   findRegressions,
+  HERE,
   parseOutcomes,
   readTable,
   skipReason,
+  summarizeOutcomes,
 } from "./outcomes.ts";
 
 /** Raise this when tests are added to passing.tsv. */
@@ -36,4 +39,14 @@ test("a required test that fails or does not run is a regression", () => {
   const required = new Map(tests.map((name) => [name, ""]));
   const regressions = findRegressions(parseOutcomes(tests, report), required);
   expect(regressions).toEqual(["a.py::bad", "a.py::absent"]);
+});
+
+test("a function passes only if all its cases do", () => {
+  const outcomes = new Map(Object.entries({ "a[1]": "failed", "a[2]": "passed", b: "passed" }));
+  expect(summarizeOutcomes(outcomes)).toBe("1 of 2 test functions (2 of 3 cases)");
+});
+
+test("the compatibility page quotes the recorded run", () => {
+  const page = readFileSync(`${HERE}/../../../docs/reference/s3-compatibility.md`, "utf8");
+  expect(page).toContain(summarizeOutcomes(recorded));
 });

@@ -50,6 +50,21 @@ export function findRegressions(outcomes: TestTable, required: TestTable): strin
   );
 }
 
+/** Counts passes by case and by function. A parametrised function passes if all its cases do. */
+export function summarizeOutcomes(outcomes: TestTable): string {
+  const functions = new Map<string, boolean>();
+  for (const [test, outcome] of outcomes) {
+    const [name = ""] = test.split("[", 1);
+    functions.set(name, outcome === "passed" && functions.get(name) !== false);
+  }
+  const format = (passes: readonly boolean[]) =>
+    [passes.filter(Boolean), passes]
+      .map(({ length }) => length.toLocaleString("en-US"))
+      .join(" of ");
+  const cases = Array.from(outcomes.values(), (outcome) => outcome === "passed");
+  return `${format([...functions.values()])} test functions (${format(cases)} cases)`;
+}
+
 function shortName(test: string): string {
   return test.replace(/^.*\//, "");
 }
