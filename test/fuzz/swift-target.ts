@@ -53,6 +53,8 @@ const DICTIONARY: Dictionary = {
     "x-fresh-metadata": "true",
     "x-copy-from-account": "AUTH_other",
     "x-container-write": "a:b, c",
+    "x-container-read": "AUTH_a, *:*, .rlistings",
+    "x-detect-content-type": "true",
     "x-container-meta-quota-count": "1000",
     "x-remove-versions-location": "x",
     "x-auth-token": "AUTH_tkYQ.4000000000.YQ",

@@ -20,8 +20,12 @@ export function selectAclHeaders(headers: HttpRequest["headers"]): AclHeaders | 
   return names.length === 0 ? undefined : new Map(names.map((name) => [name, headers[name] ?? ""]));
 }
 
-/** Returns the grant headers that express an ACL, and the widest public canned ACL that it includes. */
-export function toAclHeaders(acl: Acl): AclHeaders {
+/**
+ * Adds to the headers that were sent those that express the same ACL: its grants, and the widest
+ * public canned ACL that it includes.
+ */
+export function toAclHeaders(acl: Acl, sent: AclHeaders = new Map()): AclHeaders {
+  if (sent.has("x-amz-acl")) return sent;
   const headers = new Map<string, string>();
   for (const [name, wanted] of GRANT_HEADERS) {
     const grantees = acl.grants.flatMap(({ grantee, permission }) => {
@@ -36,5 +40,5 @@ export function toAclHeaders(acl: Acl): AclHeaders {
   if (allows("READ"))
     headers.set("x-amz-acl", allows("WRITE") ? "public-read-write" : "public-read");
   else if (allows("READ", "")) headers.set("x-amz-acl", "authenticated-read");
-  return headers;
+  return new Map([...headers, ...sent]);
 }

@@ -7,6 +7,7 @@ import { hasObjectLock, lockConfiguration } from "../../service/object-lock.ts";
 import { isServiceError } from "../../service-error.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
+import { toAclHeaders } from "../access/acl-headers.ts";
 import type { S3Action } from "../access/actions.ts";
 import { readOwnershipHeader } from "../access/bucket-controls.ts";
 import { readsAllBuckets } from "../access/identity-policy.ts";
@@ -69,6 +70,10 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   // A new bucket's settings need the same actions as changing them later.
   const authorize = (action: S3Action) => call.authorizeIdentity(action, { tenant, name });
   if (acl.grants.some(({ grantee }) => grantee.type !== "user" || grantee.id !== owner)) {
+    authorize("s3:PutBucketAcl");
+    // Conditions on the headers that express the same ACL must hold too.
+    call.addParameters({ acl: toAclHeaders(acl, call.parameters.acl) });
+    authorize("s3:CreateBucket");
     authorize("s3:PutBucketAcl");
   }
   if (tags.length > 0) authorize("s3:PutBucketTagging");

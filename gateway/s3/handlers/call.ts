@@ -267,14 +267,8 @@ export class ApiCall implements CommitGuard {
 
   /** Applies conditions on ACL headers to an ACL that the request expressed in another form. */
   checkAclNotDenied(bucket: Bucket, action: S3Action, acl: Acl, details?: AccessDetails): void {
-    const sent = this.parameters.acl;
-    const headers = sent?.has("x-amz-acl")
-      ? sent
-      : new Map([...toAclHeaders(acl), ...(sent ?? [])]);
-    this.checkNotDenied(bucket, action, {
-      ...details,
-      parameters: { ...this.parameters, acl: headers },
-    });
+    const parameters = { ...this.parameters, acl: toAclHeaders(acl, this.parameters.acl) };
+    this.checkNotDenied(bucket, action, { ...details, parameters });
   }
 
   #check<Access extends IdentityRequest>(check: (access: Access) => void, access: Access): void {

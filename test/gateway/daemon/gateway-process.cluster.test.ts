@@ -56,6 +56,17 @@ test("gateways register, serve concurrently and exit on SIGTERM", async () => {
   expect(gateways.map(({ exitCode }) => exitCode)).toEqual([0, 0]);
 });
 
+test("the swift setting applies from the first request, and changes without a restart", async () => {
+  await cluster.kelp("config", "set", "gateway", "swift", "false");
+  const gateway = start();
+  const url = `${addressIn(await gateway.waitForLine(/listening on/))}/info`;
+  const getStatus = async () => (await fetch(url, { headers: { connection: "close" } })).status;
+  expect(await getStatus()).toBe(403);
+  await cluster.kelp("config", "set", "gateway", "swift", "true");
+  await expect.poll(getStatus, { timeout: 10_000 }).toBe(200);
+  await gateway.kill("SIGTERM");
+});
+
 test("accepts requests signed for its public URL through a proxy that rewrites host and path", async () => {
   await cluster.createUser("alice", "--access-key", "alice", "--secret-key", "secret-key");
   const gateway = start("--public-url", "https://other.example", "https://s3.example/files");

@@ -250,3 +250,66 @@ describe("G13: Swift cannot bypass", () => {
     },
   );
 });
+
+test("an ACL can name a TempAuth login", async () => {
+  const { fixture, alice, bob } = await startContainer("a");
+  await alice.post("/box", "", { "x-container-read": "carol:carol" });
+  expect(await statusOf((await logIn(fixture.gateway, "carol")).get("/box/a"))).toBe(200);
+  expect(await statusOf(bob.get("/box/a"))).toBe(403);
+});
+
+test.each([
+  "nobody",
+  "AUTH_nobody",
+  "AUTH_",
+  "*",
+  "bob:carol",
+  "project:user",
+  "*:*",
+  ".rlistings",
+])("refuses the ACL %s, which cannot take effect", async (acl) => {
+  const { alice, bob } = await startContainer();
+  const headers = { "x-container-read": acl, "x-container-write": "bob" };
+  for (const path of ["/box", "/new"])
+    expect(await statusOf(alice.put(path, "", headers))).toBe(400);
+  expect(await statusOf(alice.head("/new"))).toBe(404);
+  expect(await statusOf(bob.put("/box/a"))).toBe(403);
+});
+
+test("a policy against presigned URLs covers temporary URLs", async () => {
+  const { alice, anonymous, s3 } = await startContainer("a");
+  await alice.post("/", "", { "x-account-meta-temp-url-key": "secret" });
+  await s3.put(
+    "/box?policy",
+    deny("s3:*", "box/*", { StringEquals: { "s3:authType": "REST-QUERY-STRING" } }),
+  );
+  expect(await statusOf(anonymous.get(tempUrl("GET", "/box/a")))).toBe(403);
+  expect(await statusOf(alice.get("/box/a"))).toBe(200);
+});
+
+test("with Swift turned off, only S3 and the health check respond", async () => {
+  const {
+    fixture: { gateway },
+    alice,
+    anonymous,
+    s3,
+  } = await startContainer("a");
+  await alice.post("/box", "", { ...PUBLIC, "x-container-meta-temp-url-key": "secret" });
+  const root = swiftCaller(gateway);
+  const probe = async () => {
+    const requests = [
+      alice.get("/box/a"),
+      anonymous.get("/box/a"),
+      anonymous.get(tempUrl("GET", "/box/a")),
+      requestToken(gateway, "alice"),
+      root.get("/info"),
+      root.send("OPTIONS", "/info"),
+    ];
+    return [...new Set(await Promise.all(requests.map(statusOf)))];
+  };
+  expect(await probe()).toEqual([200]);
+  gateway.swift.isEnabled = () => false;
+  expect(await probe()).toEqual([403]);
+  expect(await statusOf(root.get("/healthcheck"))).toBe(200);
+  expect((await s3.get("/box/a")).text).toBe("a");
+});

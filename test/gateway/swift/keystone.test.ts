@@ -127,3 +127,25 @@ test.each([
   const text = JSON.stringify({ ...JSON.parse(CONFIG_TEXT), ...fields });
   expect(() => parseKeystoneConfig(text)).toThrow(message);
 });
+
+test("G13: names in an ACL match only in the account's domain, and never match an ID", async () => {
+  const { keystone, as } = start();
+  const named = (name: string, domain: string) => ({
+    id: "c".repeat(32),
+    name,
+    domain: { id: domain },
+  });
+  const namesakes = {
+    user: { user: named("user-u3", "foreign") },
+    project: { project: named("project-b", "foreign") },
+    id: { project: named(OTHER, "default") },
+  };
+  const acl = { "x-container-read": `project-b:user-u3,${OTHER}:u9` };
+  expect(await statusOf(as("reseller").put("/box", "", acl))).toBe(400);
+  await as("operator").put("/box", "", acl);
+  expect(await statusOf(as("stranger").get("/box"))).toBe(204);
+  for (const [token, fields] of Object.entries(namesakes)) {
+    keystone.tokens.set(token, tokenBody(OTHER, token === "id" ? "u9" : "u3", ["member"], fields));
+    expect(await statusOf(as(token).get("/box")), token).toBe(403);
+  }
+});

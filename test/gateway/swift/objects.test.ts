@@ -377,3 +377,53 @@ test("rejects a condition on an archive, and X-Account-Quota-Bytes", async () =>
   expect(await statusOf(alice.put("/box?extract-archive=tar", archive, exclusive))).toBe(400);
   expect(await statusOf(alice.post("/", "", { "x-account-quota-bytes": "1" }))).toBe(400);
 });
+
+test.each([
+  ["index.HTML", {}, "text/html"],
+  ["html", {}, "application/octet-stream"],
+  ["a.css", { "content-type": "text/x" }, "text/x"],
+  ["a.css", { "content-type": "text/x", "x-detect-content-type": "true" }, "text/css"],
+])("stores %s with %j as %s", async (key, headers, type) => {
+  const { alice } = await startContainer();
+  await alice.put(`/box/${key}`, "", headers);
+  expect((await alice.head(`/box/${key}`)).headers["content-type"]).toBe(type);
+});
+
+test("a POST invalidates cached copies", async () => {
+  const { fixture, alice } = await startContainer("a");
+  const since = {
+    "if-modified-since": (await alice.head("/box/a")).headers["last-modified"] ?? "",
+  };
+  fixture.clock.advance(2_000);
+  expect(await statusOf(alice.get("/box/a", since))).toBe(304);
+  await alice.post("/box/a", "", { "content-type": "text/x" });
+  expect(await statusOf(alice.get("/box/a", since))).toBe(200);
+});
+
+test("a copy expires with its source, unless it has fresh metadata", async () => {
+  const { fixture, alice } = await startContainer();
+  await alice.put("/box/a", "a", { "x-delete-after": "3" });
+  await alice.put("/box/copy", "", { "x-copy-from": "box/a" });
+  await alice.put("/box/fresh", "", { "x-copy-from": "box/a", "x-fresh-metadata": "true" });
+  fixture.clock.advance(3_000);
+  expect((await alice.get("/box")).text).toBe("fresh\n");
+});
+
+test("the paths of a bulk delete start at the account", async () => {
+  const { alice } = await startContainer("a", "box/a");
+  await alice.post("/box?bulk-delete", "box/a");
+  expect((await alice.get("/box")).text).toBe("box/a\n");
+});
+
+test("multipart-manifest=delete keeps a plain object", async () => {
+  const { alice } = await startContainer("a");
+  const { text } = await alice.delete("/box/a?multipart-manifest=delete&format=json");
+  expect(JSON.parse(text).Errors).toEqual([["/box/a", "400 Bad Request"]]);
+  expect(await statusOf(alice.head("/box/a"))).toBe(200);
+});
+
+test("rejects NUL in a name, and ignores a limit that is not a number", async () => {
+  const { alice } = await startContainer("a");
+  expect(await statusOf(alice.put("/box/a%00b"))).toBe(412);
+  expect((await alice.get("/box?limit=all")).text).toBe("a\n");
+});

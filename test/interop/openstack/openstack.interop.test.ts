@@ -238,6 +238,9 @@ function tokens(): void {
     expect(await send(owner, "POST", `/${name}`, acl)).toBe(204);
     expect(await send(token, "GET", `/${name}`)).toBe(204);
     expect(await send(token, "PUT", `/${name}/object`)).toBe(403);
+    const byName = { "x-container-write": `${project}:${name}` };
+    expect(await send(owner, "POST", `/${name}`, byName)).toBe(204);
+    expect(await send(token, "PUT", `/${name}/object`)).toBe(201);
   });
 
   test("logs in again when the gateway's own token is revoked", async () => {

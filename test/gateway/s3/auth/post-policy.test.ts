@@ -197,3 +197,9 @@ test("rejects an incomplete signature instead of treating the form as anonymous"
   }
   expect(authenticate({ key: "k" })).toMatchObject({ accessKey: undefined, scheme: "anonymous" });
 });
+
+test("leading spaces do not take a key out of its prefix", () => {
+  expect(() => check(withConditions(), { ...FORM, key: " foo.txt" })).toThrow(
+    withCode("AccessDenied"),
+  );
+});

@@ -320,3 +320,17 @@ test("accepts only part numbers from 1 to 10,000", () => {
     );
   }
 });
+
+test("a completion can list two uploads of a part, but not the same one twice", async () => {
+  const alice = (await startBucket()).caller();
+  const path = `${KEY}?uploadId=${(await alice.post(`${KEY}?uploads`)).one("UploadId")}`;
+  const upload = async (body: string) => ({
+    number: 1,
+    etag: (await alice.put(`${path}&partNumber=1`, body)).etag,
+  });
+  const [first, second] = [await upload("first"), await upload("second")];
+  expect((await alice.post(path, completionXml([second, second]))).outcome).toBe(
+    "400 InvalidPartOrder",
+  );
+  expect((await alice.post(path, completionXml([first, second]))).outcome).toBe("200");
+});

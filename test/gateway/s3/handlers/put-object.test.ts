@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { DATA_POOL } from "../../store/fake-cluster.ts";
+import { httpRequest, presignV4 } from "../auth/signer.ts";
 import { DAY_MS, startBucket } from "./gateway-fixture.ts";
 
 test("exactly one concurrent PUT with If-None-Match: * succeeds", async () => {
@@ -57,4 +58,29 @@ test("retrying a PUT whose response was lost neither loses nor leaks data", asyn
   await fixture.collectAfter(DAY_MS);
   expect(large.equals((await alice.get("/bucket/key")).bytes)).toBe(true);
   expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(1);
+});
+
+test.each([
+  ["?versionId=null", {}],
+  ["?versionId=null", { "x-amz-copy-source": "bucket/key" }],
+  ["", { "x-amz-copy-source": "bucket/key", range: "bytes=0-1" }],
+])("rejects a write with %j %j", async (query, headers) => {
+  const alice = (await startBucket("key")).caller();
+  expect((await alice.put(`/bucket/new${query}`, "", headers)).status).toBe(400);
+  expect((await alice.head("/bucket/new")).status).toBe(404);
+});
+
+test("a presigned URL can carry a signed header in its query", async () => {
+  const fixture = await startBucket();
+  const url = "http://s3.test/bucket/key?x-amz-meta-color=red";
+  const signing = { accessKey: "alice", secretKey: "alice", nowMs: fixture.clock.wallMs() };
+  const { rawQuery } = presignV4(
+    httpRequest("PUT", url, { "x-amz-meta-color": "red" }),
+    signing,
+    60,
+  );
+  const put = (headers = {}) => fixture.caller("").put(`/bucket/key?${rawQuery}`, "data", headers);
+  expect((await put()).outcome).toBe("200");
+  expect((await put({ "x-amz-meta-color": "blue" })).outcome).toBe("403 SignatureDoesNotMatch");
+  expect((await fixture.caller().head("/bucket/key")).headers["x-amz-meta-color"]).toBe("red");
 });
