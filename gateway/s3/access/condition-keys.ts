@@ -1,3 +1,8 @@
+/**
+ * The condition keys of policies. Each key yields its values for a request: none if it does
+ * not apply, and possibly several for a multivalued key.
+ */
+
 import { DAY_MS, formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";
 import type { GrantRecipient } from "../../store/bucket-grants.ts";
 import type { User } from "../../users/user.ts";

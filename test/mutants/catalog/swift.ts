@@ -5,6 +5,13 @@ const killer = (file: string, title: string) => ({
   title,
 });
 
+/** Selects scenarios of the differential test by a part of their JSON. */
+const parity = (title: string) => ({ test: "test/gateway/parity/parity.prop.test.ts", title });
+const conditions = (title: string) => ({
+  test: "test/gateway/s3/handlers/policy-conditions.test.ts",
+  title,
+});
+
 export const SWIFT_MUTANTS: readonly Mutant[] = [
   {
     name: "swift/key-policy-ignored",
@@ -69,5 +76,85 @@ export const SWIFT_MUTANTS: readonly Mutant[] = [
     find: "isResellerAdmin && isProjectOwner(owner)",
     replace: "isResellerAdmin",
     killedBy: killer("keystone", "cannot take over"),
+  },
+  {
+    name: "parity/acl-reads-old-versions",
+    invariant: "G13: A read ACL grants no read by version ID.",
+    file: "gateway/swift/call.ts",
+    find: '"s3:GetObject": "read",',
+    replace: '"s3:GetObject": "read", "s3:GetObjectVersion": "read",',
+    killedBy: parity('"containerAcl":"read"'),
+  },
+  {
+    name: "parity/post-destroys-version",
+    invariant: "G13: Changing a version in place needs the permission to delete it.",
+    file: "gateway/swift/put-object.ts",
+    find: "if (isPreserved)",
+    replace: "if (isPreserved && expiresAtMs !== undefined)",
+    killedBy: parity('"access":"write"'),
+  },
+  {
+    name: "parity/copy-source-hidden",
+    invariant: "G21: A policy sees the source of a Swift copy.",
+    file: "gateway/swift/objects.ts",
+    find: "copySource: source,",
+    replace: "",
+    killedBy: parity("x-amz-copy-source"),
+  },
+  {
+    name: "parity/every-write-exclusive",
+    invariant: "G21: Only an enforced If-None-Match satisfies a write-once policy.",
+    file: "gateway/swift/objects.ts",
+    find: 'isExclusive ? { ifNoneMatch: "*" }',
+    replace: 'isExclusive !== undefined ? { ifNoneMatch: "*" }',
+    killedBy: parity("if-none-match"),
+  },
+  {
+    name: "parity/prefix-listing-has-totals",
+    invariant: "G13: Listing a prefix does not disclose the container's totals.",
+    file: "gateway/swift/container.ts",
+    find: 'call.isAllowed(bucket, "s3:ListBucket")',
+    replace: "rows.length > 0",
+    killedBy: parity("s3:prefix"),
+  },
+  {
+    name: "parity/manifest-locked",
+    invariant: "G12: The manifest of a large object is never locked.",
+    file: "gateway/service/object-service.ts",
+    find: "if (hasObjectLock(current)) checkNotManifest(metadata.headers, extras);",
+    replace: "",
+    killedBy: parity('"locked"}'),
+  },
+  {
+    name: "parity/backup-key-writes",
+    invariant: "G31: The Swift token of a key that reads all buckets writes nothing.",
+    file: "gateway/swift/temp-auth.ts",
+    find: "identityPoliciesOf(current)",
+    replace: "identityPoliciesOf({ ...current, readsAllBuckets: false })",
+    killedBy: parity("readsAllBuckets"),
+  },
+  {
+    name: "conditions/etag-counts-as-exclusive",
+    invariant: "G21: If-None-Match with an ETag does not satisfy a write-once policy.",
+    file: "gateway/s3/access/condition-keys.ts",
+    find: 'ifNoneMatch === "*"',
+    replace: "ifNoneMatch !== undefined",
+    killedBy: conditions("write-once"),
+  },
+  {
+    name: "conditions/ignored-form-field",
+    invariant: "G21: A form field that is not executed sets no condition key.",
+    file: "gateway/s3/access/operation-parameters.ts",
+    find: "PostObject: [newObject,",
+    replace: "PostObject: [newObject, conditionalWrite,",
+    killedBy: conditions("write-once"),
+  },
+  {
+    name: "swift/name-crosses-domains",
+    invariant: "G13: Keystone names in an ACL match only in the account's domain.",
+    file: "gateway/swift/keystone.ts",
+    find: "scoped.domain === domain",
+    replace: "domain !== undefined",
+    killedBy: killer("keystone", "names in an ACL"),
   },
 ];
