@@ -48,6 +48,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
     object: async () => (await import("./commands/object/object.ts")).registerObject,
     kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
+    oidc: async () => (await import("./commands/gateway/oidc.ts")).registerOidc,
     webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
     check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
   },

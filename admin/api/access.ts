@@ -1,37 +1,38 @@
 /**
- * Authenticates and authorizes admin API requests (invariant A1).
+ * Authenticates and authorizes admin API requests (invariants A1, A3 and A4).
  *
- * Scripts sign requests with SigV4. Browsers send a session cookie, which needs more care: cookies
- * ignore ports, so a page that was uploaded to a bucket is same-site with the dashboard, and
- * SameSite does not stop its requests. A request with a cookie must therefore come from the
- * dashboard's exact origin and, unless it only reads, carry a CSRF token. The Host check prevents
- * DNS rebinding.
+ * Scripts send an API key with Basic authentication, or sign with an S3 key for the role user.
+ * A browser's session token has two halves. One is an HttpOnly cookie, which scripts cannot read.
+ * Cookies ignore ports, so a gateway on the same host can obtain that half, and a page in a bucket
+ * can make the browser send it. The other half is therefore kept in the origin's local storage and
+ * sent in a header. The Host check prevents DNS rebinding.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { hostname } from "node:os";
 import type { FastifyRequest } from "fastify";
-import { toHex } from "../../cluster/base/bytes.ts";
+import { toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { UserRole } from "../../cluster/base/principal.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
-import { isScopedKey } from "../../gateway/users/user.ts";
-import type { KeyHolder } from "../../gateway/users/user-directory.ts";
+import { hashSecret } from "../../gateway/users/user.ts";
+import { findRefusal, roleOf, type SignIn } from "../operations/sign-ins.ts";
 import type { AdminContext } from "./context.ts";
 
 /**
- * Who may call a route. "admin" (the default) requires the admin flag, and "user" any user.
+ * Who may call a route. "admin" (the default) requires the role admin, and "user" any user. The
+ * role read-only may use the GET routes of both, unless `allowsReadOnly` says otherwise.
  * "signedOut" requires the dashboard's origin but no session. "public" checks only the Host header,
  * because the browser may have followed a link from another site. "prometheus" requires the bearer
  * token for service discovery, which no other route accepts.
  */
 export type Audience = "admin" | "user" | "signedOut" | "public" | "prometheus";
 
-export interface Caller extends KeyHolder {
+export interface Caller extends SignIn {
   readonly role: UserRole;
-  /** The session token. Undefined for a signed request. */
+  /** The session token. Undefined if the request carries a key. */
   readonly session?: string;
   /** How the caller appears in the cluster log and the map history. */
   readonly author: string;
@@ -40,11 +41,9 @@ export interface Caller extends KeyHolder {
 declare module "fastify" {
   interface FastifyContextConfig {
     readonly audience?: Audience;
+    readonly allowsReadOnly?: boolean;
   }
 }
-
-export const POLICY_REFUSAL =
-  "The dashboard and the admin API do not accept a key or a user that has a policy.";
 
 const LOOPBACK_HOSTS = ["localhost", "127.0.0.1", "::1"];
 
@@ -57,41 +56,30 @@ export class Access {
   readonly #callers = new WeakMap<FastifyRequest, Caller | undefined>();
 
   constructor(context: AdminContext) {
-    const { listen } = context.options;
+    const { listen, keyring } = context.options;
     this.#context = context;
-    this.cookieName = `kelp-${this.deriveSecret("cookie name").slice(0, 8)}`;
+    const hmac = createHmac("sha256", keyring.secret("signIns")).update("cookie name");
+    this.cookieName = `kelp-${hmac.digest("hex").slice(0, 8)}`;
     this.#authenticator = new Authenticator({ findKey: (id) => context.users.byAccessKey(id) });
     const names = [...LOOPBACK_HOSTS, hostname(), parseAddress(listen).host];
     this.#hosts = new Set(names.map((name) => name.toLowerCase()));
   }
 
-  deriveSecret(purpose: string): string {
-    const hmac = createHmac("sha256", this.#context.options.keyring.secret("signIns"));
-    return hmac.update(`admin API ${purpose}`).digest("hex");
-  }
-
   /** Throws unless the request may use its route. Can be repeated to detect a revocation. */
   async authorize(request: FastifyRequest): Promise<void> {
-    const { audience = "admin" } = request.routeOptions.config;
+    const { audience = "admin", allowsReadOnly = isRead(request) } = request.routeOptions.config;
     if (audience === "public") return void this.originOf(request);
     if (audience === "prometheus") return this.#checkPrometheusToken(request);
-    const identity = this.verifySignature(request);
-    if (identity.accessKey === undefined) this.#checkOrigin(request);
-    this.#context.requireQuorum();
-    const caller =
-      identity.accessKey === undefined
-        ? await this.#findSession(request)
-        : this.#findSigner(request, identity);
+    const caller = await this.#authenticate(request);
     this.#callers.set(request, caller);
     if (audience === "signedOut") return;
     if (caller === undefined) {
-      throw accessDenied("Sign in, or sign the request with AWS Signature Version 4.");
-    }
-    if (audience === "admin" && caller.role !== "admin") {
       throw accessDenied(
-        `User ${caller.user.name} is not an admin. To change that, run kelp user set --admin.`,
+        "Sign in, or send a key from kelp user api-key create with Basic authentication.",
       );
     }
+    const isAllowed = { admin: true, "read-only": allowsReadOnly, user: audience === "user" };
+    if (!isAllowed[caller.role]) throw roleError(caller);
   }
 
   /** Returns the caller that `authorize` found. */
@@ -108,7 +96,10 @@ export class Access {
   verifySignature(request: FastifyRequest): Identity {
     const context = { nowMs: Date.now(), hostBucket: undefined };
     const httpRequest = toHttpRequest(request.raw, request.originalUrl);
-    return this.#authenticator.authenticate(httpRequest, context);
+    // A request with an API key has no signature.
+    const { authorization: _, ...unsigned } = httpRequest.headers;
+    const headers = readBasic(request) === undefined ? httpRequest.headers : unsigned;
+    return this.#authenticator.authenticate({ ...httpRequest, headers }, context);
   }
 
   /** Returns the origin at which the browser opened the dashboard. Throws for an unknown Host. */
@@ -130,14 +121,29 @@ export class Access {
     return this.originOf(request).startsWith("https:");
   }
 
-  /**
-   * Returns the holder of an access key, unless the key is revoked, its user is suspended, or either
-   * has a policy. The admin API does not evaluate policies, so it would bypass them (invariant G16).
-   */
-  identify({ ip }: FastifyRequest, accessKey: string): Caller | undefined {
-    const holder = this.#context.users.byAccessKey(accessKey);
-    if ((holder && isScopedKey(holder)) || holder?.user.policy !== undefined) return undefined;
-    return holder && { ...holder, role: holder.user.role, author: `${holder.user.name}@${ip}` };
+  /** Accepts an API key or an S3 key. */
+  checkKeyPair(accessKey: string, secretKey: string): SignIn {
+    const { users } = this.#context;
+    const holder = users.byAccessKey(accessKey);
+    const user = holder?.user ?? users.byApiKey(accessKey);
+    const expected = holder
+      ? hashSecret(holder.secretKey.reveal())
+      : user?.apiKeys.find((key) => key.accessKey === accessKey)?.secretHash;
+    if (user && expected && timingSafeEqual(utf8(hashSecret(secretKey)), utf8(expected))) {
+      return { user, method: holder ? "s3Key" : "apiKey", source: accessKey };
+    }
+    const message = "The access key or the secret key is wrong, or the user is suspended.";
+    throw new OperationError("DENIED", message, { reason: "InvalidCredentials" });
+  }
+
+  async #authenticate(request: FastifyRequest): Promise<Caller | undefined> {
+    const keyPair = readBasic(request);
+    const identity = this.verifySignature(request);
+    if (identity.accessKey === undefined && keyPair === undefined) this.#checkOrigin(request);
+    this.#context.requireQuorum();
+    if (identity.accessKey !== undefined) return this.#findSigner(request, identity);
+    if (keyPair !== undefined) return toCaller(request, this.checkKeyPair(...keyPair));
+    return await this.#findSession(request);
   }
 
   #checkPrometheusToken({ headers }: FastifyRequest): void {
@@ -158,34 +164,56 @@ export class Access {
         ? isRead(request) && (site === "same-origin" || site === "none")
         : origin === expected;
     if (isSameOrigin) return;
-    throw accessDenied(
-      `The request must come from ${expected} or be signed with AWS Signature Version 4.`,
-    );
+    throw accessDenied(`The request must come from ${expected} or carry an API key.`);
   }
 
   #findSigner(request: FastifyRequest, { accessKey = "", scheme, body }: Identity) {
     if (scheme !== "v4" || body.type !== "sha256") {
       throw accessDenied("The request must use Signature Version 4 with a signed payload.");
     }
-    const caller = this.identify(request, accessKey);
-    if (caller === undefined) throw accessDenied(POLICY_REFUSAL);
-    return caller;
+    const user = this.#context.users.byAccessKey(accessKey)?.user;
+    return user && toCaller(request, { user, method: "s3Key", source: accessKey });
   }
 
   async #findSession(request: FastifyRequest): Promise<Caller | undefined> {
-    const session = request.cookies[this.cookieName];
-    if (session === undefined) return undefined;
-    // A page on another port could add a cookie with an attacker's session (session fixation).
-    if (request.headers.cookie?.split(`${this.cookieName}=`).length !== 2) {
-      throw accessDenied("The browser sent several session cookies. Clear this site's cookies.");
-    }
-    const identify = (accessKey: string) => this.identify(request, accessKey);
-    const caller = await this.#context.signIns.verify("session", session, identify);
-    return caller && { ...caller, session };
+    const { signIns, users } = this.#context;
+    const cookie = request.cookies[this.cookieName];
+    const secret = request.headers["x-session-secret"];
+    if (cookie === undefined || typeof secret !== "string") return undefined;
+    const session = toSessionToken(cookie, secret);
+    const signIn = await signIns.verify("session", session, users);
+    return signIn && { ...toCaller(request, signIn), session };
   }
 }
 
-export function isRead({ method }: FastifyRequest): boolean {
+export function toSessionToken(cookie: string, secret: string): string {
+  return [cookie, secret].join(" ");
+}
+
+/** Throws if the user may not use the admin API. */
+export function toCaller({ ip }: FastifyRequest, signIn: SignIn): Caller {
+  const refusal = findRefusal(signIn);
+  if (refusal !== undefined) throw accessDenied(refusal);
+  return { ...signIn, role: roleOf(signIn), author: `${signIn.user.name}@${ip}` };
+}
+
+/** The API never sends a Basic challenge, so browsers do not add this header by themselves. */
+function readBasic({ headers }: FastifyRequest): [name: string, password: string] | undefined {
+  const encoded = /^basic (.*)$/i.exec(headers.authorization ?? "")?.[1];
+  if (encoded === undefined) return undefined;
+  const [name = "", ...password] = Buffer.from(encoded, "base64").toString().split(":");
+  return [name, password.join(":")];
+}
+
+function roleError({ user, role }: Caller): OperationError {
+  return accessDenied(
+    role === user.role
+      ? `User ${user.name} has the role ${role}, which does not allow this request.`
+      : `An S3 key has only the role user. For the role ${user.role}, use a key from kelp user api-key create ${user.name}, or a link from kelp dashboard.`,
+  );
+}
+
+function isRead({ method }: FastifyRequest): boolean {
   return method === "GET" || method === "HEAD";
 }
 

@@ -19,7 +19,6 @@ import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";
 import { STANDARD } from "../../gateway/service/storage-classes.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import { Quotas } from "../../gateway/store/quotas.ts";
-import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { allowsOwner } from "../../gateway/webhooks/webhook.ts";
 import {
   getBucket,
@@ -30,7 +29,12 @@ import {
   sumBucketUsage,
   updateBucket,
 } from "../operations/bucket-settings.ts";
-import { changeBucket, gatewayError, PRESIGNED_SECONDS } from "../operations/buckets.ts";
+import {
+  changeBucket,
+  credentialsOf,
+  gatewayError,
+  PRESIGNED_SECONDS,
+} from "../operations/buckets.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
 import { runOperation } from "../operations/operation.ts";
 import { getUser } from "../operations/users.ts";
@@ -150,7 +154,7 @@ function addPresignRoute(routes: RouteContext): void {
         );
       }
       const validity = { nowMs: Date.now(), expiresSeconds: shareSeconds ?? PRESIGNED_SECONDS };
-      const credentials = selectCredentials(routes, request, user);
+      const credentials = selectCredentials(routes, request, user, shareSeconds);
       return {
         url: presignUrl({ ...target, ...validity, query, endpoint: gateway.url }, credentials),
       };
@@ -200,17 +204,19 @@ function selectCredentials(
   { context, access }: RouteContext,
   request: FastifyRequest,
   userId: string | undefined,
+  lifetimeS?: number,
 ) {
   const caller = access.callerOf(request);
   const isOther = userId !== undefined && userId !== caller.user.id;
   if (isOther && caller.role !== "admin")
     throw accessDenied("Only an admin can act as another user.");
-  const key = isOther ? findUnscopedKey(context.users.byId(userId)) : caller;
-  if (key === undefined) {
-    const message = `User ${userId} does not exist or has no access key without a policy.`;
-    throw new OperationError("NOT_FOUND", message);
-  }
-  return { accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
+  const user = isOther ? context.users.byId(userId) : caller.user;
+  if (user === undefined) throw new OperationError("NOT_FOUND", `User ${userId} does not exist.`);
+  // Revoking an S3 key must also revoke the URLs that it has requested.
+  const keys = user.keys.filter(
+    (key) => caller.method !== "s3Key" || key.accessKey === caller.source,
+  );
+  return credentialsOf(context.options.keyring, { ...user, keys }, lifetimeS);
 }
 
 /** Lists the storage classes, KMS keys and webhooks that a bucket can use. S3 cannot list them. */

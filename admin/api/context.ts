@@ -17,6 +17,7 @@ import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
+import { type Issuers, openIssuers } from "../../gateway/oidc/issuers.ts";
 import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { OperationContext } from "../operations/context.ts";
@@ -50,6 +51,7 @@ export class AdminContext extends OperationContext {
   readonly zookeeper: ZooKeeperClient;
   readonly users: UserDirectory;
   readonly signIns: SignIns;
+  readonly issuers: Issuers;
   readonly gateways: RegistrationWatch;
   readonly dashboards: RegistrationWatch;
   readonly agents: RegistrationWatch;
@@ -78,6 +80,7 @@ export class AdminContext extends OperationContext {
     this.zookeeper = client;
     this.users = new UserDirectory({ client, seal, log, onFailure: fail });
     this.signIns = new SignIns(client, keyring);
+    this.issuers = openIssuers(client, log);
     this.gateways = this.#watch("gateway");
     this.dashboards = this.#watch("dashboard");
     this.agents = this.#watch("agent");

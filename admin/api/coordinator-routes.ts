@@ -50,7 +50,11 @@ export function addCoordinatorRoutes(routes: RouteContext): void {
   const querystring = json.object({ path: json.string({ maxLength: 4_096 }) });
   app.get(
     "/v1/znodes",
-    { schema: { summary: "Get a znode", querystring, response: { 200: znodeView } } },
+    {
+      // Znodes hold wrapped keys, password digests and the data of other applications.
+      config: { allowsReadOnly: false },
+      schema: { summary: "Get a znode", querystring, response: { 200: znodeView } },
+    },
     ({ query }) => readZnode(context.zookeeper, query.path),
   );
 }

@@ -27,7 +27,7 @@ const SEND_TIMEOUT_MS = 30_000;
 type Topic = keyof LiveTopics;
 
 interface Stream {
-  readonly userId: string;
+  readonly holder: string;
   /** The role user receives only heartbeats. */
   readonly seesCluster: boolean;
   readonly response: ServerResponse;
@@ -138,9 +138,10 @@ export function addLiveFeed({ app, context, access }: RouteContext): void {
   const options = { config: { audience: "user" }, exposeHeadRoute: false, schema } as const;
   app.get("/v1/events", options, async (request, reply) => {
     const { user, role } = access.callerOf(request);
-    const userId = user.id;
-    if ([...feed.streams].filter((each) => each.userId === userId).length >= MAX_STREAMS_PER_USER) {
-      const message = `User ${userId} already has ${MAX_STREAMS_PER_USER} event streams open.`;
+    // The streams of an admin's S3 key must not use up those of the admin.
+    const holder = `${role} ${user.id}`;
+    if ([...feed.streams].filter((each) => each.holder === holder).length >= MAX_STREAMS_PER_USER) {
+      const message = `User ${user.name} already has ${MAX_STREAMS_PER_USER} event streams open.`;
       throw new OperationError("OVERLOADED", message);
     }
     const response = reply.hijack().raw;
@@ -150,7 +151,7 @@ export function addLiveFeed({ app, context, access }: RouteContext): void {
       "x-accel-buffering": "no",
     });
     response.setTimeout(SEND_TIMEOUT_MS);
-    const stream = { userId, seesCluster: role !== "user", response, sent: new Map() };
+    const stream = { holder, seesCluster: role !== "user", response, sent: new Map() };
     feed.add(stream);
     // Heartbeats have their own timer, because `authorize` can wait for a stalled coordinator.
     const timer = setInterval(() => feed.sendHeartbeat(stream), HEARTBEAT_INTERVAL_MS);

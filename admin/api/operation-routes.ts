@@ -30,13 +30,22 @@ import {
   exitMaintenance,
   listHosts,
 } from "../operations/hosts.ts";
+import {
+  bindIdentity,
+  listProviders,
+  putProvider,
+  removeProvider,
+  unbindIdentity,
+} from "../operations/oidc.ts";
 import type { Operation } from "../operations/operation.ts";
 import {
   createAccessKey,
+  createApiKey,
   createUser,
   getUser,
   listUsers,
   removeAccessKey,
+  removeApiKey,
   removePolicy,
   removeUser,
   setPolicy,
@@ -81,6 +90,13 @@ export function addOperationRoutes(routes: RouteContext): void {
   add("DELETE /v1/users/:user/policy", removePolicy);
   add("PUT /v1/users/:user/keys/:accessKey/policy", setPolicy);
   add("DELETE /v1/users/:user/keys/:accessKey/policy", removePolicy);
+  add("POST /v1/users/:user/api-keys", createApiKey, 201);
+  add("DELETE /v1/users/:user/api-keys/:accessKey", removeApiKey, 204);
+  add("PUT /v1/users/:user/oidc", bindIdentity);
+  add("DELETE /v1/users/:user/oidc", unbindIdentity);
+  add("GET /v1/oidc/providers", listProviders);
+  add("PUT /v1/oidc/providers/:name", putProvider);
+  add("DELETE /v1/oidc/providers/:name", removeProvider, 204);
   add("GET /v1/kms/keys", listMasterKeys);
   add("POST /v1/kms/keys", createMasterKey, 201);
   add("PATCH /v1/kms/keys/:name", updateMasterKey);

@@ -6,7 +6,6 @@ import type { Socket } from "node:net";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import cookie from "@fastify/cookie";
-import csrfProtection from "@fastify/csrf-protection";
 import helmet from "@fastify/helmet";
 import rateLimit from "@fastify/rate-limit";
 import staticFiles from "@fastify/static";
@@ -23,7 +22,7 @@ import { readDocument } from "../../gateway/s3/body/upload-body.ts";
 import { API_ROLES, OperationContext } from "../operations/context.ts";
 import { findProblem, json, type Schema } from "../view/json-schema.ts";
 import { SHARED_SCHEMAS } from "../view/schemas.ts";
-import { Access, isRead } from "./access.ts";
+import { Access } from "./access.ts";
 import { addBucketRoutes } from "./bucket-routes.ts";
 import { addClusterRoutes } from "./cluster-routes.ts";
 import type { AdminContext } from "./context.ts";
@@ -32,7 +31,7 @@ import { toErrorResponse } from "./errors.ts";
 import { addLiveFeed } from "./live-feed.ts";
 import { addOperationRoutes } from "./operation-routes.ts";
 import type { AdminApp, RouteContext } from "./routing.ts";
-import { addSessionRoutes, cookieOptions, listUrls } from "./session-routes.ts";
+import { addSessionRoutes, listUrls } from "./session-routes.ts";
 
 export const MAX_CONNECTIONS = 1_024;
 /** Maximum pipelined requests queued per connection. */
@@ -115,23 +114,9 @@ async function addSecurity({ app, context, access }: RouteContext): Promise<void
     strictTransportSecurity: false,
   });
   await app.register(cookie);
-  await app.register(csrfProtection, {
-    cookieKey: `${access.cookieName}-csrf`,
-    cookieOpts: cookieOptions(false),
-    getToken: ({ headers }) => String(headers["x-csrf-token"] ?? ""),
-    // Bind the token to the session, because a page on another port can overwrite the CSRF cookie.
-    getUserInfo: (request) => access.findCaller(request)?.session ?? "",
-    csrfOpts: { hmacKey: access.deriveSecret("CSRF") },
-  });
   app.addHook("onRequest", async (request, reply) => {
     reply.header("cache-control", "no-store");
     await access.authorize(request);
-  });
-  app.addHook("onRequest", (request, reply, done) => {
-    const isSignIn = request.routeOptions.config.audience === "signedOut";
-    const hasSession = access.findCaller(request)?.session !== undefined;
-    if (hasSession && !isRead(request) && !isSignIn) app.csrfProtection(request, reply, done);
-    else done();
   });
   await app.register(rateLimit, {
     global: false,
@@ -146,7 +131,7 @@ function addJson({ app, context, access }: RouteContext): void {
     const { headers, body: payload } = access.verifySignature(request);
     const options = { headers, payload, maxBytes: MAX_BODY_BYTES, clock: realClock };
     const bytes = await readDocument(source, options);
-    // The key, the session or the admin flag may have been revoked while the body was arriving.
+    // The key, the session or the role may have been revoked while the body was arriving.
     await access.authorize(request);
     return bytes.byteLength === 0 ? undefined : parseJson(bytes);
   });
@@ -224,15 +209,21 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
     title: "Kelp admin API",
     version: "1",
     description:
-      "Inspect and change the cluster, its users and its configuration. Sign each request with AWS Signature Version 4 for the service s3. An operation whose x-audience is admin requires a user with the admin flag.",
+      "Inspect and change the cluster, its users and its configuration. An operation whose x-audience is admin requires the API key of an admin. The role read-only may use the GET operations, except for znodes.",
   },
   components: {
     securitySchemes: {
+      apiKey: {
+        type: "http",
+        scheme: "basic",
+        description: "A key pair from kelp user api-key create",
+      },
       signature: {
         type: "apiKey",
         in: "header",
         name: "authorization",
-        description: "AWS4-HMAC-SHA256, with the body's SHA-256 in x-amz-content-sha256",
+        description:
+          "An S3 key, for the role user: AWS4-HMAC-SHA256, with the body's SHA-256 in x-amz-content-sha256",
       },
       prometheusToken: {
         type: "http",
@@ -241,7 +232,7 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
       },
     },
   },
-  security: [{ signature: [] }],
+  security: [{ apiKey: [] }, { signature: [] }],
 };
 
 /** The connection limit also bounds the memory of request bodies, which are small. */

@@ -1,19 +1,24 @@
 /** Signing in to the dashboard and out of it. */
-import { hash, timingSafeEqual } from "node:crypto";
 import { hostname } from "node:os";
-import type { FastifyReply, FastifyRequest } from "fastify";
+import type { FastifyRequest } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
-import { LIFETIME_MS } from "../operations/sign-ins.ts";
+import { LIFETIME_MS, randomToken, type SignIn } from "../operations/sign-ins.ts";
+import { json } from "../view/json-schema.ts";
+import { CALLBACK_PATH, oidcStartView, providerName } from "../view/oidc-schemas.ts";
 import { type SessionView, type SignInRequest, sessionView, signInBody } from "../view/schemas.ts";
-import { type Caller, POLICY_REFUSAL } from "./access.ts";
+import { type Caller, toCaller, toSessionToken } from "./access.ts";
+import { finishOidcSignIn, startOidcSignIn } from "./oidc-sign-in.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 
 /** Limit of sign-in attempts per client address and monitor. */
 const SIGN_IN_RATE = { max: 20, timeWindow: 60_000 };
 
-/** The path keeps browsers from sending the cookies with S3 requests: no bucket is named "v1". */
-export function cookieOptions(secure: boolean) {
+/** Daemons register their own URLs, which end up in links and in the content security policy. */
+const DAEMON_URL = /^(?:https?|nbds?):\/\/[\w.:[\]-]+(?:\/[\w.~%/-]*)?$/;
+
+/** The path keeps browsers from sending the cookie with S3 requests: no bucket is named "v1". */
+function cookieOptions(secure: boolean) {
   return { path: "/v1", httpOnly: true, sameSite: "strict", secure } as const;
 }
 
@@ -31,7 +36,7 @@ export function listUrls(
     const isLocal = daemon.host.split(".")[0] === hostname().split(".")[0];
     return { name, url: httpUrlOf(daemon, isLocal ? localName : undefined) };
   });
-  const valid = urls.filter(({ url }) => URL.canParse(url));
+  const valid = urls.filter(({ url }) => DAEMON_URL.test(url) && URL.canParse(url));
   const rank = ({ url }: { url: string }) => (url.startsWith("https:") ? 0 : 1);
   return valid.toSorted(
     (left, right) => rank(left) - rank(right) || left.name.localeCompare(right.name),
@@ -44,73 +49,96 @@ export function addSessionRoutes(routes: RouteContext): void {
   app.get(
     "/v1/session",
     { config: { audience: "signedOut" }, schema: { summary: "Get the session", response } },
-    async (request, reply) => describeSession(routes, reply, access.findCaller(request)),
+    (request) => describeSession(routes, request, access.findCaller(request)),
   );
   app.post(
     "/v1/session",
     {
       config: { audience: "signedOut", rateLimit: SIGN_IN_RATE },
-      schema: { summary: "Sign in with a key pair or a link's token", body: signInBody, response },
+      schema: {
+        summary: "Sign in with a key pair, a link's token or an OIDC response",
+        body: signInBody,
+        response,
+      },
     },
     async (request, reply) => {
       const isSecure = access.isSecure(request);
-      const caller = await checkCredentials(routes, request, request.body);
-      const session = await context.signIns.create("session", caller);
+      const caller = toCaller(request, await checkCredentials(routes, request, request.body));
+      const [cookie, secret] = [randomToken(), randomToken()];
+      await context.signIns.create("session", caller, toSessionToken(cookie, secret));
       const maxAge = LIFETIME_MS.session / 1_000;
-      reply.setCookie(access.cookieName, session, { ...cookieOptions(isSecure), maxAge });
-      context.options.log.info("signed in", { author: caller.author });
-      return describeSession(routes, reply, { ...caller, session });
+      reply.setCookie(access.cookieName, cookie, { ...cookieOptions(isSecure), maxAge });
+      context.options.log.info("signed in", { author: caller.author, method: caller.method });
+      return { ...(await describeSession(routes, request, caller)), secret };
     },
   );
   app.delete(
     "/v1/session",
-    { config: { audience: "user" }, schema: { summary: "Sign out", response: NO_CONTENT } },
+    {
+      config: { audience: "user", allowsReadOnly: true },
+      schema: { summary: "Sign out", response: NO_CONTENT },
+    },
     async (request, reply) => {
       await context.signIns.remove("session", access.callerOf(request).session ?? "");
       return reply.clearCookie(access.cookieName, cookieOptions(false)).status(204).send(null);
     },
+  );
+  addOidcRoutes(routes);
+}
+
+function addOidcRoutes({ app, context, access }: RouteContext): void {
+  const params = json.object({ provider: providerName });
+  const summary = "Start to sign in through an OIDC provider";
+  app.post(
+    "/v1/session/oidc/:provider",
+    {
+      config: { audience: "signedOut", rateLimit: SIGN_IN_RATE },
+      schema: { summary, params, response: { 200: oidcStartView } },
+    },
+    (request) => startOidcSignIn(context, request.params.provider, access.originOf(request)),
+  );
+  // The redirect URI. It passes the provider's response to the page, which has the attempt's seed.
+  app.get(
+    `${CALLBACK_PATH}/:provider`,
+    { config: { audience: "public" }, schema: { hide: true, params } },
+    ({ params: { provider }, query }, reply) =>
+      reply.redirect(`/#/oidc/${provider}?${new URLSearchParams(query as Record<string, string>)}`),
   );
 }
 
 async function checkCredentials(
   { context, access }: RouteContext,
   request: FastifyRequest,
-  { token, accessKey = "", secretKey = "" }: SignInRequest,
-): Promise<Caller> {
-  if (token !== undefined) {
-    const caller = await context.signIns.verify("link", token, (id) =>
-      access.identify(request, id),
-    );
-    if (caller !== undefined && (await context.signIns.remove("link", token))) return caller;
-    const message = "This link has been used or has expired. For a new one, run kelp dashboard.";
-    throw new OperationError("DENIED", message, { reason: "InvalidToken" });
-  }
-  const caller = access.identify(request, accessKey);
-  const holder = context.users.byAccessKey(accessKey);
-  const digest = (text = "") => hash("sha256", text, "buffer");
-  const isMatch = timingSafeEqual(digest(secretKey), digest(holder?.secretKey.reveal()));
-  if (caller !== undefined && isMatch) return caller;
-  if (holder !== undefined && isMatch) throw new OperationError("DENIED", POLICY_REFUSAL);
-  const message = "The access key or the secret key is wrong, or the user is suspended.";
-  throw new OperationError("DENIED", message, { reason: "InvalidCredentials" });
+  { token, oidc, accessKey = "", secretKey = "" }: SignInRequest,
+): Promise<SignIn> {
+  if (oidc !== undefined) return await finishOidcSignIn(context, oidc, access.originOf(request));
+  if (token === undefined) return access.checkKeyPair(accessKey, secretKey);
+  const signIn = await context.signIns.verify("link", token, context.users);
+  if (signIn !== undefined && (await context.signIns.remove("link", token))) return signIn;
+  const message = "This link has been used or has expired. For a new one, run kelp dashboard.";
+  throw new OperationError("DENIED", message, { reason: "InvalidToken" });
 }
 
-function describeSession(
-  { context, access }: RouteContext,
-  reply: FastifyReply,
+async function describeSession(
+  { context }: RouteContext,
+  { host }: FastifyRequest,
   caller: Caller | undefined,
-): SessionView {
-  if (caller === undefined) return { dashboards: [], canManageOsds: false };
+): Promise<SessionView> {
+  if (caller === undefined) {
+    // Links and keys must keep working if the providers are unreadable.
+    const all = await context.issuers.listProviders().catch((error: unknown) => {
+      context.options.log.warn("cannot read the OIDC providers", { error });
+      return [];
+    });
+    const providers = all.filter(({ clientId }) => clientId !== undefined).map(({ name }) => name);
+    return { providers, dashboards: [], canManageOsds: false };
+  }
   const { name, id, tenant, displayName } = caller.user;
-  const { host } = reply.request;
   return {
     user: { name, id, tenant, displayName, role: caller.role },
-    csrfToken:
-      caller.session &&
-      reply.generateCsrf({ userInfo: caller.session, secure: access.isSecure(reply.request) }),
     s3Url: listUrls(context.gateways, host)[0]?.url,
     dashboards: listUrls(context.dashboards, host),
-    canManageOsds: context.agents.daemons.size > 0,
+    canManageOsds: caller.role === "admin" && context.agents.daemons.size > 0,
     // The agent of a joined host has the host's name as its UUID.
     ...([...context.agents.daemons].some(([name, { uuid }]) => name === uuid) && {
       needsDisk: true,

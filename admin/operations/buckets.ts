@@ -1,13 +1,20 @@
 /** Changes a bucket through a gateway, which authorizes the request as it does for any S3 client. */
+
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
-import { text as readText } from "node:stream/consumers";
 import { rootCertificates } from "node:tls";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { readBody } from "../../cluster/net/bounded-fetch.ts";
+import { sealSession } from "../../gateway/s3/auth/session-token.ts";
+import { asParent, parentClaimsOf } from "../../gateway/s3/auth/signers.ts";
 import { readBucketAddress } from "../../gateway/s3/protocol/names.ts";
+import { findUnscopedKey, type User } from "../../gateway/users/user.ts";
 import { bucketChangeBody, s3ResponseView } from "../view/schemas.ts";
 import { perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
@@ -20,6 +27,19 @@ interface S3Access {
   readonly credentials: { readonly accessKey: string; readonly secretKey: string };
   /** The tenant of the credentials' user. */
   readonly tenant: string | undefined;
+}
+
+/**
+ * Returns credentials that act as the user. Users who sign in through OIDC need not have a key, and
+ * then get temporary credentials.
+ */
+export function credentialsOf(keyring: Keyring, user: User, lifetimeS = PRESIGNED_SECONDS) {
+  const key = findUnscopedKey(user);
+  if (key !== undefined) return { accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
+  const claims = { ...parentClaimsOf(asParent(user)), expiresAtMs: Date.now() + lifetimeS * 1_000 };
+  const [secret] = deriveGatewaySecrets(keyring, "sessionTokens");
+  const { accessKey, secretKey, token } = sealSession(secret, claims, randomBytes);
+  return { accessKey, secretKey: secretKey.reveal(), sessionToken: token.reveal() };
 }
 
 export const changeBucket = defineOperation({
@@ -80,7 +100,7 @@ async function forward(
     const outgoing = (agent ? https : http).request(url, { method, headers, signal, agent });
     outgoing.on("error", () => {}).end(document);
     const [response] = (await once(outgoing, "response")) as [IncomingMessage];
-    return { status: response.statusCode ?? 0, document: await readText(response) };
+    return { status: response.statusCode ?? 0, document: await readBody(response) };
   } catch (cause) {
     const { code = "", message } = cause as NodeJS.ErrnoException;
     const problem = /CERT|SIGNATURE/.test(code)

@@ -13,6 +13,7 @@ import { json, optionalFlag } from "../view/json-schema.ts";
 import { commandBody, healthView } from "../view/schemas.ts";
 import { openOsds } from "./context.ts";
 import { defineOperation } from "./operation.ts";
+import { guardCommand } from "./safeguards.ts";
 
 /** Default timeout of a request to an OSD, about twice the time needed to fail over from a dead one. */
 export const OSD_TIMEOUT_MS = 30_000;
@@ -25,9 +26,16 @@ export const changeMap = defineOperation({
   summary: "Change the cluster map",
   allow: ["apiAdmin", "osd", "gateway", "nbd", "nfs"],
   input: { command: commandBody, force: optionalFlag },
-  run: (context, { command, force }) => context.execute(toCommand(command), { force }),
-  dryRun: (context, { command, force }) =>
-    context.preview({ commands: [toCommand(command)], force }),
+  async run(context, { command: input, force }) {
+    const command = toCommand(input);
+    await guardCommand(context, command, force);
+    return await context.execute(command, { force });
+  },
+  async dryRun(context, { command: input, force }) {
+    const command = toCommand(input);
+    await guardCommand(context, command, force);
+    return await context.preview({ commands: [command], force });
+  },
   audit: "controller",
 });
 

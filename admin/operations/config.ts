@@ -23,6 +23,7 @@ import { formatUnknownName } from "../view/did-you-mean.ts";
 import { json, text } from "../view/json-schema.ts";
 import { CONFIG_TABLES, describeSettings, resolveSettings } from "../view/settings.ts";
 import { defineOperation } from "./operation.ts";
+import { guardSetting } from "./safeguards.ts";
 
 const CLASSES_KEY = { who: "gateway", name: "storage-classes" } as const;
 const CLASSES = gatewayConfig.storageClasses;
@@ -36,7 +37,9 @@ export const setSetting = defineOperation({
   summary: "Set a setting",
   allow: ["apiAdmin"],
   input: { who, name: text, text: json.string({ maxLength: 1_024 }) },
-  async run({ session: { client } }, { who, name, text }) {
+  async run(context, { who, name, text }) {
+    const { client } = context.session;
+    guardSetting(context, name);
     if (!hasSetting(requireTable(who), name)) throw unknownSettingError(name);
     if (name === CLASSES_KEY.name) {
       throw usageError(
@@ -57,7 +60,9 @@ export const removeSetting = defineOperation({
   summary: "Remove a setting",
   allow: ["apiAdmin"],
   input: { who, name: text },
-  async run({ session: { client } }, { who, name }) {
+  async run(context, { who, name }) {
+    const { client } = context.session;
+    guardSetting(context, name);
     const isRemoved = await removeCentral(client, { who, name });
     const settings = resolveSettings(findTable(who) ?? {}, await listCentralConfig(client), who);
     const { value, source } = settings.find((each) => each.name === name) ?? {};

@@ -7,6 +7,11 @@
 import { randomBytes } from "node:crypto";
 import type { GatewaySecretName, SecretName } from "../../cluster/auth/secrets.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
+import {
+  openClientSecret,
+  sealClientSecret,
+  updateProviders,
+} from "../../gateway/oidc/provider.ts";
 import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
@@ -25,6 +30,7 @@ type Treatment =
 
 export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Treatment>> = {
   userRecords: resealUsers,
+  oidcSecrets: resealClientSecrets,
   keyStore: rewrapMasterKeys,
   webhooks: async (session) => await (await openWebhooks({ session })).reseal(),
   certificateAuthority: "replaced",
@@ -60,6 +66,16 @@ async function resealUsers({ client, keyring, log }: Session): Promise<void> {
   for (const { name } of await users.list(({ message }) => log.warn(message))) {
     await users.update(name, (user) => user);
   }
+}
+
+function resealClientSecrets({ client, keyring }: Session): Promise<void> {
+  return updateProviders(client, (providers) =>
+    providers.map((provider) => {
+      const secret = openClientSecret(keyring, provider);
+      if (secret === undefined) return provider;
+      return { ...provider, sealedSecret: sealClientSecret(keyring, provider.issuer, secret) };
+    }),
+  );
 }
 
 async function rewrapMasterKeys(session: Session): Promise<void> {

@@ -3,31 +3,84 @@
  * monitor and survive restarts.
  *
  * A znode is named by an HMAC of its token, so reading the tree reveals no token. A token stops
- * working when its access key is revoked, even if that key is created again with another secret.
+ * working when its user or key is removed, even if that is created again.
  */
 import { createHmac, randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import type { UserRole } from "../../cluster/base/principal.ts";
 import { SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";
 import { readExistingNodes } from "../../cluster/coordination/read-many.ts";
-import { encode, record, str, tryDecode, u53 } from "../../cluster/wire/codec.ts";
+import {
+  bool,
+  encode,
+  oneOf,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u53,
+} from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import type { UserKey } from "../../gateway/users/user.ts";
+import { formatIdentity, isScopedKey, type User } from "../../gateway/users/user.ts";
 
 const DAY_MS = 86_400_000;
 export const LIFETIME_MS = { session: 7 * DAY_MS, link: DAY_MS } as const;
-/** A sign-in beyond these limits ends the session or link that would expire first. */
-export const MAX_SIGN_INS_PER_KEY = 32;
+/** Bounds how long a person keeps a role after the identity provider has withdrawn it. */
+export const OIDC_LIFETIME_MS = 8 * 3_600_000;
+/** Limit per user and method. A sign-in beyond it ends the one that would expire first. */
+export const MAX_SIGN_INS_PER_USER = 32;
+/** Limit for the role user, and again for the other roles together. */
 const MAX_SIGN_INS = 4_096;
 const TOKEN_SIZE = 24;
 
-const signInRecord = versioned(1, record({ accessKey: str, secretDigest: str, expiresAtMs: u53 }));
+const METHODS = ["link", "oidc", "apiKey", "s3Key"] as const;
+
+/** Version 1 is not read, because an S3 key could create an admin's session of that version. */
+const signInRecord = versioned(
+  2,
+  record({
+    userId: str,
+    method: oneOf(...METHODS),
+    source: str,
+    digest: str,
+    /** Selects the limit that the sign-in counts towards. It grants nothing. */
+    isPrivileged: bool,
+    expiresAtMs: u53,
+  }),
+);
+type SignInRecord = TypeOf<typeof signInRecord>;
 
 type Kind = keyof typeof LIFETIME_MS;
-type Credentials = Pick<UserKey, "accessKey" | "secretKey">;
+
+/** An authenticated user, and how it was authenticated. */
+export interface SignIn {
+  readonly user: User;
+  readonly method: (typeof METHODS)[number];
+  /** The access key or the name of the OIDC provider. Empty for a link. */
+  readonly source: string;
+}
+
+/** Gateways know every S3 secret key, so such a key never has its user's role (invariant A3). */
+export function roleOf({ user, method }: SignIn): UserRole {
+  return method === "s3Key" ? "user" : user.role;
+}
+
+/** The admin API does not evaluate policies, so it must refuse their holders (invariant G16). */
+export function findRefusal({ user, method, source }: SignIn): string | undefined {
+  if (user.isSuspended) return `User ${user.name} is suspended.`;
+  const isScoped =
+    method === "s3Key" && user.keys.some((key) => key.accessKey === source && isScopedKey(key));
+  if (!isScoped && user.policy === undefined) return undefined;
+  return "The dashboard and the admin API do not accept a key that reads all buckets, or a key or user that has a policy.";
+}
+
+export function randomToken(): string {
+  return randomBytes(TOKEN_SIZE).toString("base64url");
+}
 
 export function formatSignInLink(dashboardUrl: string, token: string): string {
   // Browsers do not send the fragment, so the token stays out of proxy logs.
@@ -43,30 +96,34 @@ export class SignIns {
     this.#secret = keyring.secret("signIns");
   }
 
-  /** Returns the new token. */
-  async create(kind: Kind, credentials: Credentials): Promise<string> {
+  /** Returns the token. */
+  async create(kind: Kind, signIn: SignIn, token = randomToken()): Promise<string> {
     const client = this.#client;
-    const { accessKey } = credentials;
-    const token = randomBytes(TOKEN_SIZE).toString("base64url");
-    const data = encode(signInRecord, {
-      accessKey,
-      secretDigest: this.#digestSecret(token, credentials),
-      expiresAtMs: Math.floor(client.clock.wallMs()) + LIFETIME_MS[kind],
-    });
+    const { user, method, source } = signIn;
+    const lifetimeMs = method === "oidc" ? OIDC_LIFETIME_MS : LIFETIME_MS[kind];
+    const created = {
+      userId: user.id,
+      method,
+      source,
+      digest: digestCredential(token, signIn),
+      isPrivileged: roleOf(signIn) !== "user",
+      expiresAtMs: Math.floor(client.clock.wallMs()) + lifetimeMs,
+    };
+    const data = encode(signInRecord, created);
     await withRetries(client, async () => {
       await ensurePath(client, SIGN_INS_PATH);
-      await this.#makeRoom(accessKey);
+      await this.#makeRoom(created);
       await ignoreError("NODEEXISTS", client.create(this.#pathOf(kind, token), data));
     });
     return token;
   }
 
-  /** Returns the holder of the token's access key, or undefined if the token is not valid. */
-  async verify<Holder extends Credentials>(
+  /** Returns undefined if the token is not valid. */
+  async verify(
     kind: Kind,
     token: string,
-    findHolder: (accessKey: string) => Holder | undefined,
-  ): Promise<Holder | undefined> {
+    users: { byId(id: string): User | undefined },
+  ): Promise<SignIn | undefined> {
     const client = this.#client;
     const node = await withRetries(client, async () => {
       // Another monitor may just have created or deleted the znode.
@@ -75,8 +132,10 @@ export class SignIns {
     });
     const found = node && tryDecode(signInRecord, node.data);
     if (found === undefined || found.expiresAtMs <= client.clock.wallMs()) return undefined;
-    const holder = findHolder(found.accessKey);
-    return holder && this.#digestSecret(token, holder) === found.secretDigest ? holder : undefined;
+    const user = users.byId(found.userId);
+    const signIn = user && { user, method: found.method, source: found.source };
+    if (signIn === undefined || findRefusal(signIn) !== undefined) return undefined;
+    return digestCredential(token, signIn) === found.digest ? signIn : undefined;
   }
 
   /** Ends a session or consumes a link. If calls race, only one returns true. */
@@ -85,34 +144,56 @@ export class SignIns {
     return (await ignoreError("NONODE", isDeleted)) ?? false;
   }
 
-  async #makeRoom(accessKey: string): Promise<void> {
-    const client = this.#client;
-    const { children } = await client.getChildren(SIGN_INS_PATH);
-    const paths = children.map((name) => childPath(SIGN_INS_PATH, name));
-    const nodes = await readExistingNodes(client, paths);
-    const all = paths
-      .flatMap((path, index) => {
-        const found = nodes[index] && tryDecode(signInRecord, nodes[index]);
-        return found === undefined ? [] : [{ path, ...found }];
-      })
-      .sort((left, right) => left.expiresAtMs - right.expiresAtMs);
-    const excess = new Set([
-      ...all.filter(({ expiresAtMs }) => expiresAtMs <= client.clock.wallMs()),
-      ...all.filter((each) => each.accessKey === accessKey).slice(0, 1 - MAX_SIGN_INS_PER_KEY),
-      ...all.slice(0, 1 - MAX_SIGN_INS),
+  /** Ends all matching sessions and links. */
+  removeAll(matches: (signIn: SignInRecord) => boolean): Promise<void> {
+    return withRetries(this.#client, () => this.#prune((all) => all.filter(matches)));
+  }
+
+  /** Sign-ins with an S3 key must not displace an admin's session, even that of the same user. */
+  #makeRoom({ userId, method, isPrivileged }: SignInRecord): Promise<void> {
+    return this.#prune((all) => [
+      ...all
+        .filter((each) => each.userId === userId && each.method === method)
+        .slice(0, 1 - MAX_SIGN_INS_PER_USER),
+      ...all.filter((each) => each.isPrivileged === isPrivileged).slice(0, 1 - MAX_SIGN_INS),
     ]);
-    await Promise.all([...excess].map(({ path }) => ignoreError("NONODE", client.delete(path))));
+  }
+
+  /** Deletes expired and unreadable records, and those that `select` picks from the others. */
+  async #prune(select: (byExpiry: SignInRecord[]) => SignInRecord[]): Promise<void> {
+    const client = this.#client;
+    const listing = await ignoreError("NONODE", client.getChildren(SIGN_INS_PATH));
+    const paths = listing?.children.map((name) => childPath(SIGN_INS_PATH, name)) ?? [];
+    const nodes = await readExistingNodes(client, paths);
+    const records = nodes.map((data) => data && tryDecode(signInRecord, data));
+    const valid = records
+      .filter((each) => each !== undefined)
+      .filter(({ expiresAtMs }) => expiresAtMs > client.clock.wallMs())
+      .sort((left, right) => left.expiresAtMs - right.expiresAtMs);
+    const kept = new Set<SignInRecord | undefined>(valid);
+    for (const each of select(valid)) kept.delete(each);
+    const excess = paths.filter((_, index) => !kept.has(records[index]));
+    await Promise.all(excess.map((path) => ignoreError("NONODE", client.delete(path))));
   }
 
   #pathOf(kind: Kind, token: string): string {
     return childPath(SIGN_INS_PATH, this.#hmac(`${kind} ${token}`));
   }
 
-  #digestSecret(token: string, { secretKey }: Credentials): string {
-    return this.#hmac(`secret ${token} ${secretKey.reveal()}`);
-  }
-
   #hmac(text: string): string {
     return createHmac("sha256", this.#secret).update(`sign-in ${text}`).digest("base64url");
   }
+}
+
+/** The digest changes when the user, or the key or identity that signed in, is replaced. */
+function digestCredential(token: string, { user, method, source }: SignIn): string {
+  const isSource = ({ accessKey }: { accessKey: string }) => accessKey === source;
+  const credential = {
+    link: "",
+    oidc: user.oidc && formatIdentity(user.oidc),
+    apiKey: user.apiKeys.find(isSource)?.secretHash,
+    s3Key: user.keys.find(isSource)?.secretKey.reveal(),
+  }[method];
+  const text = JSON.stringify([user.createdMs, credential]);
+  return createHmac("sha256", token).update(text).digest("base64url");
 }

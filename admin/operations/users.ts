@@ -15,7 +15,7 @@ import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.t
 import { MAX_GRANT_PREFIX_BYTES } from "../../gateway/store/bucket-grants.ts";
 import {
   createKeyPair,
-  findUnscopedKey,
+  hashSecret,
   MAX_KEY_POLICY_BYTES,
   MAX_USER_POLICY_BYTES,
   newUser,
@@ -44,7 +44,7 @@ import {
 } from "../view/schemas.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
-import { formatSignInLink, SignIns } from "./sign-ins.ts";
+import { findRefusal, formatSignInLink, SignIns } from "./sign-ins.ts";
 
 const user = json.string({ description: "User name or ID." });
 
@@ -109,12 +109,17 @@ export const updateUser = defineOperation({
   allow: ["apiAdmin"],
   input: { user, ...editableUserFields },
   output: userView,
-  run: (context, { user, ...changes }) =>
-    editUser(context, user, (current) => ({
+  async run(context, { user, ...changes }) {
+    const updated = await editUser(context, user, (current) => ({
       ...current,
       ...Object.fromEntries(Object.entries(changes).filter(([, value]) => value !== undefined)),
       ...mergeLimits(current, changes),
-    })),
+    }));
+    // Otherwise, resuming the user would revive its sessions.
+    if (changes.isSuspended)
+      await openSignIns(context).removeAll(({ userId }) => userId === updated.id);
+    return updated;
+  },
   audit: ({ user: _, displayName, email, groups, ...access }, { name }) =>
     // Free text comes last, so that it cannot push a change of access out of a truncated record.
     `changed user ${name}: ${JSON.stringify({ ...access, groups, email, displayName })}`,
@@ -179,6 +184,35 @@ export function checkPrefix(prefix = ""): string {
   );
 }
 
+export const createApiKey = defineOperation({
+  name: "user.api-key.create",
+  summary: "Add a key pair that has the user's role in the admin API",
+  allow: ["apiAdmin"],
+  input: { user },
+  output: keyView,
+  async run(context, input) {
+    const { accessKey, secretKey, createdMs } = createKey({});
+    const key = { accessKey, secretHash: hashSecret(secretKey.reveal()), createdMs };
+    await editUser(context, input.user, (old) => ({ ...old, apiKeys: [...old.apiKeys, key] }));
+    return { accessKey, secretKey: secretKey.reveal() };
+  },
+  audit: ({ user }) => `added an API key to user ${user}`,
+});
+
+export const removeApiKey = defineOperation({
+  name: "user.api-key.remove",
+  summary: "Revoke an API key",
+  allow: ["apiAdmin"],
+  input: { user, accessKey: text },
+  run: (context, { user, accessKey }) =>
+    editUser(context, user, (old) => {
+      const apiKeys = old.apiKeys.filter((key) => key.accessKey !== accessKey);
+      if (apiKeys.length < old.apiKeys.length) return { ...old, apiKeys };
+      return throwNoSuchKey({ ...old, keys: old.apiKeys }, accessKey);
+    }),
+  audit: ({ accessKey }, { name }) => `revoked API key ${accessKey} of user ${name}`,
+});
+
 export const removeAccessKey = defineOperation({
   name: "user.key.remove",
   summary: "Revoke an access key",
@@ -209,6 +243,10 @@ export const removePolicy = defineOperation({
   audit: ({ accessKey }, { name }) => `removed the policy of ${describeHolder(name, accessKey)}`,
 });
 
+export function openSignIns({ session: { client, keyring } }: OperationContext): SignIns {
+  return new SignIns(client, keyring);
+}
+
 export function openUsers({ session: { client, keyring } }: OperationContext): UserStore {
   return new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
 }
@@ -223,7 +261,11 @@ async function readUser(context: OperationContext, name: string): Promise<User> 
   }
 }
 
-async function editUser(context: OperationContext, name: string, edit: (user: User) => User) {
+export async function editUser(
+  context: OperationContext,
+  name: string,
+  edit: (user: User) => User,
+) {
   await readUser(context, name); // Its error suggests similar names.
   return toUserView(await openUsers(context).update(name, edit));
 }
@@ -291,34 +333,33 @@ export const createSignInLink = defineOperation({
   allow: [],
   input: { user: optionalText },
   async run(context, input) {
-    const { client, keyring } = context.session;
+    const { client } = context.session;
     const dashboards = [...(await readRegistrations(client, "dashboard")).values()];
     const [url] = dashboards.map((daemon) => httpUrlOf(daemon)).toSorted();
     if (url === undefined) {
       const hint = "Set kelp.dashboardPort on a monitor, or pass --dashboard to kelp controller.";
       throw errorWithHint("REJECTED", "no dashboard is running", hint);
     }
-    const { user, credentials } = selectUser(await openUsers(context).list(() => {}), input.user);
-    const token = await new SignIns(client, keyring).create("link", credentials);
+    const user = await (input.user === undefined
+      ? findOldestAdmin(context)
+      : readUser(context, input.user));
+    const signIn = { user, method: "link", source: "" } as const;
+    const refusal = findRefusal(signIn);
+    if (refusal !== undefined) throw new OperationError("REJECTED", refusal);
+    const token = await openSignIns(context).create("link", signIn);
     return { dashboard: formatSignInLink(url, token), user: user.name };
   },
   audit: (_, { user }) => `created a sign-in link for user ${user}`,
 });
 
-function selectUser(users: readonly User[], name: string | undefined) {
-  for (const user of users.toSorted((left, right) => left.createdMs - right.createdMs)) {
-    const credentials = user.policy === undefined ? findUnscopedKey(user) : undefined;
-    const isMatch = name === undefined ? user.role === "admin" : user.name === name;
-    if (isMatch && credentials !== undefined && !user.isSuspended) return { user, credentials };
-  }
-  const [problem, hint] =
-    name === undefined
-      ? ["no admin user can sign in", "Create one with kelp user create NAME --admin."]
-      : [
-          `user ${name} does not exist, is suspended or has no key that can sign in`,
-          "A key or user with a policy cannot sign in. See kelp user info.",
-        ];
-  throw errorWithHint("REJECTED", problem, hint);
+async function findOldestAdmin(context: OperationContext): Promise<User> {
+  const users = await openUsers(context).list(() => {});
+  const admin = users
+    .toSorted((left, right) => left.createdMs - right.createdMs)
+    .find(({ role, isSuspended }) => role === "admin" && !isSuspended);
+  if (admin !== undefined) return admin;
+  const hint = "Create one with kelp user create NAME --admin.";
+  throw errorWithHint("REJECTED", "no admin user can sign in", hint);
 }
 
 function policyError(cause: S3Error): OperationError {

@@ -28,6 +28,7 @@ import {
   timeMs,
   type View,
 } from "./json-schema.ts";
+import { oidcResponse } from "./oidc-schemas.ts";
 import type { PoolEntry } from "./pools.ts";
 
 /** Schemas that appear once in the OpenAPI document, under their ID. */
@@ -264,7 +265,12 @@ export const s3ResponseView = json.object(
 );
 
 export const signInBody = json.object(
-  { token: optionalText, accessKey: optionalText, secretKey: optionalText },
+  {
+    token: optionalText,
+    accessKey: optionalText,
+    secretKey: optionalText,
+    oidc: json.optional(oidcResponse),
+  },
   noExtraProperties,
 );
 export type SignInRequest = View<typeof signInBody>;
@@ -280,7 +286,14 @@ export const sessionView = share(
         },
       ),
     ),
-    csrfToken: json.optional(json.string({ description: "Send it as X-CSRF-Token." })),
+    secret: json.optional(
+      json.string({
+        description: "Returned only by a sign-in. Send it as X-Session-Secret, with the cookie.",
+      }),
+    ),
+    providers: json.optional(
+      json.array(text, { description: "The OIDC providers, if the caller is not signed in." }),
+    ),
     s3Url: json.optional(json.string({ description: "Omitted if no gateway is running." })),
     dashboards: json.array(json.object({ name: text, url: text })),
     canManageOsds: json.boolean({ description: "Whether an agent can start and stop OSDs." }),

@@ -12,13 +12,8 @@ import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import {
-  createKeyPair,
-  findUnscopedKey,
-  newUser,
-  type User,
-  type UserKey,
-} from "../../gateway/users/user.ts";
+import { createKeyPair, findUnscopedKey, newUser, type User } from "../../gateway/users/user.ts";
+import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
@@ -66,7 +61,7 @@ export interface BootstrapOptions {
 export async function bootstrapCluster(
   client: ZooKeeperClient,
   { id, keyring, hostCount, settings = [] }: BootstrapOptions,
-): Promise<UserKey> {
+): Promise<KeyHolder> {
   // Store the settings first, or a waiting gateway could create its pools with the wrong size.
   const defaults = hostCount === undefined ? [] : localSettings(hostCount);
   const prepare = () => applySettings(client, [...defaults, ...settings]);
@@ -98,19 +93,20 @@ export async function findDefaultUser(users: UserStore): Promise<User | undefine
   }
 }
 
-async function ensureKey(users: UserStore, found: User | undefined): Promise<UserKey> {
+async function ensureKey(users: UserStore, found: User | undefined): Promise<KeyHolder> {
   const existingKey = findUnscopedKey(found);
-  if (existingKey !== undefined) return existingKey;
+  if (found !== undefined && existingKey !== undefined) return { ...existingKey, user: found };
   const key = createKeyPair({ createdMs: Date.now(), randomBytes });
-  if (found !== undefined)
-    await users.update(USER, (user) => ({ ...user, keys: [...user.keys, key] }));
-  else
-    await users.create(
-      newUser({ name: USER, role: "admin", keys: [key], createdMs: key.createdMs }),
-      // If the default user was removed, the new one inherits its buckets.
-      { reuseId: true },
-    );
-  return key;
+  const user =
+    found === undefined
+      ? await users.create(
+          // The role applies to the sign-in link, and not to this key (invariant A3).
+          newUser({ name: USER, role: "admin", keys: [key], createdMs: key.createdMs }),
+          // If the default user was removed, the new one inherits its buckets.
+          { reuseId: true },
+        )
+      : await users.update(USER, (old) => ({ ...old, keys: [...old.keys, key] }));
+  return { ...key, user };
 }
 
 /**

@@ -19,7 +19,7 @@ import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
-import type { UserKey } from "../../gateway/users/user.ts";
+import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import {
   connectStringOf,
   definitionOf,
@@ -90,14 +90,18 @@ export async function createConnectionInfo(
   { client, keyring }: ControllerAccess,
   directory: string,
   layout: Layout,
-  { accessKey, secretKey }: UserKey,
+  { user, accessKey, secretKey }: KeyHolder,
 ): Promise<ConnectionInfo> {
   const { s3: endpoint = "", nbd, nfs } = endpointsOf(layout);
   const dashboard = urlOf(
     layout,
     `${daemonsOf(layout, "controller")[0]?.name ?? "mon.1"} dashboard`,
   );
-  const token = await new SignIns(client, keyring).create("link", { accessKey, secretKey });
+  const token = await new SignIns(client, keyring).create("link", {
+    user,
+    method: "link",
+    source: "",
+  });
   return {
     dashboard: formatSignInLink(dashboard, token),
     s3: { endpoint, accessKey, secretKey: secretKey.reveal() },

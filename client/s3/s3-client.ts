@@ -96,9 +96,8 @@ export class S3Client {
   }
 
   presign(method: string, object: S3Url, expiresSeconds: number, nowMs: number): string {
-    const { sessionToken, region } = this.#endpoint;
-    const query = sessionToken ? { "X-Amz-Security-Token": sessionToken } : {};
-    const request = { ...object, endpoint: this.url.origin, method, query, region };
+    const { region } = this.#endpoint;
+    const request = { ...object, endpoint: this.url.origin, method, region };
     return presignUrl({ ...request, expiresSeconds, nowMs }, this.#endpoint);
   }
 

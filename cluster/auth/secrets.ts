@@ -20,6 +20,7 @@ const SECRETS = {
   prometheusToken: { label: "kelp prometheus token 1", roles: [] },
   joinTokens: { label: "kelp join tokens 1", roles: [] },
   signIns: { label: "kelp sign-ins 1", roles: [] },
+  oidcSecrets: { label: "kelp oidc client secrets 1", roles: [] },
   userRecords: { label: "kelp user records 1", roles: ["gateway"] },
   userClaims: { label: "kelp user claims 1", roles: ["gateway"] },
   customerKeys: { label: "kelp key store 1", roles: ["gateway"] },

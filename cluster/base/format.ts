@@ -100,3 +100,15 @@ export function sanitize(text: string): string {
 export function truncate(text: string, width: number): string {
   return text.length <= width ? text : `${text.slice(0, Math.max(0, width - 3))}...`;
 }
+
+export function formatRateLimit(limit: {
+  requestsPerSecond?: number | undefined;
+  bytesPerSecond?: number | undefined;
+}): string {
+  const { requestsPerSecond: requests, bytesPerSecond: bytes } = limit;
+  const parts = [
+    requests && `${formatCount(requests)} requests/s`,
+    bytes && `${formatBytes(bytes)}/s`,
+  ];
+  return parts.filter(Boolean).join(", ");
+}

@@ -52,3 +52,6 @@ export function findOverrides(
     return entry.name === name && entry.who !== who && scopes.includes(who);
   });
 }
+
+/** The admin API and the dashboard cannot change this setting (invariant A5). */
+export const POOL_DELETE_SETTING = "pool-delete-allowed";

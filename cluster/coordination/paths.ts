@@ -22,6 +22,7 @@
  *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
+ *   /kelp/oidc                OpenID Connect providers
  *   /kelp/event/<first>.<n>   cluster log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
  *   /kelp/key-rotation        exists while a rotation of the cluster key is unfinished
@@ -74,6 +75,7 @@ export const NFS_PATH = `${KELP}/nfs`;
 export const NFS_GROUPS_PATH = `${KELP}/nfs-group`;
 export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
+export const OIDC_PATH = `${KELP}/oidc`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
 export const KEY_ROTATION_PATH = `${KELP}/key-rotation`;

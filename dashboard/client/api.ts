@@ -1,6 +1,12 @@
 /** Requests to the admin API, and the state of the current session. */
+
+import type { OidcStart } from "../../admin/view/oidc-schemas.ts";
 import type { Failure, SessionView, SignInRequest } from "../../admin/view/schemas.ts";
 import { Store } from "./store.ts";
+
+/** Names the half of the session token that, unlike a cookie, only this origin can read. */
+const SECRET_ITEM = "session-secret";
+const SEED_ITEM = "oidc-seed";
 
 /** Undefined until the server has responded once. */
 export const session = new Store<SessionView | undefined>(undefined);
@@ -26,22 +32,28 @@ type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
 
 /** `path` is relative to /v1. Throws RequestError. */
 export async function request<T = void>(method: Method, path: string, body?: unknown): Promise<T> {
-  const token = session.value?.csrfToken;
   try {
     return await send<T>(method, path, body);
   } catch (error) {
     if (!(error instanceof RequestError) || error.code !== "AccessDenied") throw error;
     // The session may have ended, or another tab may have replaced it.
     await refreshSession();
-    const current = session.value?.csrfToken;
-    if (current === undefined || current === token) throw error;
-    return await send<T>(method, path, body);
+    throw error;
   }
 }
 
-async function send<T>(method: Method, path: string, body: unknown): Promise<T> {
+export function readSessionSecret(): string {
+  return localStorage.getItem(SECRET_ITEM) ?? "";
+}
+
+async function send<T>(
+  method: Method,
+  path: string,
+  body: unknown,
+  secret = readSessionSecret(),
+): Promise<T> {
   const headers = {
-    "x-csrf-token": session.value?.csrfToken ?? "",
+    "x-session-secret": secret,
     ...(body !== undefined && { "content-type": "application/json" }),
   };
   let response: Response;
@@ -68,11 +80,35 @@ export async function refreshSession(): Promise<void> {
 }
 
 export async function signIn(credentials: SignInRequest): Promise<void> {
-  session.set(await send("POST", "/session", credentials));
+  const { secret = "", ...view } = await send<SessionView>("POST", "/session", credentials);
+  localStorage.setItem(SECRET_ITEM, secret);
+  session.set(view);
+}
+
+/** Continues a session from another port of this host, if the secret matches the cookie. */
+export async function resumeSession(secret: string): Promise<void> {
+  const view = await send<SessionView>("GET", "/session", undefined, secret);
+  if (view.user === undefined) return;
+  localStorage.setItem(SECRET_ITEM, secret);
+  session.set(view);
+}
+
+export async function startOidcSignIn(provider: string): Promise<void> {
+  const { url, seed } = await send<OidcStart>("POST", path`/session/oidc/${provider}`, undefined);
+  sessionStorage.setItem(SEED_ITEM, seed);
+  location.assign(url);
+}
+
+export async function finishOidcSignIn(provider: string, query: URLSearchParams): Promise<void> {
+  const seed = sessionStorage.getItem(SEED_ITEM);
+  if (seed === null) throw new Error("This sign-in was not started in this tab. Try again.");
+  sessionStorage.removeItem(SEED_ITEM);
+  await signIn({ oidc: { provider, seed, query: `${query}` } });
 }
 
 export async function signOut(): Promise<void> {
   await request("DELETE", "/session");
+  localStorage.removeItem(SECRET_ITEM);
   // Reloading clears the user's data from the page's memory.
   location.reload();
 }

@@ -1,6 +1,6 @@
 /** The cluster's live state, from the admin API's event stream. */
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../../admin/view/live.ts";
-import { describeError, refreshSession, session } from "./api.ts";
+import { describeError, readSessionSecret, refreshSession, session } from "./api.ts";
 import { Store } from "./store.ts";
 
 const RECONNECT_DELAY_MS = 1_000;
@@ -32,14 +32,34 @@ function reportProblem(reason: string | undefined): void {
   staleness.set(reason === undefined ? undefined : { sinceMs, reason });
 }
 
+/** Resolves when the stream ends. An EventSource could not send the session's secret. */
+async function readEvents(
+  signal: AbortSignal,
+  onEvent: (topic: keyof LiveTopics, data: string) => void,
+): Promise<void> {
+  const headers = { "x-session-secret": readSessionSecret() };
+  const { ok, body } = await fetch("/v1/events", { headers, signal });
+  if (!ok || body === null) return;
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let incomplete = "";
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const events = (incomplete + chunk.value).split("\n\n");
+    incomplete = events.pop() ?? "";
+    for (const event of events) {
+      const [, topic, data = ""] = /^event: (\w+)\ndata: (.*)$/s.exec(event) ?? [];
+      onEvent(topic as keyof LiveTopics, data);
+    }
+  }
+}
+
 /** Follows the event stream, reconnecting as needed. Returns a function that closes it. */
 export function followCluster(): () => void {
-  let source: EventSource | undefined;
+  let source: AbortController | undefined;
   let timer: number | undefined;
   let isStopped = false;
 
   const disconnect = (): void => {
-    source?.close();
+    source?.abort();
     source = undefined;
     clearTimeout(timer);
   };
@@ -50,7 +70,7 @@ export function followCluster(): () => void {
   const retry = (): void => {
     disconnect();
     reportProblem(staleness.value?.reason ?? UNREACHABLE);
-    // An EventSource does not say why it failed, but a request for the session does.
+    // The stream does not say why it ended, but a request for the session does.
     refreshSession().catch((error: unknown) => reportProblem(describeError(error)));
     schedule(connect, RECONNECT_DELAY_MS);
   };
@@ -58,16 +78,15 @@ export function followCluster(): () => void {
     disconnect();
     // Browsers allow only six connections per server, so a hidden tab closes its stream.
     if (isStopped || document.hidden || session.value?.user === undefined) return;
-    source = new EventSource("/v1/events");
-    source.addEventListener("error", retry);
-    for (const [name, store] of Object.entries(live)) {
-      source.addEventListener(name, ({ data }) => store.set(JSON.parse(data)));
-    }
-    source.addEventListener("heartbeat", ({ data }) => {
+    source = new AbortController();
+    const { signal } = source;
+    const onEnd = () => signal.aborted || retry();
+    readEvents(signal, (topic, data) => {
+      if (topic !== "heartbeat") return live[topic]?.set(JSON.parse(data));
       const { problem }: LiveTopics["heartbeat"] = JSON.parse(data);
       reportProblem(problem && describeError(problem));
       schedule(retry, SILENCE_TIMEOUT_MS);
-    });
+    }).then(onEnd, onEnd);
     schedule(retry, SILENCE_TIMEOUT_MS);
   };
 

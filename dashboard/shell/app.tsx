@@ -5,14 +5,17 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import type { SessionView } from "../../admin/view/schemas.ts";
 import {
   describeError,
+  finishOidcSignIn,
   ROLE_LABELS,
   refreshSession,
+  resumeSession,
   session,
   signIn,
   signOut,
+  startOidcSignIn,
 } from "../client/api.ts";
 import { followCluster, live, staleness } from "../client/live.ts";
-import { linkTo, route } from "../client/route.ts";
+import { linkTo, type Route, route } from "../client/route.ts";
 import { useStore } from "../client/store.ts";
 import { useQuery } from "../client/use-query.ts";
 import { Button, Field, Icon, useInput } from "../ui/controls.tsx";
@@ -28,16 +31,23 @@ const THEME_KEY = "theme";
 
 type User = NonNullable<SessionView["user"]>;
 
+/** The routes that carry credentials instead of naming a page. */
+const SIGN_IN_ROUTES = new Map<string, (route: Route) => Promise<void>>([
+  ["sign-in", ({ item }) => signIn({ token: item })],
+  ["oidc", ({ item, query }) => finishOidcSignIn(item, query)],
+  ["resume", ({ item }) => resumeSession(item)],
+]);
+
 export function App() {
   const current = useStore(session);
   const { page, item } = useStore(route);
-  const token = page === "sign-in" ? item : undefined;
+  const token = SIGN_IN_ROUTES.has(page) ? item : undefined;
   const [error, setError] = useState<unknown>();
   useEffect(() => {
     if (token === undefined && session.value !== undefined) return;
     let timer: number | undefined;
     const start = () =>
-      startSession(token).then(setError, (failure: unknown) => {
+      startSession(route.value).then(setError, (failure: unknown) => {
         setError(failure);
         timer = window.setTimeout(() => void start(), RETRY_DELAY_MS);
       });
@@ -61,12 +71,14 @@ export function App() {
   return <Frame user={lastUser.current} isSignedIn={current.user !== undefined} />;
 }
 
-/** Resolves with the reason that the link's token was rejected, if it was. */
-async function startSession(token: string | undefined): Promise<unknown> {
+/** Resolves with the reason that the route's credentials were rejected, if they were. */
+async function startSession(current: Route): Promise<unknown> {
   await refreshSession();
-  if (token === undefined) return undefined;
-  const error = await signIn({ token }).catch((failure: unknown) => failure);
-  location.replace(linkTo(""));
+  const start = SIGN_IN_ROUTES.get(current.page);
+  if (start === undefined) return undefined;
+  const error = await start(current).catch((failure: unknown) => failure);
+  const hash = current.query.get("hash");
+  location.replace(hash?.startsWith("#/") ? hash : linkTo(""));
   return error;
 }
 
@@ -86,7 +98,11 @@ function Frame({ user, isSignedIn }: { user: User; isSignedIn: boolean }) {
       <Sidebar user={user} pages={pages} current={entry} />
       <main ref={main} tabIndex={-1}>
         <StaleBanner />
-        {entry === undefined ? <NotFound /> : <LazyPage key={user.id} entry={entry} />}
+        {entry === undefined ? (
+          <NotFound />
+        ) : (
+          <LazyPage key={`${user.id} ${user.role}`} entry={entry} />
+        )}
       </main>
       <OverlayHost />
       {!isSignedIn && (
@@ -205,8 +221,21 @@ function Splash({ title, children }: { title: string; children: ComponentChildre
   );
 }
 
+function ProviderButton({ name }: { name: string }) {
+  const { onSubmit, isBusy, errorNotice } = useSubmit(() => startOidcSignIn(name));
+  return (
+    <>
+      <Button kind="primary" isBusy={isBusy} onClick={onSubmit}>
+        Sign in with {name}
+      </Button>
+      {errorNotice}
+    </>
+  );
+}
+
 /** `notice` says why the user has to sign in. */
 function SignInForm({ notice }: { notice?: ComponentChildren }) {
+  const providers = useStore(session)?.providers ?? [];
   const accessKey = useInput();
   const secretKey = useInput();
   const { onSubmit, isBusy, errorNotice } = useSubmit(() =>
@@ -214,6 +243,9 @@ function SignInForm({ notice }: { notice?: ComponentChildren }) {
   );
   return (
     <form class="stack" onSubmit={onSubmit}>
+      {providers.map((name) => (
+        <ProviderButton key={name} name={name} />
+      ))}
       <Field label="Access key">
         <input required autocomplete="username" spellcheck={false} {...accessKey} />
       </Field>
@@ -221,11 +253,12 @@ function SignInForm({ notice }: { notice?: ComponentChildren }) {
         <input required type="password" autocomplete="current-password" {...secretKey} />
       </Field>
       {errorNotice || notice}
-      <Button type="submit" kind="primary" isBusy={isBusy}>
+      <Button type="submit" kind={providers.length === 0 ? "primary" : "default"} isBusy={isBusy}>
         Sign in
       </Button>
       <p class="muted">
-        Or run <code>kelp dashboard</code> to get a sign-in link.
+        An S3 key opens its buckets. To manage the cluster, use an API key, or run{" "}
+        <code>kelp dashboard</code> for a sign-in link.
       </p>
     </form>
   );

@@ -1,7 +1,8 @@
 /** Says that the data is stale, and moves to another monitor if this one stays unreachable. */
 import { useEffect, useState } from "preact/hooks";
-import { session } from "../client/api.ts";
+import { readSessionSecret, session } from "../client/api.ts";
 import { staleness } from "../client/live.ts";
+import { linkTo } from "../client/route.ts";
 import { useStore } from "../client/store.ts";
 import { Notice, Time } from "../ui/layout.tsx";
 import { dialogs } from "../ui/overlays.tsx";
@@ -26,7 +27,7 @@ export function StaleBanner() {
     const timer = setInterval(() => {
       void findOtherDashboard().then((found) => {
         setOther(found);
-        if (found !== undefined && canLeave()) location.assign(`${found.url}/${location.hash}`);
+        if (found !== undefined && canLeave()) location.assign(linkToDashboard(found.url));
       });
     }, FAILOVER_DELAY_MS);
     return () => clearInterval(timer);
@@ -36,7 +37,7 @@ export function StaleBanner() {
     <div class="stale-banner">
       <Notice
         tone="warning"
-        action={other && <a href={`${other.url}/${location.hash}`}>Switch to {other.name}</a>}
+        action={other && <a href={linkToDashboard(other.url)}>Switch to {other.name}</a>}
       >
         <strong>
           This data is stale since <Time ms={stale.sinceMs} />.
@@ -45,6 +46,13 @@ export function StaleBanner() {
       </Notice>
     </div>
   );
+}
+
+/** Another port of this host gets the same cookie, but has its own local storage. */
+function linkToDashboard(url: string): string {
+  const { hostname, hash } = location;
+  const isSameHost = new URL(url).hostname === hostname;
+  return `${url}/${isSameHost ? linkTo("resume", readSessionSecret(), { hash }) : hash}`;
 }
 
 /** Returns another dashboard that responds, unless this one does. */

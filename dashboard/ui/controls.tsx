@@ -55,7 +55,7 @@ export interface MenuItem {
 
 const MENU_GAP_PX = 4;
 
-/** A button that opens a list of actions. Falsy items are skipped. */
+/** A button that opens a list of actions. Falsy items are skipped. Hidden like ChangeButton. */
 export function Menu(props: { label: string; items: readonly (MenuItem | false | undefined)[] }) {
   const id = useId();
   const list = useRef<HTMLDivElement>(null);
@@ -72,6 +72,7 @@ export function Menu(props: { label: string; items: readonly (MenuItem | false |
     list.current?.hidePopover();
     onSelect();
   };
+  if (isReadOnly()) return null;
   return (
     <>
       <Button

@@ -8,7 +8,7 @@ import type { Epoch } from "../../cluster/base/ids.ts";
 import type { Command, CommandName, Impact } from "../../cluster/message/command.ts";
 import { describeError, RequestError, request } from "../client/api.ts";
 import { type Query, useQuery } from "../client/use-query.ts";
-import { Button, Checkbox, Spinner } from "./controls.tsx";
+import { ChangeButton, Checkbox, Spinner } from "./controls.tsx";
 import { Facts, Notice } from "./layout.tsx";
 import { FormDialog, type FormDialogProps, openDialog, showToast } from "./overlays.tsx";
 
@@ -77,6 +77,7 @@ export function CommandDialog({
   const query = isForced ? "?force=true" : "";
   const preview = usePreview(command && `/previews/command${query}`, command);
   const isUnsafe = preview.error instanceof RequestError && preview.error.code === "UNSAFE";
+  const canForce = command?.type !== "poolDelete";
   const submit = async (): Promise<void> => {
     const { epoch, text, isChanged } = await request<CommandResultView>(
       "POST",
@@ -90,7 +91,12 @@ export function CommandDialog({
     <FormDialog {...props} canSubmit={canSubmit && preview.data !== undefined} onSubmit={submit}>
       {children}
       {command !== undefined && <ImpactPreview preview={preview} />}
-      {(isUnsafe || isForced) && (
+      {isUnsafe && !canForce && (
+        <p>
+          To force this, use the <code>kelp</code> command.
+        </p>
+      )}
+      {(isUnsafe || isForced) && canForce && (
         <Checkbox label="Force this change" checked={isForced} onChange={setForced} />
       )}
     </FormDialog>
@@ -110,8 +116,8 @@ export function UndoButton({ epoch }: { epoch: number }) {
       </CommandDialog>
     ));
   return (
-    <Button icon={Undo2} label={`Undo epoch ${epoch}`} onClick={open}>
+    <ChangeButton icon={Undo2} label={`Undo epoch ${epoch}`} onClick={open}>
       Undo
-    </Button>
+    </ChangeButton>
   );
 }

@@ -2,16 +2,21 @@ openapi: 3.1.0
 info:
   title: Kelp admin API
   version: "1"
-  description: Inspect and change the cluster, its users and its configuration.
-    Sign each request with AWS Signature Version 4 for the service s3. An
-    operation whose x-audience is admin requires a user with the admin flag.
+  description: Inspect and change the cluster, its users and its configuration. An
+    operation whose x-audience is admin requires the API key of an admin. The
+    role read-only may use the GET operations, except for znodes.
 components:
   securitySchemes:
+    apiKey:
+      type: http
+      scheme: basic
+      description: A key pair from kelp user api-key create
     signature:
       type: apiKey
       in: header
       name: authorization
-      description: AWS4-HMAC-SHA256, with the body's SHA-256 in x-amz-content-sha256
+      description: "An S3 key, for the role user: AWS4-HMAC-SHA256, with the body's
+        SHA-256 in x-amz-content-sha256"
     prometheusToken:
       type: http
       scheme: bearer
@@ -39,9 +44,11 @@ components:
         - displayName
         - email
         - tenant
-        - isAdmin
+        - role
+        - groups
         - isSuspended
         - keys
+        - apiKeys
         - bucketsMax
         - quota
         - createdMs
@@ -57,8 +64,27 @@ components:
           type: string
         tenant:
           type: string
-        isAdmin:
-          type: boolean
+        role:
+          enum:
+            - user
+            - read-only
+            - admin
+          description: The role in the admin API and the dashboard. An S3 key always has
+            the role user.
+        groups:
+          type: array
+          items:
+            type: string
+        oidc:
+          type: object
+          required:
+            - issuer
+            - subject
+          properties:
+            issuer:
+              type: string
+            subject:
+              type: string
         isSuspended:
           type: boolean
         keys:
@@ -77,6 +103,19 @@ components:
               policy:
                 type: string
                 description: An identity policy, as JSON text. It can only restrict access.
+        apiKeys:
+          type: array
+          items:
+            type: object
+            required:
+              - accessKey
+              - createdMs
+            properties:
+              accessKey:
+                type: string
+              createdMs:
+                type: integer
+                description: Milliseconds since 1970-01-01 UTC.
         bucketsMax:
           type: integer
           minimum: 0
@@ -93,6 +132,20 @@ components:
               minimum: 0
               maximum: 9007199254740991
             objectsMax:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+        rateLimit:
+          type: object
+          additionalProperties: false
+          description: Limits on each gateway. In a request, 0 removes a limit and an
+            omitted limit is unchanged.
+          properties:
+            requestsPerSecond:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+            bytesPerSecond:
               type: integer
               minimum: 0
               maximum: 9007199254740991
@@ -139,7 +192,7 @@ components:
             - id
             - tenant
             - displayName
-            - isAdmin
+            - role
           description: Omitted if the caller is not signed in.
           properties:
             name:
@@ -150,11 +203,22 @@ components:
               type: string
             displayName:
               type: string
-            isAdmin:
-              type: boolean
-        csrfToken:
+            role:
+              enum:
+                - user
+                - read-only
+                - admin
+              description: The role in the admin API and the dashboard. An S3 key always has
+                the role user.
+        secret:
           type: string
-          description: Send it as X-CSRF-Token.
+          description: Returned only by a sign-in. Send it as X-Session-Secret, with the
+            cookie.
+        providers:
+          type: array
+          items:
+            type: string
+          description: The OIDC providers, if the caller is not signed in.
         s3Url:
           type: string
           description: Omitted if no gateway is running.
@@ -508,7 +572,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     post:
-      summary: Sign in with a key pair or a link's token
+      summary: Sign in with a key pair, a link's token or an OIDC response
       requestBody:
         required: true
         content:
@@ -523,6 +587,24 @@ paths:
                   type: string
                 secretKey:
                   type: string
+                oidc:
+                  type: object
+                  required:
+                    - provider
+                    - seed
+                    - query
+                  additionalProperties: false
+                  properties:
+                    provider:
+                      type: string
+                      pattern: ^[A-Za-z0-9][\w-]{0,31}$
+                    seed:
+                      type: string
+                      pattern: ^[\w-]{32}$
+                      description: The secret of one sign-in attempt.
+                    query:
+                      type: string
+                      description: The query that the redirect URI received.
       x-audience: signedOut
       responses:
         "200":
@@ -543,6 +625,40 @@ paths:
       responses:
         "204":
           description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/session/oidc/{provider}:
+    post:
+      summary: Start to sign in through an OIDC provider
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[A-Za-z0-9][\w-]{0,31}$
+          in: path
+          name: provider
+          required: true
+      x-audience: signedOut
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - url
+                  - seed
+                properties:
+                  url:
+                    type: string
+                  seed:
+                    type: string
+                    pattern: ^[\w-]{32}$
+                    description: The secret of one sign-in attempt.
         default:
           description: Default Response
           content:
@@ -594,8 +710,18 @@ paths:
                   type: string
                 email:
                   type: string
-                isAdmin:
-                  type: boolean
+                role:
+                  enum:
+                    - user
+                    - read-only
+                    - admin
+                  description: The role in the admin API and the dashboard. An S3 key always has
+                    the role user.
+                groups:
+                  type: array
+                  items:
+                    type: string
+                  description: Replaces the user's groups.
                 isSuspended:
                   type: boolean
                 bucketsMax:
@@ -614,6 +740,20 @@ paths:
                       minimum: 0
                       maximum: 9007199254740991
                     objectsMax:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                rateLimit:
+                  type: object
+                  additionalProperties: false
+                  description: Limits on each gateway. In a request, 0 removes a limit and an
+                    omitted limit is unchanged.
+                  properties:
+                    requestsPerSecond:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    bytesPerSecond:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
@@ -641,9 +781,11 @@ paths:
                   - displayName
                   - email
                   - tenant
-                  - isAdmin
+                  - role
+                  - groups
                   - isSuspended
                   - keys
+                  - apiKeys
                   - bucketsMax
                   - quota
                   - createdMs
@@ -661,8 +803,27 @@ paths:
                     type: string
                   tenant:
                     type: string
-                  isAdmin:
-                    type: boolean
+                  role:
+                    enum:
+                      - user
+                      - read-only
+                      - admin
+                    description: The role in the admin API and the dashboard. An S3 key always has
+                      the role user.
+                  groups:
+                    type: array
+                    items:
+                      type: string
+                  oidc:
+                    type: object
+                    required:
+                      - issuer
+                      - subject
+                    properties:
+                      issuer:
+                        type: string
+                      subject:
+                        type: string
                   isSuspended:
                     type: boolean
                   keys:
@@ -681,6 +842,19 @@ paths:
                         policy:
                           type: string
                           description: An identity policy, as JSON text. It can only restrict access.
+                  apiKeys:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - accessKey
+                        - createdMs
+                      properties:
+                        accessKey:
+                          type: string
+                        createdMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
                   bucketsMax:
                     type: integer
                     minimum: 0
@@ -697,6 +871,20 @@ paths:
                         minimum: 0
                         maximum: 9007199254740991
                       objectsMax:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                  rateLimit:
+                    type: object
+                    additionalProperties: false
+                    description: Limits on each gateway. In a request, 0 removes a limit and an
+                      omitted limit is unchanged.
+                    properties:
+                      requestsPerSecond:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      bytesPerSecond:
                         type: integer
                         minimum: 0
                         maximum: 9007199254740991
@@ -755,8 +943,18 @@ paths:
                   type: string
                 email:
                   type: string
-                isAdmin:
-                  type: boolean
+                role:
+                  enum:
+                    - user
+                    - read-only
+                    - admin
+                  description: The role in the admin API and the dashboard. An S3 key always has
+                    the role user.
+                groups:
+                  type: array
+                  items:
+                    type: string
+                  description: Replaces the user's groups.
                 isSuspended:
                   type: boolean
                 bucketsMax:
@@ -775,6 +973,20 @@ paths:
                       minimum: 0
                       maximum: 9007199254740991
                     objectsMax:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                rateLimit:
+                  type: object
+                  additionalProperties: false
+                  description: Limits on each gateway. In a request, 0 removes a limit and an
+                    omitted limit is unchanged.
+                  properties:
+                    requestsPerSecond:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    bytesPerSecond:
                       type: integer
                       minimum: 0
                       maximum: 9007199254740991
@@ -1026,6 +1238,470 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/User"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/api-keys:
+    post:
+      summary: Add a key pair that has the user's role in the admin API, and no access
+        to S3
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+      x-operation: user.api-key.create
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - accessKey
+                  - secretKey
+                properties:
+                  accessKey:
+                    type: string
+                  secretKey:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/api-keys/{accessKey}:
+    delete:
+      summary: Revoke an API key
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+        - schema:
+            type: string
+          in: path
+          name: accessKey
+          required: true
+      x-operation: user.api-key.remove
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/oidc:
+    put:
+      summary: Let a subject of an OIDC provider act as a user
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - provider
+                - subject
+              additionalProperties: false
+              properties:
+                provider:
+                  type: string
+                subject:
+                  type: string
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+      x-operation: oidc.bind
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - roleArn
+                properties:
+                  roleArn:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Remove a user's OIDC identity, which ends its sessions and temporary
+        credentials
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+      x-operation: oidc.unbind
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/User"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/oidc/providers:
+    get:
+      summary: List OIDC providers
+      x-operation: oidc.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - issuer
+                    - audiences
+                    - scopes
+                    - groupsClaim
+                    - groupPrefix
+                    - adminGroups
+                    - readOnlyGroups
+                    - userGroups
+                    - hasClientSecret
+                    - hasCa
+                    - hasStaticKeys
+                    - redirectUris
+                  properties:
+                    name:
+                      type: string
+                      pattern: ^[A-Za-z0-9][\w-]{0,31}$
+                    issuer:
+                      type: string
+                      pattern: ^[!-~]{1,512}$
+                      description: Exactly as in the iss claim.
+                    clientId:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                      description: Enables sign-in to the dashboard.
+                    audiences:
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 256
+                      maxItems: 32
+                      description: The audiences that AssumeRoleWithWebIdentity accepts.
+                    scopes:
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 256
+                      maxItems: 32
+                      description: Requested in addition to openid, profile and email.
+                    groupsClaim:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                      description: "The claim that lists groups. Dots select a nested claim. Default:
+                        groups."
+                    groupPrefix:
+                      type: string
+                      pattern: ^(?:\w[\w./-]{0,31})?$
+                      description: Put before the provider's group names, to keep them apart from
+                        others.
+                    adminGroups:
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 256
+                      maxItems: 32
+                      description: Values of the groups claim that give the role admin.
+                    readOnlyGroups:
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 256
+                      maxItems: 32
+                      description: Values of the groups claim that give the role read-only.
+                    userGroups:
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 256
+                      maxItems: 32
+                      description: Values of the groups claim that give the role user. * admits
+                        everyone.
+                    hasClientSecret:
+                      type: boolean
+                    hasCa:
+                      type: boolean
+                    hasStaticKeys:
+                      type: boolean
+                    redirectUris:
+                      type: array
+                      items:
+                        type: string
+                      description: Register these with the provider.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/oidc/providers/{name}:
+    put:
+      summary: Add an OIDC provider, or replace one and end its dashboard sessions
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - issuer
+              additionalProperties: false
+              properties:
+                issuer:
+                  type: string
+                  pattern: ^[!-~]{1,512}$
+                  description: Exactly as in the iss claim.
+                clientId:
+                  type: string
+                  minLength: 1
+                  maxLength: 256
+                  description: Enables sign-in to the dashboard.
+                audiences:
+                  type: array
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 256
+                  maxItems: 32
+                  description: The audiences that AssumeRoleWithWebIdentity accepts.
+                scopes:
+                  type: array
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 256
+                  maxItems: 32
+                  description: Requested in addition to openid, profile and email.
+                groupsClaim:
+                  type: string
+                  minLength: 1
+                  maxLength: 256
+                  description: "The claim that lists groups. Dots select a nested claim. Default:
+                    groups."
+                groupPrefix:
+                  type: string
+                  pattern: ^(?:\w[\w./-]{0,31})?$
+                  description: Put before the provider's group names, to keep them apart from
+                    others.
+                adminGroups:
+                  type: array
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 256
+                  maxItems: 32
+                  description: Values of the groups claim that give the role admin.
+                readOnlyGroups:
+                  type: array
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 256
+                  maxItems: 32
+                  description: Values of the groups claim that give the role read-only.
+                userGroups:
+                  type: array
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 256
+                  maxItems: 32
+                  description: Values of the groups claim that give the role user. * admits
+                    everyone.
+                clientSecret:
+                  type: string
+                  minLength: 1
+                  maxLength: 4096
+                ca:
+                  type: string
+                  minLength: 1
+                  maxLength: 32768
+                  description: PEM certificates to trust instead of the default CAs.
+                jwks:
+                  type: string
+                  minLength: 1
+                  maxLength: 32768
+                  description: Public keys, as a JSON Web Key Set, to use instead of fetching
+                    them.
+                replace:
+                  type: boolean
+                  description: Replace all settings of an existing provider.
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[A-Za-z0-9][\w-]{0,31}$
+          in: path
+          name: name
+          required: true
+      x-operation: oidc.put
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - issuer
+                  - audiences
+                  - scopes
+                  - groupsClaim
+                  - groupPrefix
+                  - adminGroups
+                  - readOnlyGroups
+                  - userGroups
+                  - hasClientSecret
+                  - hasCa
+                  - hasStaticKeys
+                  - redirectUris
+                properties:
+                  name:
+                    type: string
+                    pattern: ^[A-Za-z0-9][\w-]{0,31}$
+                  issuer:
+                    type: string
+                    pattern: ^[!-~]{1,512}$
+                    description: Exactly as in the iss claim.
+                  clientId:
+                    type: string
+                    minLength: 1
+                    maxLength: 256
+                    description: Enables sign-in to the dashboard.
+                  audiences:
+                    type: array
+                    items:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                    maxItems: 32
+                    description: The audiences that AssumeRoleWithWebIdentity accepts.
+                  scopes:
+                    type: array
+                    items:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                    maxItems: 32
+                    description: Requested in addition to openid, profile and email.
+                  groupsClaim:
+                    type: string
+                    minLength: 1
+                    maxLength: 256
+                    description: "The claim that lists groups. Dots select a nested claim. Default:
+                      groups."
+                  groupPrefix:
+                    type: string
+                    pattern: ^(?:\w[\w./-]{0,31})?$
+                    description: Put before the provider's group names, to keep them apart from
+                      others.
+                  adminGroups:
+                    type: array
+                    items:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                    maxItems: 32
+                    description: Values of the groups claim that give the role admin.
+                  readOnlyGroups:
+                    type: array
+                    items:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                    maxItems: 32
+                    description: Values of the groups claim that give the role read-only.
+                  userGroups:
+                    type: array
+                    items:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                    maxItems: 32
+                    description: Values of the groups claim that give the role user. * admits
+                      everyone.
+                  hasClientSecret:
+                    type: boolean
+                  hasCa:
+                    type: boolean
+                  hasStaticKeys:
+                    type: boolean
+                  redirectUris:
+                    type: array
+                    items:
+                      type: string
+                    description: Register these with the provider.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Remove an OIDC provider and end its dashboard sessions, but keep its
+        users
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-operation: oidc.remove
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
         default:
           description: Default Response
           content:
@@ -5959,7 +6635,7 @@ paths:
       description: "Each event holds the latest value of one topic: status (as
         /v1/status), osds (as /v1/osds), pgs, log (the end of /v1/log) or
         heartbeat. A heartbeat with a problem means that the other values are
-        stale. Users who are not admins receive only heartbeats."
+        stale. The role user receives only heartbeats."
       x-audience: user
       responses:
         "200":
@@ -5975,4 +6651,5 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
 security:
+  - apiKey: []
   - signature: []

@@ -44,7 +44,8 @@ export interface AssemblyOptions {
   readonly shutdown: Shutdown;
 }
 
-interface GatewayParts extends Required<Pick<Gateway, "users" | "dashboard" | "newId">> {
+interface GatewayParts
+  extends Required<Pick<Gateway, "users" | "issuers" | "dashboard" | "newId">> {
   readonly name: string;
   readonly client: ClusterClient;
   readonly pools: GatewayPools;
@@ -81,6 +82,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     objects,
     webhooks,
     signers,
+    issuers: parts.issuers,
     authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),
     swift: createSwiftServices(shared, {
       index,

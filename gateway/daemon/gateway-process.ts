@@ -41,6 +41,7 @@ import { clockCheck } from "../jobs/clock-check.ts";
 import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
+import { openIssuers } from "../oidc/issuers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { formatPublicUrl } from "../s3/protocol/request.ts";
 import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
@@ -107,7 +108,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     marker: createRootMarker(zookeeper, pools.index),
     reportDamage: createDamageReporter({ client: zookeeper, role: "gateway", log }),
   };
-  const parts = { name, client, pools, roots, users, config, metrics, dashboard, newId };
+  const issuers = openIssuers(zookeeper, log);
+  const parts = { name, client, pools, roots, users, issuers, config, metrics, dashboard, newId };
   const { gateway, stripes, readers, sweepJob } = assembleGateway(options, parts);
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [

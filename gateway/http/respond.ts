@@ -78,7 +78,7 @@ async function respondToS3(gateway: Gateway, incoming: IncomingRequest): Promise
       const sts = await readStsRequest(gateway, incoming);
       route = { ...route, operation: sts.action };
       if (trace !== undefined) trace.route = route;
-      response = runSts(gateway, sts, incoming);
+      response = await runSts(gateway, sts, incoming);
     } else if (website !== undefined) {
       response = await dispatchWebsite(gateway, incoming, route);
     } else {
@@ -225,7 +225,7 @@ async function lookUpCorsHeaders(
 }
 
 async function findBucket(
-  { buckets, users, signers }: Gateway,
+  { buckets, signers }: Gateway,
   request: HttpRequest,
   { bucket: name, tenant, query }: Route,
 ): Promise<Bucket | undefined> {
@@ -234,7 +234,7 @@ async function findBucket(
     request.headers[SESSION_TOKEN] ?? query.get("X-Amz-Security-Token") ?? query.get(SESSION_TOKEN);
   const parentKey = token === undefined ? undefined : signers.openToken(token)?.parentKey;
   const accessKey = parentKey ?? unverifiedAccessKey(request, query);
-  const user = tenant === undefined ? users.byAccessKey(accessKey) : undefined;
+  const user = tenant === undefined ? signers.findParent(accessKey) : undefined;
   return await buckets.get({ name, tenant: tenant ?? user?.user.tenant ?? "" });
 }
 

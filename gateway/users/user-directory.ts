@@ -11,7 +11,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
 import { ServiceError } from "../service-error.ts";
-import { emailKey, type User, type UserKey } from "./user.ts";
+import { emailKey, formatIdentity, type OidcIdentity, type User, type UserKey } from "./user.ts";
 import {
   changedSince,
   decodeJournal,
@@ -86,13 +86,27 @@ export class UserDirectory {
 
   /** Ignores the keys of suspended users. Throws USER_CACHE_STALE. */
   byAccessKey(accessKey: string): KeyHolder | undefined {
+    return this.#usableIndex().byAccessKey(accessKey);
+  }
+
+  /** Ignores suspended users. Throws USER_CACHE_STALE. */
+  byApiKey(accessKey: string): User | undefined {
+    return this.#usableIndex().byApiKey(accessKey);
+  }
+
+  /** Ignores suspended users. Throws USER_CACHE_STALE. */
+  byIdentity(identity: OidcIdentity): User | undefined {
+    return this.#usableIndex().byIdentity(identity);
+  }
+
+  #usableIndex(): UserIndex {
     if (!this.isUsable) {
       throw new ServiceError(
         "USER_CACHE_STALE",
         "Your access key cannot be verified at this time. Please try again.",
       );
     }
-    return this.#index.byAccessKey(accessKey);
+    return this.#index;
   }
 
   byId(id: string): User | undefined {
@@ -131,13 +145,15 @@ export class UserDirectory {
   }
 }
 
-/** Indexes users by name, ID, email address and access key. */
+/** Indexes users by name, ID, email address and credentials. */
 export class UserIndex {
   readonly #byName = new Map<string, User>();
   readonly #byId = new Map<string, User>();
   readonly #byEmail = new Map<string, User>();
-  /** Excludes the keys of suspended users. */
+  // The remaining maps exclude suspended users.
   readonly #byAccessKey = new Map<string, KeyHolder>();
+  readonly #byApiKey = new Map<string, User>();
+  readonly #byIdentity = new Map<string, User>();
 
   get size(): number {
     return this.#byName.size;
@@ -155,12 +171,22 @@ export class UserIndex {
     return this.#byAccessKey.get(accessKey);
   }
 
+  byApiKey(accessKey: string): User | undefined {
+    return this.#byApiKey.get(accessKey);
+  }
+
+  byIdentity(identity: OidcIdentity): User | undefined {
+    return this.#byIdentity.get(formatIdentity(identity));
+  }
+
   /** Replaces the entire contents. */
   replace(users: ReadonlyMap<string, User | undefined>): void {
     this.#byName.clear();
     this.#byId.clear();
     this.#byEmail.clear();
     this.#byAccessKey.clear();
+    this.#byApiKey.clear();
+    this.#byIdentity.clear();
     this.update(users);
   }
 
@@ -179,6 +205,8 @@ export class UserIndex {
     this.#byId.delete(user.id);
     this.#byEmail.delete(emailKey(user.email));
     for (const { accessKey } of user.keys) this.#byAccessKey.delete(accessKey);
+    for (const { accessKey } of user.apiKeys) this.#byApiKey.delete(accessKey);
+    if (user.oidc !== undefined) this.#byIdentity.delete(formatIdentity(user.oidc));
   }
 
   #add(user: User | undefined): void {
@@ -188,5 +216,7 @@ export class UserIndex {
     if (user.email !== "") this.#byEmail.set(emailKey(user.email), user);
     if (user.isSuspended) return;
     for (const key of user.keys) this.#byAccessKey.set(key.accessKey, { user, ...key });
+    for (const { accessKey } of user.apiKeys) this.#byApiKey.set(accessKey, user);
+    if (user.oidc !== undefined) this.#byIdentity.set(formatIdentity(user.oidc), user);
   }
 }

@@ -28,6 +28,8 @@ import {
   claimOf,
   claimsWithout,
   describeClaim,
+  formatIdentity,
+  type OidcIdentity,
   type RandomBytes,
   type User,
   validateUser,
@@ -88,6 +90,15 @@ export class UserStore {
     return await withRetries(client, async () => {
       await client.sync(PATHS.user);
       return await this.#read(nameOrId);
+    });
+  }
+
+  async findByIdentity(identity: OidcIdentity): Promise<User | undefined> {
+    const { client } = this.#options;
+    return await withRetries(client, async () => {
+      await client.sync(PATHS.user);
+      const name = await this.#readHolder(claimOf("oidc", formatIdentity(identity)));
+      return name === undefined ? undefined : await this.#read(name);
     });
   }
 

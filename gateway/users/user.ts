@@ -6,6 +6,7 @@
  * user is `tenant$id`, as in RGW.
  */
 
+import { hash } from "node:crypto";
 import { USER_ROLES } from "../../cluster/base/principal.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 import {
@@ -42,7 +43,6 @@ export type UserKey = TypeOf<typeof userKey>;
 
 /** A key for the admin API. Gateways read user records, so only its secret's hash is stored. */
 const apiKey = record({ accessKey: str, secretHash: str, createdMs: u53 });
-export type ApiKey = TypeOf<typeof apiKey>;
 
 const oidcIdentity = record({ issuer: str, subject: str });
 export type OidcIdentity = TypeOf<typeof oidcIdentity>;
@@ -225,6 +225,9 @@ export function validateUser(user: User): string | undefined {
   if (user.role !== "user" && user.policy !== undefined) {
     return `a user with the role ${user.role} cannot have a user policy; change the role, or put the policy on a key`;
   }
+  if (oidc !== undefined && apiKeys.length > 0) {
+    return "a user with an OIDC identity cannot have API keys, which would outlive its account at the provider; give scripts a user of their own";
+  }
   const duplicate = accessKeys.find((key, index) => accessKeys.indexOf(key) !== index);
   if (duplicate !== undefined) return `the user already has access key ${duplicate}`;
   return (
@@ -280,6 +283,11 @@ export function createKeyPair({ createdMs, randomBytes, ...fields }: KeyPairOpti
     ),
     createdMs,
   };
+}
+
+/** The secrets of API keys are always generated, so they need no salt and no slow hash. */
+export function hashSecret(secretKey: string): string {
+  return hash("sha256", secretKey);
 }
 
 function randomText(randomBytes: RandomBytes, length: number): string {

@@ -1,8 +1,13 @@
-/** Clients of the admin API: one that signs its requests, and one that acts like a browser. */
+/** Clients of the admin API: with an API key, with an S3 key, and like a browser. */
 
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { request as httpRequest, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
+import { withCluster } from "../../cli/connect/coordinator.ts";
+import { hashSecret } from "../../gateway/users/user.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
+import { UserStore } from "../../gateway/users/user-store.ts";
 import { sendHttp } from "../gateway/http/http-fixture.ts";
 import { S3Caller, type Send } from "../gateway/s3/handlers/s3-caller.ts";
 import type { LocalCluster } from "../support/cluster/local-cluster.ts";
@@ -12,9 +17,31 @@ export function keyPairOf(name: string) {
   return { accessKey: name, secretKey: `${name}-secret-key` };
 }
 
+export function apiKeyOf(name: string) {
+  return keyPairOf(`${name}-api`);
+}
+
+export function basicHeader({ accessKey, secretKey }: ReturnType<typeof keyPairOf>) {
+  return { authorization: `Basic ${btoa(`${accessKey}:${secretKey}`)}` };
+}
+
+/** Creates a user with both kinds of key. No command can choose an API key's secret. */
 export async function createUser(cluster: LocalCluster, name: string, ...options: string[]) {
   const keys = ["--access-key", name, "--secret-key", keyPairOf(name).secretKey];
   await cluster.kelp("user", "create", name, ...keys, ...options);
+  const { accessKey, secretKey } = apiKeyOf(name);
+  const apiKeys = [{ accessKey, secretHash: hashSecret(secretKey), createdMs: 0 }];
+  await withCluster({ dir: cluster.directory }, ({ client, keyring }) => {
+    const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
+    return users.update(name, (user) => ({ ...user, apiKeys }));
+  });
+}
+
+export function apiClient(url: string, name: string, key = apiKeyOf(name)): S3Caller {
+  const { host } = new URL(url);
+  const send: Send = (request, body) =>
+    sendHttp(host, { ...request, headers: { ...request.headers, ...basicHeader(key) } }, body);
+  return new S3Caller({ host, credentials: undefined, wallMs: Date.now, send });
 }
 
 /** With an empty name, requests are unsigned. */
@@ -30,7 +57,7 @@ type Headers = Readonly<Record<string, string | undefined>>;
 
 export class CookieClient {
   origin: string;
-  csrfToken: string | undefined;
+  secret: string | undefined;
   readonly cookies = new Map<string, string>();
 
   constructor(url: string) {
@@ -43,7 +70,7 @@ export class CookieClient {
 
   async signIn(credentials: object) {
     const response = await this.send("POST", "/v1/session", credentials);
-    this.csrfToken = response.json.csrfToken;
+    this.secret = response.json.secret;
     return response;
   }
 
@@ -53,7 +80,7 @@ export class CookieClient {
       cookie: this.cookieHeader,
       origin: method === "GET" ? undefined : this.origin,
       "sec-fetch-site": "same-origin",
-      "x-csrf-token": this.csrfToken,
+      "x-session-secret": this.secret,
       ...headers,
     };
     const present = Object.entries(all).filter(([, value]) => value !== undefined);

@@ -1,25 +1,32 @@
-/** The admin API as a script uses it, with signed requests. */
+/** The admin API as a script uses it, with a key in each request. */
+
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readdir, readlink } from "node:fs/promises";
 import { connect, type Socket } from "node:net";
 import { text as readText } from "node:stream/consumers";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { MAX_CONNECTIONS } from "../../admin/api/server.ts";
+import { withCluster } from "../../cli/connect/coordinator.ts";
+import { registerDaemon } from "../../cluster/coordination/registration.ts";
+import { userPath } from "../../gateway/users/user-journal.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
 import type { ClientResponse } from "../gateway/s3/handlers/s3-caller.ts";
 import { startReceiver } from "../gateway/webhooks/receiver.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { createUser, signingClient } from "./api-client.ts";
+import { apiClient, createUser, signingClient } from "./api-client.ts";
 
 const cluster = useLocalCluster("--monitors", "1", "--osds", "1");
 
 beforeAll(async () => {
   await createUser(cluster, "root", "--admin");
   await createUser(cluster, "bob");
+  await createUser(cluster, "viewer", "--role", "read-only");
 }, 60_000);
 
 /** Sends a request to the monitor as root, with `body` as JSON. */
 function request(method: string, path: string, body?: unknown): Promise<ClientResponse> {
-  const client = signingClient(cluster.info.dashboard, "root");
+  const client = apiClient(cluster.info.dashboard, "root");
   return client.send(method, path, body === undefined ? "" : JSON.stringify(body));
 }
 
@@ -32,9 +39,9 @@ function outcomeOf(response: ClientResponse): string {
   return `${response.status} ${json(response)?.code}`;
 }
 
-test("every operation rejects callers outside its audience", async () => {
+async function listRoutes() {
   const { paths } = json(await request("GET", "/v1/openapi.json"));
-  const operations = Object.entries<Record<string, { "x-audience": string }>>(paths).flatMap(
+  return Object.entries<Record<string, { "x-audience": string }>>(paths).flatMap(
     ([path, methods]) =>
       Object.entries(methods).map(([method, { "x-audience": audience }]) => ({
         method: method.toUpperCase(),
@@ -42,9 +49,17 @@ test("every operation rejects callers outside its audience", async () => {
         audience,
       })),
   );
+}
+
+test("every operation rejects callers outside its audience, including an admin's S3 key", async () => {
+  const operations = await listRoutes();
   const list = (audience: string) =>
     operations.filter((each) => each.audience === audience).map((o) => `${o.method} ${o.path}`);
-  expect(list("signedOut")).toEqual(["GET /v1/session", "POST /v1/session"]);
+  expect(list("signedOut")).toEqual([
+    "GET /v1/session",
+    "POST /v1/session",
+    "POST /v1/session/oidc/0",
+  ]);
   expect(list("user")).toEqual([
     "DELETE /v1/session",
     "GET /v1/account",
@@ -62,13 +77,64 @@ test("every operation rejects callers outside its audience", async () => {
     "GET /v1/events",
   ]);
   for (const { method, path, audience } of operations) {
-    for (const name of { admin: ["", "bob"], user: [""], prometheus: ["", "root"] }[audience] ??
-      []) {
+    for (const name of { admin: ["", "bob", "root"], user: [""], prometheus: ["", "root"] }[
+      audience
+    ] ?? []) {
       const response = await signingClient(cluster.info.dashboard, name).send(method, path);
       expect(outcomeOf(response), `${method} ${path} as "${name}"`).toBe("403 AccessDenied");
     }
   }
 });
+
+test("the role read-only may use every GET route but that of znodes, and no other", async () => {
+  const viewer = apiClient(cluster.info.dashboard, "viewer");
+  for (const { method, path, audience } of await listRoutes()) {
+    if (audience === "prometheus" || /^\/v1\/(?:session|events)/.test(path)) continue;
+    const { status, text } = await viewer.send(method, path.replace("/users/0", "/users/root"));
+    expect(status === 403, `${method} ${path}`).toBe(method !== "GET" || path === "/v1/znodes");
+    expect(text, path).not.toMatch(/-secret-key|secretHash/);
+  }
+});
+
+test("an API key works until it is revoked, and nothing that a gateway reads replaces it", async () => {
+  const key = json(await request("POST", "/v1/users/root/api-keys"));
+  const statusOf = async (secretKey: string) =>
+    (await apiClient(cluster.info.dashboard, "root", { ...key, secretKey }).get("/v1/users"))
+      .status;
+  await expect.poll(() => statusOf(key.secretKey)).toBe(200);
+  const user = await withCluster({ dir: cluster.directory }, async ({ client, keyring }) =>
+    new UserSeal(keyring).open(userPath("root"), (await client.getData(userPath("root"))).data),
+  );
+  for (const value of user.apiKeys.flatMap(Object.values)) expect(await statusOf(value)).toBe(403);
+  await request("DELETE", `/v1/users/root/api-keys/${key.accessKey}`);
+  await expect.poll(() => statusOf(key.secretKey)).toBe(403);
+});
+
+test.each(["javascript:alert(1)", "https://a;script-src-elem"])(
+  "ignores a gateway that registers the URL %s",
+  (publicUrl) =>
+    withCluster({ dir: cluster.directory }, async ({ client }) => {
+      const daemon = { address: "", nonce: 0, host: "", version: "", uuid: "rogue" };
+      const marker = `http://${randomUUID()}.test`;
+      const register = (name: string, url: string) =>
+        new Promise<void>((onRegistered, onFailure) =>
+          registerDaemon({
+            client,
+            kind: "gateway",
+            name,
+            daemon: { ...daemon, publicUrl: url },
+            onRegistered,
+            onFailure,
+          }),
+        );
+      await register("0", publicUrl);
+      await register("z", marker);
+      const readPolicy = async () =>
+        (await request("GET", "/v1/session")).headers["content-security-policy"];
+      await expect.poll(readPolicy).toContain(marker);
+      expect(json(await request("GET", "/v1/session")).s3Url).toBe(cluster.info.s3.endpoint);
+    }),
+);
 
 test("rejects invalid changes of master keys, and records valid ones", async () => {
   const create = (name: string) => request("POST", "/v1/kms/keys", { name });
@@ -126,7 +192,7 @@ test("returns 404 for unknown routes, users and buckets", async () => {
 });
 
 test("rejects a body that is not JSON or is too long", async () => {
-  const client = signingClient(cluster.info.dashboard, "root");
+  const client = apiClient(cluster.info.dashboard, "root");
   expect(outcomeOf(await client.post("/v1/users", "{"))).toBe("400 INVALID");
   const long = await client.post("/v1/users", " ".repeat(100_000));
   expect(outcomeOf(long)).toBe("400 MaxMessageLengthExceeded");
@@ -198,7 +264,7 @@ test("creates, updates and deletes a user, and returns its secret key only once"
   expect(outcomeOf(await request("DELETE", "/v1/users/alice/keys/AK2"))).toBe("404 NOT_FOUND");
   expect((await request("DELETE", "/v1/users/alice")).status).toBe(204);
   expect(json(await request("GET", "/v1/users")).map(({ name }: { name: string }) => name)).toEqual(
-    ["bob", "default", "root"],
+    ["bob", "default", "root", "viewer"],
   );
 });
 
@@ -262,7 +328,7 @@ test("reports buckets, usage, object locations, health and a gateway's metrics",
   expect(pieces).toMatchObject([{ role: "index", length: 5, acting: [0] }]);
   const { status } = JSON.parse(await cluster.kelp("health", "--json"));
   expect(json(await request("GET", "/v1/health")).status).toBe(status);
-  const metrics = await signingClient(cluster.info.admin, "root").get("/v1/metrics");
+  const metrics = await apiClient(cluster.info.admin, "root").get("/v1/metrics");
   expect(metrics.text).toContain('kelp_s3_requests_total{operation="PutObject",status="200"} 1');
 });
 

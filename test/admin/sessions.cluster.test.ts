@@ -7,7 +7,14 @@ import { sendHttp } from "../gateway/http/http-fixture.ts";
 import { identityPolicyJson } from "../gateway/s3/access/fixture.ts";
 import { S3Caller } from "../gateway/s3/handlers/s3-caller.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { CookieClient, createUser, keyPairOf, signingClient } from "./api-client.ts";
+import {
+  apiClient,
+  apiKeyOf,
+  CookieClient,
+  createUser,
+  keyPairOf,
+  signingClient,
+} from "./api-client.ts";
 
 const cluster = useLocalCluster("--osds", "1");
 const POLL = { timeout: 30_000 };
@@ -16,9 +23,9 @@ const RETRY = { timeout: 10_000, interval: 1_000 };
 let admin: CookieClient;
 let bob: CookieClient;
 
-async function signIn(name: string): Promise<CookieClient> {
+async function signIn(name: string, key = keyPairOf(name)): Promise<CookieClient> {
   const client = new CookieClient(cluster.info.dashboard);
-  await vi.waitUntil(async () => (await client.signIn(keyPairOf(name))).status === 200, RETRY);
+  await vi.waitUntil(async () => (await client.signIn(key)).status === 200, RETRY);
   return client;
 }
 
@@ -29,7 +36,7 @@ async function listUsers(): Promise<string[]> {
 beforeAll(async () => {
   await createUser(cluster, "root", "--admin");
   await createUser(cluster, "bob");
-  [admin, bob] = [await signIn("root"), await signIn("bob")];
+  [admin, bob] = [await signIn("root", apiKeyOf("root")), await signIn("bob")];
 });
 
 test("the link of kelp up signs in once, with an HttpOnly and SameSite cookie", async () => {
@@ -39,7 +46,10 @@ test("the link of kelp up signs in once, with an HttpOnly and SameSite cookie", 
   );
   expect(attempts.map(({ status }) => status).toSorted()).toEqual([200, 403]);
   const cookies = attempts.flatMap(({ headers }) => headers["set-cookie"] ?? []);
-  expect(cookies).toEqual([0, 1].map(() => expect.stringMatching(/HttpOnly; SameSite=Strict/)));
+  expect(cookies).toEqual([expect.stringMatching(/HttpOnly; SameSite=Strict/)]);
+  expect(attempts.flatMap(({ json }) => json.user ?? [])).toMatchObject([
+    { id: "default", role: "admin" },
+  ]);
 });
 
 test("the page is public, under a strict content security policy", async () => {
@@ -61,26 +71,46 @@ describe("a change with a valid cookie is rejected", () => {
   test.each([
     ["from a page on the S3 port", () => ({ origin: cluster.info.s3.endpoint })],
     ["without an Origin", () => ({ origin: undefined })],
-    ["without a CSRF token", () => ({ "x-csrf-token": undefined })],
+    ["without the session's secret", () => ({ "x-session-secret": undefined })],
     ["for a rebound host name", () => ({ host: "evil.test", origin: "http://evil.test" })],
     [
-      "beside another session's cookie",
-      () => ({ cookie: `${admin.cookieHeader}; ${bob.cookieHeader}` }),
+      "behind a cookie that another port has planted",
+      () => ({ cookie: `${bob.cookieHeader}; ${admin.cookieHeader}` }),
     ],
-    [
-      "with another session's CSRF cookie and token",
-      () => {
-        const mixed = [...admin.cookies].map(([name, value]) =>
-          name.endsWith("-csrf") ? `${name}=${bob.cookies.get(name)}` : `${name}=${value}`,
-        );
-        return { cookie: mixed.join("; "), "x-csrf-token": bob.csrfToken };
-      },
-    ],
+    ["with another session's secret", () => ({ "x-session-secret": bob.secret })],
   ])("%s", async (_name, headers) => {
     const { status } = await admin.send("POST", "/v1/users", { name: "mallory" }, headers());
     expect(status).toBe(403);
     expect(await listUsers()).not.toContain("mallory");
   });
+});
+
+test("either half of a session token is useless alone, and a planted cookie selects no user", async () => {
+  for (const headers of [
+    { "x-session-secret": undefined },
+    { "x-session-secret": "" },
+    { cookie: undefined },
+    { cookie: bob.cookieHeader },
+  ]) {
+    const { json } = await admin.send("GET", "/v1/session", undefined, headers);
+    expect([json.user, json.secret]).toEqual([undefined, undefined]);
+    expect((await admin.send("GET", "/v1/users", undefined, headers)).status).toBe(403);
+  }
+});
+
+test("the key that kelp up prints signs in with the role user, and cannot obtain more", async () => {
+  const { accessKey, secretKey } = cluster.info.s3;
+  const browser = await signIn("default", { accessKey, secretKey });
+  expect((await browser.send("GET", "/v1/session")).json.user).toMatchObject({
+    id: "default",
+    role: "user",
+  });
+  const script = apiClient(cluster.info.dashboard, "default", { accessKey, secretKey });
+  for (const client of [browser, script]) {
+    expect((await client.send("POST", "/v1/users/default/api-keys")).status).toBe(403);
+  }
+  const asBob = await browser.send("POST", "/v1/s3/presigned-urls", { method: "GET", user: "bob" });
+  expect(asBob.status).toBe(403);
 });
 
 test("a read from a page on another port is rejected", async () => {
@@ -103,9 +133,9 @@ test("a signature error does not disclose the cookie", async () => {
   expect(JSON.stringify(json)).not.toContain(admin.cookieHeader);
 });
 
-test("losing the admin flag ends an event stream and stops a request whose body is arriving", async () => {
+test("losing the admin role ends an event stream and stops a request whose body is arriving", async () => {
   await createUser(cluster, "carol", "--admin");
-  const carol = await signIn("carol");
+  const carol = await signIn("carol", apiKeyOf("carol"));
   const stream = carol.open("GET", "/v1/events");
   stream.request.end();
   const events = text(await stream.response);
@@ -121,14 +151,14 @@ test("losing the admin flag ends an event stream and stops a request whose body 
 test("a session ends with signing out, and with its key even if that is created again", async () => {
   await createUser(cluster, "dave");
   const [first, second] = [await signIn("dave"), await signIn("dave")];
-  const userOf = async (cookie: string) =>
-    (await first.send("GET", "/v1/session", undefined, { cookie })).json.user?.name;
+  const userOf = async (client: CookieClient, cookie = client.cookieHeader) =>
+    (await client.send("GET", "/v1/session", undefined, { cookie })).json.user?.name;
   const stolen = first.cookieHeader;
   await first.send("DELETE", "/v1/session");
-  expect([await userOf(stolen), await userOf(second.cookieHeader)]).toEqual([undefined, "dave"]);
+  expect([await userOf(first, stolen), await userOf(second)]).toEqual([undefined, "dave"]);
   await admin.send("DELETE", "/v1/users/dave/keys/dave");
   await admin.send("POST", "/v1/users/dave/keys", { accessKey: "dave" });
-  expect(await userOf(second.cookieHeader)).toBeUndefined();
+  expect(await userOf(second)).toBeUndefined();
 });
 
 test("only its owner and admins share a bucket, and only admins set its quota", async () => {
@@ -204,11 +234,12 @@ test("presigned URLs allow only the dashboard's origin, and only the user's own 
   response.destroy();
 });
 
-test("a policy ends an admin key's access, and applies when an admin acts as its user", async () => {
+test("a policy ends a key's access, and applies when an admin acts as its user", async () => {
   const policy = identityPolicyJson({ Action: "s3:GetObject" });
   await admin.send("POST", "/v1/users", { name: "erin", role: "admin", ...keyPairOf("erin") });
   const erin = await signIn("erin");
-  const statusOf = async () => (await erin.send("GET", "/v1/users")).status;
+  const statusOf = async () =>
+    (await erin.send("POST", "/v1/s3/presigned-urls", { method: "GET" })).status;
   expect(await statusOf()).toBe(200);
   expect((await admin.send("PUT", "/v1/users/erin/policy", { policy })).status).toBe(400);
   const changed = await admin.send("PUT", "/v1/users/erin/keys/erin/policy", { policy });
@@ -220,10 +251,9 @@ test("a policy ends an admin key's access, and applies when an admin acts as its
 
   const presign = () =>
     admin.send("POST", "/v1/s3/presigned-urls", { method: "GET", user: "erin" });
-  expect((await presign()).status).toBe(404);
-  await admin.send("POST", "/v1/users/erin/keys", keyPairOf("erin2"));
-  await expect.poll(async () => (await presign()).status, POLL).toBe(200);
+  // The user has only a scoped key, so this URL has temporary credentials.
   const { url } = (await presign()).json;
+  await admin.send("POST", "/v1/users/erin/keys", keyPairOf("erin2"));
   await expect.poll(async () => (await fetch(url)).status, POLL).toBe(200);
   await admin.send("PATCH", "/v1/users/erin", { role: "user" });
   await admin.send("PUT", "/v1/users/erin/policy", { policy });

@@ -9,7 +9,7 @@ import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { createUser, signingClient } from "./api-client.ts";
+import { apiClient, createUser } from "./api-client.ts";
 
 const MIB = 1 << 20;
 const POLL = { timeout: 60_000 };
@@ -22,7 +22,7 @@ beforeAll(() => createUser(cluster, "root", "--admin"), TIMEOUT_MS);
 /** `line` is a method and a path below /v1. */
 async function request(line: string, body?: object) {
   const [method = "", path] = line.split(" ");
-  const client = signingClient(cluster.info.dashboard, "root");
+  const client = apiClient(cluster.info.dashboard, "root");
   const { status, text } = await client.send(method, `/v1${path}`, JSON.stringify(body) ?? "");
   return { status, ...JSON.parse(text) };
 }

@@ -148,6 +148,49 @@ describeInBrowser("the administration pages", () => {
     await button(dialog, "Done").waitFor();
   });
 
+  test("adds an API key, whose role read-only sees every page but no action", async () => {
+    await cluster.kelp("user", "create", "viewer", "--role", "read-only");
+    await cluster.kelp("s3", "mb", "s3://viewed");
+    const admin = await open("#/users/viewer");
+    await button(admin, "Add API key").click();
+    await button(admin, "Copy secret key").waitFor();
+    const [accessKey = "", secretKey = ""] = await dialogOf(admin)
+      .locator("code")
+      .allTextContents();
+    await submit(admin, "Done");
+    await expectPresentable(admin, "user-api-keys");
+
+    const page = await open("", { user: null });
+    await page.getByLabel("Access key").fill(accessKey);
+    await page.getByLabel("Secret key").fill(secretKey);
+    await button(page, "Sign in").click();
+    await button(page, "Sign out").waitFor();
+    const pages = await page.evaluate<string[]>(
+      '[...document.querySelectorAll("nav a")].map(({ hash }) => hash)',
+    );
+    expect(pages).toContain("#/pools");
+    const details = [
+      "#/users/viewer",
+      ...["", "sharing", "settings"].map((view) => `#/buckets/viewed?view=${view}`),
+    ];
+    // Placement only simulates its changes. A refused request would be a console error.
+    for (const hash of [...pages, ...details].filter((each) => each !== "#/placement")) {
+      await page.evaluate(`location.hash = "${hash}"`);
+      await page.reload();
+      await page
+        .getByRole("main")
+        .filter({ hasNot: page.locator(".spin") })
+        .getByRole("heading", { level: 1 })
+        .waitFor();
+      const name =
+        /^(?:Actions|Add|Create|Delete|Edit|Load|Mute|New|Remove|Reset|Revoke|Save|Share|Undo|Upload)/;
+      expect(await page.getByRole("button", { name }).allTextContents(), hash).toEqual([]);
+    }
+    await button(admin, `Revoke ${accessKey}`).click();
+    await submit(admin, "Revoke");
+    await page.getByText("Your session has ended").waitFor();
+  });
+
   test("creates, changes and deletes a pool", async () => {
     const page = await open("#/pools", { expectedErrors: /status of 409.*\/previews\/command/ });
     const dialog = dialogOf(page);

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { describeInBrowser, useBrowser } from "./browser.ts";
+import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
+import { startOidcProvider } from "./oidc-provider.ts";
 
 describeInBrowser("the dashboard over HTTPS", () => {
   const cluster = useLocalCluster("--tls", "--monitors", "1", "--osds", "1");
@@ -18,5 +19,42 @@ describeInBrowser("the dashboard over HTTPS", () => {
     await page.getByLabel("Upload files").setInputFiles(file);
     await page.getByRole("main").getByRole("link", { name: "note.txt", exact: true }).waitFor();
     expect(await cluster.kelp("s3", "ls", "s3://photos")).toContain("note.txt");
+  });
+
+  test("signs in through an OIDC provider on another site, and stores an object without a key", async () => {
+    const redirectUri = `${new URL(cluster.info.dashboard).origin}/oidc/corp`;
+    const options = [...(await startOidcProvider(redirectUri)), "--admin-group", "ops"];
+    expect(await cluster.kelp("oidc", "create", "corp", ...options)).toContain(redirectUri);
+    const page = await open("", { user: null, expectedErrors: /status of 40[34]/ });
+    // The provider's login page imports a font.
+    await page.route(/^https:\/\/fonts\./, (route) => route.fulfill({ contentType: "text/css" }));
+    const button = (name: string) => page.getByRole("button", { name, exact: true }).first();
+    await button("Sign in with corp").waitFor();
+    await expectPresentable(page, "sign-in-oidc");
+    await button("Sign in with corp").click();
+    await page.locator("[name=login]").fill("ann");
+    await page.locator("[name=password]").fill("any");
+    await button("Sign-in").click();
+    await button("Continue").click();
+    await page.getByRole("heading", { name: "Overview" }).waitFor();
+    const ann = JSON.parse(await cluster.kelp("user", "info", "ann@corp", "--json"));
+    expect(ann).toMatchObject({
+      role: "admin",
+      groups: ["ops"],
+      keys: [],
+      oidc: { subject: "ann" },
+    });
+
+    await page.getByRole("link", { name: "Buckets", exact: true }).click();
+    await button("Create bucket").click();
+    await page.getByRole("dialog").getByLabel("Name").fill("anns");
+    await button("Create").click();
+    await button("New folder").waitFor();
+    const file = { name: "a.txt", mimeType: "text/plain", buffer: Buffer.from("a") };
+    await page.getByLabel("Upload files").setInputFiles(file);
+    await page.getByRole("main").getByRole("link", { name: "a.txt" }).waitFor();
+
+    await cluster.kelp("oidc", "rm", "corp", "--yes");
+    await page.getByText("Your session has ended").waitFor();
   });
 });

@@ -12,7 +12,9 @@ describeInBrowser("the dashboard's frame", () => {
 
   test("signs in and out with the keyboard, and loads little and nothing external", async () => {
     const page = await open("", { user: null, expectedErrors: /403.*v1\/session/ });
-    const { accessKey, secretKey } = cluster.info.s3;
+    const { accessKey, secretKey } = JSON.parse(
+      await cluster.kelp("user", "api-key", "create", "default", "--json"),
+    );
     await page.getByLabel("Access key").fill(accessKey);
     await page.keyboard.press("Tab");
     await page.keyboard.type("wrong\n");

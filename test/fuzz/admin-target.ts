@@ -1,5 +1,7 @@
 /** Fuzzes the admin API. Each session works on a user, a bucket and volumes of its own. */
 import { forkPrng, randomChance, randomPick } from "../../cluster/base/prng.ts";
+import { basicHeader } from "../admin/api-client.ts";
+import { PUBLIC_KEYS } from "../gateway/oidc/fake-issuer.ts";
 import type { Credentials } from "../gateway/s3/auth/signer.ts";
 import { HttpConnection } from "./http-connection.ts";
 import {
@@ -35,6 +37,8 @@ function adminRequests(name: string): Record<string, Draft> {
   const settings = {
     displayName: "Fuzz",
     email: `${name}@example.com`,
+    groups: ["a", "b c"],
+    rateLimit: { requestsPerSecond: 1_000 },
     bucketsMax: 5,
     quota: { bytesMax: 1_000, objectsMax: 10 },
   };
@@ -47,6 +51,11 @@ function adminRequests(name: string): Record<string, Draft> {
       reuseId: true,
       ...settings,
     }),
+    AdminBind: json(`PUT ${user}/oidc`, { provider: "fuzz", subject: name }),
+    AdminUnbind: createDraft(`DELETE ${user}/oidc`),
+    AdminCreateApiKey: createDraft(`POST ${user}/api-keys`),
+    AdminListProviders: createDraft("GET /v1/oidc/providers"),
+    OidcCallback: createDraft("GET /oidc/fuzz?code=a&state=b", "", { host: "localhost" }),
     AdminGetUser: createDraft(`GET ${user}`),
     AdminUpdateUser: json(`PATCH ${user}`, { isSuspended: true, ...settings }),
     AdminGetUsage: createDraft(`GET ${user}/usage`),
@@ -150,6 +159,18 @@ function adminRequests(name: string): Record<string, Draft> {
 function optionalRequests(name: string): Record<string, Draft> {
   return {
     AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
+    AdminStartOidc: createDraft("POST /v1/session/oidc/fuzz"),
+    AdminFinishOidc: json("POST /v1/session", {
+      oidc: { provider: "fuzz", seed: "a".repeat(32), query: "code=a&state=b" },
+    }),
+    AdminPutProvider: json(`PUT /v1/oidc/providers/p-${name}`, {
+      issuer: `urn:${name}`,
+      audiences: ["a"],
+      jwks: PUBLIC_KEYS,
+      replace: true,
+    }),
+    AdminRemoveProvider: createDraft(`DELETE /v1/oidc/providers/p-${name}`),
+    AdminRemoveApiKey: createDraft(`DELETE /v1/users/${name}/api-keys/none`),
     AdminListTargets: createDraft("GET /v1/prometheus/targets", "", { authorization: "Bearer a" }),
     AdminCreateOwnKey: json("POST /v1/account/keys", {
       scope: { bucket: name, access: "read", prefix: "a/" },
@@ -176,16 +197,24 @@ async function signIn(address: string, { accessKey, secretKey }: Credentials) {
     body,
   });
   if (!response.ok) throw new Error(`cannot sign in: ${await response.text()}`);
-  const { csrfToken } = (await response.json()) as { csrfToken: string };
+  const { secret } = (await response.json()) as { secret: string };
   const cookies = response.headers.getSetCookie().map((each) => each.split(";")[0]);
-  return { host: address, origin, cookie: cookies.join("; "), "x-csrf-token": csrfToken };
+  return { host: address, origin, cookie: cookies.join("; "), "x-session-secret": secret };
 }
 
-export async function adminTarget(address: string, credentials: Credentials): Promise<Target> {
-  const browserHeaders = Object.entries(await signIn(address, credentials));
+export async function adminTarget(
+  address: string,
+  credentials: Credentials,
+  apiKey: Credentials,
+): Promise<Target> {
+  const browserHeaders = Object.entries(await signIn(address, apiKey));
   const fromBrowser = (draft: Draft): Draft => ({
     ...draft,
     headers: [...draft.headers.filter(([name]) => name !== "host"), ...browserHeaders],
+  });
+  const fromScript = (draft: Draft): Draft => ({
+    ...draft,
+    headers: [...draft.headers, ...Object.entries(basicHeader(apiKey))],
   });
   return {
     weight: 4,
@@ -201,10 +230,9 @@ export async function adminTarget(address: string, credentials: Credentials): Pr
             const chance = (probability: number) => round > 0 && randomChance(prng, probability);
             // All fuzz sessions share one sign-in, so they must not sign out with its cookie.
             const hasCookie = operation !== "AdminSignOut" && chance(0.3);
-            const intact = hasCookie ? fromBrowser(valid) : valid;
+            const intact = hasCookie ? fromBrowser(valid) : fromScript(valid);
             const draft = chance(0.6) ? mutateDraft(prng, intact, DICTIONARY) : intact;
-            const usual = hasCookie ? "anonymous" : "v4";
-            const scheme = chance(0.1) ? randomPick(prng, ["anonymous", "v2"] as const) : usual;
+            const scheme = chance(0.1) ? randomPick(prng, ["v4", "v2"] as const) : "anonymous";
             const signed = sign(prng, draft, scheme, { ...credentials, nowMs: Date.now() });
             const wire = chance(0.1) ? frameMalformed(prng, signed) : frame(prng, signed);
             yield { operation, bytes: wire.bytes, send: () => connection.send(wire) };

@@ -10,6 +10,7 @@ import { createMemoryStorage } from "../../agent/testing/storage.ts";
 import { S3_ERRORS } from "../../client/s3/protocol/s3-error.ts";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { signToken, startFakeIssuer } from "../gateway/oidc/fake-issuer.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { adminTarget } from "./admin-target.ts";
 import { HOST } from "./http-request.ts";
@@ -39,26 +40,36 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
     if (line.includes("admin API process ended")) onFailure("the admin API process ended");
   };
   const receiver = await startWebhookReceiver();
-  const location = ["--coordinator", zookeeper, "--key-file", keyFile];
-  const kelp = (line: string) =>
-    promisify(execFile)(process.execPath, [KELP_SCRIPT, ...line.split(" "), ...location]);
-  const gateway = await kelp("config set gateway trusted-proxies 127.0.0.1")
-    .then(() => startWatched(args, { onFailure, onLog }))
-    .then((started) => kelp(`webhook add fuzz ${receiver.url} --allow *`).then(() => started))
-    .finally(() => rm(directory, { recursive: true }));
+  const issuer = await startFakeIssuer();
+  const kelp = async (command: string) => {
+    const access = ["--json", "--coordinator", zookeeper, "--key-file", keyFile];
+    const words = [KELP_SCRIPT, ...command.split(" "), ...access];
+    return JSON.parse((await promisify(execFile)(process.execPath, words)).stdout);
+  };
+  const start = async () => {
+    await kelp("config set gateway trusted-proxies 127.0.0.1");
+    const gateway = await startWatched(args, { onFailure, onLog });
+    await kelp(`webhook add fuzz ${receiver.url} --allow *`);
+    await kelp(`oidc create fuzz ${issuer.url} --client-id kelp --audience kelp`);
+    await kelp("oidc bind default fuzz app");
+    await kelp("user create root --admin");
+    return { gateway, apiKey: await kelp("user api-key create root") };
+  };
+  const { gateway, apiKey } = await start().finally(() => rm(directory, { recursive: true }));
   const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
   const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
   return {
     targets: [
-      await adminTarget(admin, credentials),
+      await adminTarget(admin, credentials, apiKey),
       swiftTarget(s3, credentials),
       keystoneTarget,
-      stsTarget(s3, credentials),
+      stsTarget(s3, credentials, await signToken(issuer.url)),
       s3Target(s3, credentials),
     ],
     async stop() {
       await gateway.stop();
       receiver.close();
+      issuer.close();
       await cluster.stop().catch((error) => onFailure(`a cluster daemon failed: ${error.stack}`));
     },
   };

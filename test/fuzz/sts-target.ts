@@ -14,7 +14,7 @@ import { mutateJson, mutatePairs, mutateText } from "./mutate.ts";
 import type { Target } from "./runner.ts";
 import { CONDITIONS, S3_DICTIONARY } from "./s3-requests.ts";
 
-const ACTIONS = ["AssumeRole", "GetCallerIdentity", "GetSessionToken"];
+const ACTIONS = ["AssumeRole", "AssumeRoleWithWebIdentity", "GetCallerIdentity", "GetSessionToken"];
 const S3_REQUESTS: Readonly<Record<string, (bucket: string) => string>> = {
   SessionCreateBucket: (bucket) => `PUT /${bucket}`,
   SessionListBuckets: () => "GET /",
@@ -24,7 +24,13 @@ const S3_REQUESTS: Readonly<Record<string, (bucket: string) => string>> = {
 const OPERATIONS = ACTIONS.flatMap((action) => [action, ...Object.keys(S3_REQUESTS)]);
 const PARAMETERS = Object.entries({ RoleArn: "arn:aws:iam:::role/default", ExternalId: "a" });
 
-function stsRequest(prng: Prng, Action: string, isMutated: boolean): Draft {
+function mutateJwt(prng: Prng, jwt: string): string {
+  const part = randomPick(prng, jwt.split(".").slice(0, 2));
+  const mutated = mutateJson(prng, Buffer.from(part, "base64url").toString());
+  return jwt.replace(part, Buffer.from(mutated).toString("base64url"));
+}
+
+function stsRequest(prng: Prng, Action: string, isMutated: boolean, jwt: string): Draft {
   const Statement = [
     { Effect: "Allow", Action: "s3:*", Resource: ["arn:aws:s3:::*", "arn:aws:s3::acme:a/*"] },
     {
@@ -40,6 +46,9 @@ function stsRequest(prng: Prng, Action: string, isMutated: boolean): Draft {
     Action,
     Version: "2011-06-15",
     ...(Action === "AssumeRole" && { RoleSessionName: "fuzz", DurationSeconds: "900", Policy }),
+    ...(Action === "AssumeRoleWithWebIdentity" && {
+      WebIdentityToken: isMutated ? mutateJwt(prng, jwt) : jwt,
+    }),
   });
   const sent =
     isMutated && randomChance(prng, 0.5) ? mutatePairs(prng, fields, PARAMETERS) : fields;
@@ -47,7 +56,7 @@ function stsRequest(prng: Prng, Action: string, isMutated: boolean): Draft {
   return createDraft("POST /", `${body}`, { "content-type": "application/x-www-form-urlencoded" });
 }
 
-export function stsTarget(address: string, credentials: Credentials): Target {
+export function stsTarget(address: string, credentials: Credentials, jwt: string): Target {
   return {
     weight: 1,
     requiredOperations: [...new Set(OPERATIONS)],
@@ -63,7 +72,7 @@ export function stsTarget(address: string, credentials: Credentials): Target {
             const token = chance(0.2) ? mutateText(prng, session.token) : session.token;
             const valid =
               line === undefined
-                ? stsRequest(prng, operation, chance(0.7))
+                ? stsRequest(prng, operation, chance(0.7), jwt)
                 : createDraft(line, "", { "x-amz-security-token": token });
             const draft = chance(0.3) ? mutateDraft(prng, valid, S3_DICTIONARY) : valid;
             const scheme = chance(0.2) ? randomPick(prng, ["v4-query", "v2"] as const) : "v4";

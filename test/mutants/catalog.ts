@@ -11,6 +11,7 @@ import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
 import { EXPOSURE_MUTANTS } from "./catalog/exposure.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
+import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
@@ -40,6 +41,7 @@ import type { Mutant } from "./mutant.ts";
 export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADMIN_MUTANTS,
+  ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
   ...EXPOSURE_MUTANTS,

@@ -16,6 +16,7 @@ import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
 import { nfsCandidate } from "../../fs/server/link-check.ts";
+import { providerList } from "../../gateway/oidc/provider.ts";
 import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
 import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
@@ -75,6 +76,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   uploadMetadata,
   uploadCodec,
   userRecord: userRecordV2,
+  providerList,
   userRecordV3: userRecord,
   volumeRecord,
   webhookRecord,

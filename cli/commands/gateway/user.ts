@@ -4,10 +4,12 @@ import { readFileSync } from "node:fs";
 import { type Command, Option } from "@commander-js/extra-typings";
 import {
   createAccessKey,
+  createApiKey,
   createUser,
   getUser,
   listUsers,
   removeAccessKey,
+  removeApiKey,
   removePolicy,
   removeUser,
   revealUser,
@@ -17,7 +19,12 @@ import {
 } from "../../../admin/operations/users.ts";
 import type { KeyView, UserChange, UserView } from "../../../admin/view/schemas.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
-import { formatBytes, formatCount, formatQuota, formatTime } from "../../../cluster/base/format.ts";
+import {
+  formatCount,
+  formatQuota,
+  formatRateLimit,
+  formatTime,
+} from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { USER_ROLES } from "../../../cluster/base/principal.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
@@ -56,13 +63,19 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
       ["tenant", user.tenant || "-"],
       ["role", user.role],
       ...optionalField("groups", user.groups.join(", ")),
+      ...optionalField("OIDC issuer", user.oidc?.issuer),
+      ...optionalField("OIDC subject", user.oidc?.subject),
       ["state", stateCell(user)],
       ["quota", formatS3Quota(user)],
-      ...optionalField("rate limit", formatRateLimit(user)),
+      ...optionalField("rate limit", user.rateLimit && formatRateLimit(user.rateLimit)),
       ["buckets", `at most ${formatCount(user.bucketsMax)}`],
       ["created", formatTime(user.createdMs)],
       ...formatPolicyField("user policy", user.policy),
       ...keyFields,
+      ...user.apiKeys.map(({ accessKey, createdMs }): [string, Cell] => [
+        "API key",
+        `${accessKey}, created ${formatTime(createdMs)}`,
+      ]),
     ],
     options,
   );
@@ -70,15 +83,6 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
 
 function optionalField(title: string, text: string | undefined): [string, Cell][] {
   return text ? [[title, text]] : [];
-}
-
-function formatRateLimit({ rateLimit }: UserView): string {
-  const { requestsPerSecond: requests, bytesPerSecond: bytes } = rateLimit ?? {};
-  const limits = [
-    requests && `${formatCount(requests)} requests/s`,
-    bytes && `${formatBytes(bytes)}/s`,
-  ];
-  return limits.filter(Boolean).join(", ");
 }
 
 function formatPolicyField(title: string, policy: string | undefined): [string, Cell][] {
@@ -129,6 +133,7 @@ export function registerUser(program: Command): void {
   registerCreate(user);
   registerViews(user);
   registerKeys(user);
+  registerApiKeys(user);
   registerPolicies(user);
   registerChanges(user);
 }
@@ -234,6 +239,20 @@ function registerKeys(user: Command): void {
     .argument("<access-key>", "access key ID, as shown by kelp user info")
     .action(async (user, accessKey, flags) =>
       print(flags, await perform(flags, removeAccessKey, { user, accessKey }), formatUser),
+    );
+}
+
+function registerApiKeys(user: Command): void {
+  const key = subcommand(user, "api-key", "add or remove keys for the admin API").description(
+    "An API key has its user's role in the admin API and the dashboard. An S3 key does not.",
+  );
+  addUserCommand(key, "create", "add an API key and print its secret, only this once").action(
+    async (user, flags) => printKey(flags, await perform(flags, createApiKey, { user })),
+  );
+  addUserCommand(key, "rm", "revoke an API key")
+    .argument("<access-key>", "API key ID, as shown by kelp user info")
+    .action(async (user, accessKey, flags) =>
+      print(flags, await perform(flags, removeApiKey, { user, accessKey }), formatUser),
     );
 }
 

@@ -24,6 +24,8 @@ export const S3_ERRORS = {
   EntityTooLarge: [400, "Your proposed upload exceeds the maximum allowed size."],
   EntityTooSmall: [400, "Your proposed upload is smaller than the minimum allowed size."],
   ExpiredToken: [400, "The session token has expired."],
+  ExpiredTokenException: [400, "The web identity token has expired."],
+  IDPCommunicationError: [400, "The identity provider is unavailable."],
   IllegalVersioningConfigurationException: [
     400,
     "The versioning configuration specified in the request is not valid.",
@@ -60,6 +62,7 @@ export const S3_ERRORS = {
   InvalidRetentionPeriod: [400, "The retention period is not valid."],
   InvalidStorageClass: [400, "The storage class that you specified is not valid."],
   InvalidTag: [400, "The tag provided was not a valid tag."],
+  InvalidIdentityToken: [400, "The web identity token is not valid."],
   InvalidToken: [400, "The session token is malformed or belongs to another access key."],
   InvalidURI: [400, "The specified URI could not be parsed."],
   "KMS.DisabledException": [400, "The KMS key is disabled."],

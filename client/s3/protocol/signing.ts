@@ -36,12 +36,17 @@ export interface UnsignedRequest {
 /** Only the Host header is signed, so the URL is valid for any body and content type. */
 export function presignUrl(
   request: UnsignedRequest & { readonly expiresSeconds: number },
-  { accessKey, secretKey }: Credentials,
+  {
+    accessKey,
+    secretKey,
+    sessionToken,
+  }: Credentials & { readonly sessionToken?: string | undefined },
 ): string {
   const { method, query, expiresSeconds } = request;
   const { origin, host, rawPath, timestamp, scope } = resolveRequest(request);
   const parameters = toParameters({
     ...query,
+    ...(sessionToken && { "X-Amz-Security-Token": sessionToken }),
     "X-Amz-Algorithm": ALGORITHM,
     "X-Amz-Credential": `${accessKey}/${scope}`,
     "X-Amz-Date": timestamp,

@@ -8,7 +8,7 @@ import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { request } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
 import { useListing } from "../../client/use-listing.ts";
-import { Button, Checkbox, Field, Icon, Menu, useInput } from "../../ui/controls.tsx";
+import { ChangeButton, Checkbox, Field, Icon, Menu, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
@@ -71,9 +71,9 @@ export function BucketList(props: BucketListProps) {
           </select>
         </label>
       )}
-      <Button kind="primary" icon={Plus} onClick={create}>
+      <ChangeButton kind="primary" icon={Plus} onClick={create}>
         Create bucket
-      </Button>
+      </ChangeButton>
     </>
   );
   return (
@@ -101,9 +101,9 @@ function NoBuckets({ owner }: { owner: Owner }) {
         title="No buckets yet"
         description="Create a bucket for your own files, or start with 100 MB of generated images, text and random data."
         actions={
-          <Button icon={Sparkles} isBusy={isBusy} onClick={onSubmit}>
+          <ChangeButton icon={Sparkles} isBusy={isBusy} onClick={onSubmit}>
             Load sample data
-          </Button>
+          </ChangeButton>
         }
       />
       {errorNotice}

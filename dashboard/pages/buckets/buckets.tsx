@@ -4,7 +4,7 @@ import { useRef } from "preact/hooks";
 import type { BucketView } from "../../../admin/view/bucket-schemas.ts";
 import type { UserView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
-import { request, session } from "../../client/api.ts";
+import { isReadOnly, request, session } from "../../client/api.ts";
 import { route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useListing } from "../../client/use-listing.ts";
@@ -90,6 +90,11 @@ function BucketPage({ bucket }: { bucket: Bucket }) {
   const position = query.get("key") ?? query.get("prefix") ?? "";
   const grants = info.callerGrants.filter(({ prefix }) => position.startsWith(prefix));
   const { access = "none" } = grants.find((grant) => grant.access === "write") ?? grants[0] ?? {};
+  // The role read-only cannot presign requests, even for its own buckets.
+  if (isReadOnly())
+    return (
+      <BucketTabs bucket={{ ...bucket, granted: "none" }} info={{ ...info, callerGrants: [] }} />
+    );
   const granted = info.owner === bucket.owner.id ? undefined : access;
   return <BucketTabs bucket={{ ...bucket, granted }} info={info} />;
 }

@@ -11,7 +11,7 @@ import { countPgKinds } from "../../../cluster/map/pg-state.ts";
 import type { ClusterStatus, ProgressEvent } from "../../../cluster/message/query.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
-import { Button, Icon } from "../../ui/controls.tsx";
+import { ChangeButton, Icon } from "../../ui/controls.tsx";
 import { Card, Facts, Loading, Meter, Notice } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { OutDialog } from "./osd-actions.tsx";
@@ -123,7 +123,7 @@ function DownOsdNotice() {
         after <code>down-out-interval</code>.
       </p>
       <span class="recovery-action">
-        <Button onClick={markOut}>Mark osd.{first.osd} out now</Button>
+        <ChangeButton onClick={markOut}>Mark osd.{first.osd} out now</ChangeButton>
       </span>
     </Notice>
   );

@@ -1,6 +1,6 @@
 import { PackagePlus } from "lucide";
 import { Store, useStore } from "../../client/store.ts";
-import { Button } from "../../ui/controls.tsx";
+import { ChangeButton } from "../../ui/controls.tsx";
 import { showError } from "../../ui/overlays.tsx";
 
 /** Loading continues when the user opens another page. */
@@ -17,8 +17,8 @@ function startLoading(): void {
 
 export function SampleDataButton() {
   return (
-    <Button icon={PackagePlus} isBusy={useStore(isLoading)} onClick={startLoading}>
+    <ChangeButton icon={PackagePlus} isBusy={useStore(isLoading)} onClick={startLoading}>
       Load sample data
-    </Button>
+    </ChangeButton>
   );
 }

@@ -6,6 +6,7 @@ import {
   daemonTypeOf,
   findOverrides,
   GLOBAL,
+  POOL_DELETE_SETTING,
   resolveSetting,
 } from "../../../cluster/coordination/config-scopes.ts";
 import { capitalize, path, RequestError, request } from "../../client/api.ts";
@@ -13,7 +14,7 @@ import { live } from "../../client/live.ts";
 import { route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useQuery } from "../../client/use-query.ts";
-import { Button, Field, useInput } from "../../ui/controls.tsx";
+import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, Loaded, Notice, Page } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
 import { useSearch } from "../../ui/search.tsx";
@@ -76,6 +77,7 @@ function SettingRow(props: SettingProps) {
         <div class="row">
           <strong>{name}</strong>
           {!isRuntime && <Badge tone="warning">Needs a restart</Badge>}
+          {name === POOL_DELETE_SETTING && <Badge>Only with kelp config</Badge>}
         </div>
         <p class="muted">{about}</p>
         <div class="row">
@@ -90,10 +92,11 @@ function SettingRow(props: SettingProps) {
           {source === "default" ? "Default" : `Default: ${setting.default || "not set"}`}
         </small>
       </div>
-      <Button
+      <ChangeButton
         kind="quiet"
         icon={Pencil}
         label={`Edit ${name} for ${describeScope(kind)}`}
+        disabled={name === POOL_DELETE_SETTING}
         onClick={edit}
       />
     </li>
@@ -112,7 +115,13 @@ function StoredValue({ entry, onChange }: { entry: CentralEntry; onChange: () =>
       <span>
         <strong>{entry.text}</strong> for {describeScope(entry.who)}
       </span>
-      <Button kind="quiet" icon={RotateCcw} label={`Reset ${subject}`} onClick={reset} />
+      <ChangeButton
+        kind="quiet"
+        icon={RotateCcw}
+        label={`Reset ${subject}`}
+        disabled={entry.name === POOL_DELETE_SETTING}
+        onClick={reset}
+      />
     </span>
   );
 }

@@ -4,7 +4,7 @@ import type { MasterKeyView } from "../../../admin/view/schemas.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { path, request } from "../../client/api.ts";
 import { useQuery } from "../../client/use-query.ts";
-import { Button, Field, Menu, useInput } from "../../ui/controls.tsx";
+import { ChangeButton, Field, Menu, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
 
@@ -20,9 +20,9 @@ export function EncryptionPage() {
       title="Encryption"
       description="Master keys protect the objects that use server-side encryption."
       actions={
-        <Button kind="primary" icon={Plus} onClick={create}>
+        <ChangeButton kind="primary" icon={Plus} onClick={create}>
           Create key
-        </Button>
+        </ChangeButton>
       }
     >
       <Loaded query={query}>{(keys) => <KeyList keys={keys} onChange={query.reload} />}</Loaded>

@@ -5,7 +5,7 @@ import type { FileSystemEntry, FileSystemList } from "../../../admin/view/file-s
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { request } from "../../client/api.ts";
 import { useListing, usePolledListings } from "../../client/use-listing.ts";
-import { Button, Copyable, Menu } from "../../ui/controls.tsx";
+import { Button, ChangeButton, Copyable, Menu } from "../../ui/controls.tsx";
 import { Badge, Card, Empty, Facts, Loaded, Notice, Page } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { UsageMeter } from "../../ui/quota.tsx";
@@ -45,9 +45,9 @@ export function FileSystemsPage() {
       title="File systems"
       description="Directories that many hosts can mount at once, served over NFS."
       actions={
-        <Button kind="primary" icon={Plus} onClick={create}>
+        <ChangeButton kind="primary" icon={Plus} onClick={create}>
           Create file system
-        </Button>
+        </ChangeButton>
       }
     >
       <Loaded query={query}>

@@ -3,7 +3,7 @@ import { Network } from "lucide";
 import type { SessionView } from "../../../admin/view/schemas.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
 import type { ClusterStatus, MonitorStatus } from "../../../cluster/message/query.ts";
-import { request } from "../../client/api.ts";
+import { isReadOnly, request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
@@ -37,7 +37,7 @@ export function MonitorsPage() {
       title="Monitors"
       description="The monitors replicate the znode tree, which holds the cluster map."
     >
-      <Tabs label="Views" tabs={tabs} />
+      {!isReadOnly() && <Tabs label="Views" tabs={tabs} />}
       {isBrowsing ? <ZnodeBrowser path={query.get("path") || "/"} /> : <Quorum />}
     </Page>
   );

@@ -10,12 +10,12 @@ import {
   formatQuantity,
 } from "../../../cluster/base/format.ts";
 import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
-import { capitalize, path, request, session } from "../../client/api.ts";
+import { capitalize, isReadOnly, path, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
 import { linkTo } from "../../client/route.ts";
 import { Store, useStore } from "../../client/store.ts";
 import { usePolling, useQuery } from "../../client/use-query.ts";
-import { Button, Copyable, Icon } from "../../ui/controls.tsx";
+import { Button, ChangeButton, Copyable, Icon } from "../../ui/controls.tsx";
 import { HEALTH } from "../../ui/health.ts";
 import { Badge, Card, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
 import { showError } from "../../ui/overlays.tsx";
@@ -139,7 +139,7 @@ function GettingStarted() {
   useEffect(() => {
     if (storedBytes !== undefined) isShown.set(isShown.value ?? storedBytes <= MAX_EMPTY_BYTES);
   }, [storedBytes]);
-  if (!useStore(isShown)) return null;
+  if (!useStore(isShown) || isReadOnly()) return null;
   const dismiss = (
     <Button kind="quiet" icon={X} label="Hide these steps" onClick={() => isShown.set(false)} />
   );
@@ -242,9 +242,9 @@ function Check({ check }: { check: HealthCheck }) {
       </div>
       <div class="row">
         <Copyable text={command} label="Copy the command" />
-        <Button kind="quiet" icon={isMuted ? Bell : BellOff} onClick={toggleMute}>
+        <ChangeButton kind="quiet" icon={isMuted ? Bell : BellOff} onClick={toggleMute}>
           {isMuted ? "Unmute" : "Mute"}
-        </Button>
+        </ChangeButton>
       </div>
     </article>
   );

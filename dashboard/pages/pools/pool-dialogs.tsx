@@ -2,8 +2,8 @@
 import { useState } from "preact/hooks";
 import type { PoolsView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import { POOL_DELETE_SETTING } from "../../../cluster/coordination/config-scopes.ts";
 import type { Command } from "../../../cluster/message/command.ts";
-import { linkTo } from "../../client/route.ts";
 import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { Notice } from "../../ui/layout.tsx";
 import { CommandDialog } from "../../ui/map-change.tsx";
@@ -16,8 +16,6 @@ export interface PoolDialogProps {
   readonly rules: readonly string[];
   readonly onClose: () => void;
 }
-
-const DELETE_SETTING = "pool-delete-allowed";
 
 export function quotaOf({ quotaBytes, quotaObjects }: Pool): Quota {
   return { bytesMax: quotaBytes || undefined, objectsMax: quotaObjects || undefined };
@@ -141,7 +139,14 @@ export function EditPoolDialog({ pool, rules, onClose }: PoolDialogProps) {
     >
       {fields}
       {quotaFields}
-      <Checkbox label="Protect from deletion" checked={nodelete} onChange={setNodelete} />
+      {!pool.nodelete && (
+        <Checkbox
+          label="Protect from deletion"
+          hint="Only kelp pool set can remove the protection."
+          checked={nodelete}
+          onChange={setNodelete}
+        />
+      )}
     </CommandDialog>
   );
 }
@@ -194,7 +199,6 @@ export function DeletePoolDialog({ pool: { name, usage, nodelete }, onClose }: P
   const typed = useInput();
   const contents =
     usage && ` (${formatQuantity(usage.objects, "object")}, ${formatBytes(usage.storedBytes)})`;
-  const settingLink = linkTo("configuration", "", { search: DELETE_SETTING });
   return (
     <CommandDialog
       title={`Delete ${name}?`}
@@ -206,18 +210,15 @@ export function DeletePoolDialog({ pool: { name, usage, nodelete }, onClose }: P
     >
       <Notice tone="warning">
         {nodelete
-          ? "This pool is protected from deletion. Edit it to remove the protection first."
+          ? "This pool is protected from deletion. Remove the protection with kelp pool set first."
           : `All data in this pool${contents ?? ""} will be lost. This cannot be undone.`}
       </Notice>
       <Field label={`Type ${name} to confirm`}>
         <input autocapitalize="off" spellcheck={false} disabled={nodelete} {...typed} />
       </Field>
       <p class="muted">
-        Pools can be deleted only while the setting{" "}
-        <a href={settingLink} onClick={onClose}>
-          {DELETE_SETTING}
-        </a>{" "}
-        is true.
+        Pools can be deleted only after{" "}
+        <code>kelp config set controller {POOL_DELETE_SETTING} true</code>.
       </p>
     </CommandDialog>
   );

@@ -12,7 +12,7 @@ import { request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
 import { usePolling, useQuery } from "../../client/use-query.ts";
-import { Button, Menu } from "../../ui/controls.tsx";
+import { ChangeButton, Menu } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Meter, Page, Table } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { describeQuota, toneOfUsage } from "../../ui/quota.tsx";
@@ -41,9 +41,14 @@ export function PoolsPage() {
       title="Pools"
       description="A pool sets how many replicas its objects have and where they are placed."
       actions={
-        <Button kind="primary" icon={Plus} disabled={query.data === undefined} onClick={create}>
+        <ChangeButton
+          kind="primary"
+          icon={Plus}
+          disabled={query.data === undefined}
+          onClick={create}
+        >
           Create pool
-        </Button>
+        </ChangeButton>
       }
     >
       <Loaded query={query}>{(view) => <PoolList {...view} />}</Loaded>

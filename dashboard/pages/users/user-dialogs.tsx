@@ -64,6 +64,12 @@ function useProfileFields(user?: UserView) {
       >
         <input autocapitalize="off" spellcheck={false} {...groups} />
       </Field>
+      {user?.oidc && (
+        <Notice>
+          If the user's OIDC provider maps groups to roles, the next sign-in replaces the groups and
+          the role.
+        </Notice>
+      )}
       <Field label="Role" hint={ROLE_HINTS[role]}>
         <select {...roleInput}>
           {Object.entries(ROLE_LABELS).map(([value, label]) => (
@@ -124,10 +130,14 @@ export function CreateUserDialog({ onClose }: { onClose: () => void }) {
   );
 }
 
-export function showNewKey({ name }: UserView, { accessKey, secretKey }: KeyView): void {
-  const s3Url = session.value?.s3Url;
+export function showNewKey(
+  { name }: UserView,
+  { accessKey, secretKey }: KeyView,
+  kind: "access key" | "API key" = "access key",
+): void {
+  const s3Url = kind === "access key" && session.value?.s3Url;
   openDialog((close) => (
-    <Dialog title={`New access key for ${name}`} onClose={close}>
+    <Dialog title={`New ${kind} for ${name}`} onClose={close}>
       <Notice tone="warning">Copy the secret key now. The dashboard does not show it again.</Notice>
       <div class="users-secrets">
         <span>Access key</span>
@@ -236,9 +246,6 @@ export function PolicyDialog(props: UserDialogProps & { accessKey?: string }) {
         sign in to the dashboard.
       </p>
       {field}
-      {key && policy !== "" && isSelf(user) && (
-        <Notice tone="warning">If your session uses this key, you will be signed out.</Notice>
-      )}
     </FormDialog>
   );
 }
@@ -354,15 +361,6 @@ export function RevokeKeyDialog(props: UserDialogProps & { accessKey: string }) 
         Clients, share links and dashboard sessions that use{" "}
         <code class="users-key">{accessKey}</code> stop working. This cannot be undone.
       </p>
-      {user.keys.length === 1 ? (
-        <LockoutWarning user={user} effect="It has no other key, so you will be signed out." />
-      ) : (
-        isSelf(user) && (
-          <Notice tone="warning">
-            If your session uses this key, you will have to sign in with another.
-          </Notice>
-        )
-      )}
     </FormDialog>
   );
 }

@@ -2,11 +2,11 @@
 import { Ban, FolderOpen, Gauge, KeyRound, Pencil, Play, Plus, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
 import type { KeyView, UsageView, UserView } from "../../../admin/view/schemas.ts";
-import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { ROLE_LABELS, request } from "../../client/api.ts";
+import { formatBytes, formatCount, formatRateLimit } from "../../../cluster/base/format.ts";
+import { isReadOnly, ROLE_LABELS, request } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
 import { useQuery } from "../../client/use-query.ts";
-import { Button, Icon, Menu } from "../../ui/controls.tsx";
+import { Button, ChangeButton, Icon, Menu } from "../../ui/controls.tsx";
 import {
   Badge,
   Card,
@@ -20,6 +20,7 @@ import {
 } from "../../ui/layout.tsx";
 import { openDialog, showError, showToast, useSubmit } from "../../ui/overlays.tsx";
 import { UsageMeter } from "../../ui/quota.tsx";
+import { ApiKeysCard } from "./api-keys.tsx";
 import {
   changeUser,
   DeleteUserDialog,
@@ -48,7 +49,7 @@ const bucketsLink = ({ id }: UserView) => linkTo("buckets", "", { user: id });
 export function UserPage({ name }: { name: string }) {
   const query = useQuery(name, () => request<UserView>("GET", userPath({ name })));
   const { data: user, reload: onChange } = query;
-  const actions = user && (
+  const actions = user && !isReadOnly() && (
     <>
       <a class="button" href={bucketsLink(user)}>
         <Icon of={FolderOpen} /> Browse buckets
@@ -66,6 +67,9 @@ export function UserPage({ name }: { name: string }) {
               <UsageCard user={loaded} onChange={onChange} />
             </div>
             <KeysCard user={loaded} onChange={onChange} />
+            {(loaded.role !== "user" || loaded.apiKeys.length > 0) && !loaded.oidc && (
+              <ApiKeysCard user={loaded} onChange={onChange} />
+            )}
             {loaded.role === "user" && <PolicyCard user={loaded} onChange={onChange} />}
           </>
         )}
@@ -118,7 +122,7 @@ function ProfileCard(props: UserProps) {
   return (
     <Card
       title="Profile"
-      actions={<Button onClick={opener(EditUserDialog, props)}>Edit profile</Button>}
+      actions={<ChangeButton onClick={opener(EditUserDialog, props)}>Edit profile</ChangeButton>}
     >
       <Facts
         rows={[
@@ -126,6 +130,7 @@ function ProfileCard(props: UserProps) {
           ["Display name", user.displayName],
           ["Email", user.email || none],
           ["Groups", user.groups.join(", ") || none],
+          ["OIDC identity", user.oidc ? `${user.oidc.subject} at ${user.oidc.issuer}` : none],
           ["Owner ID", user.id],
           ["Tenant", user.tenant || none],
           ["Created", <Time key="created" ms={user.createdMs} />],
@@ -136,10 +141,13 @@ function ProfileCard(props: UserProps) {
 }
 
 function UsageCard(props: UserProps) {
-  const { name, quota, bucketsMax } = props.user;
+  const { name, quota, bucketsMax, rateLimit } = props.user;
   const query = useQuery(name, () => request<UsageView>("GET", `${userPath({ name })}/usage`));
   return (
-    <Card title="Usage" actions={<Button onClick={opener(QuotaDialog, props)}>Edit quota</Button>}>
+    <Card
+      title="Usage"
+      actions={<ChangeButton onClick={opener(QuotaDialog, props)}>Edit quota</ChangeButton>}
+    >
       <Loaded query={query}>
         {({ bytes, objects }) => (
           <>
@@ -154,6 +162,7 @@ function UsageCard(props: UserProps) {
         )}
       </Loaded>
       <p class="muted">Bucket limit: {formatCount(bucketsMax)}</p>
+      {rateLimit && <p class="muted">Rate limit per gateway: {formatRateLimit(rateLimit)}</p>}
     </Card>
   );
 }
@@ -164,7 +173,7 @@ function PolicyCard(props: UserProps) {
     <Card
       title="User policy"
       description="Restricts all of the user's keys and temporary credentials."
-      actions={<Button onClick={opener(PolicyDialog, props)}>Edit user policy</Button>}
+      actions={<ChangeButton onClick={opener(PolicyDialog, props)}>Edit user policy</ChangeButton>}
     >
       {policy === undefined ? (
         <p class="muted">None. The user has full access to its own buckets.</p>
@@ -209,9 +218,9 @@ export function KeysCard(props: UserProps) {
               Policy
             </Button>
           )}
-          <Button label={`Revoke ${accessKey}`} onClick={() => revoke(accessKey)}>
+          <ChangeButton label={`Revoke ${accessKey}`} onClick={() => revoke(accessKey)}>
             Revoke
-          </Button>
+          </ChangeButton>
         </div>
       ),
     },
@@ -222,10 +231,10 @@ export function KeysCard(props: UserProps) {
       description="To rotate a key, add a new one, update your clients, and revoke the old one."
       actions={
         <>
-          <Button onClick={opener(ScopedKeyDialog, props)}>Add scoped key</Button>
-          <Button icon={Plus} isBusy={isBusy} onClick={onSubmit}>
+          <ChangeButton onClick={opener(ScopedKeyDialog, props)}>Add scoped key</ChangeButton>
+          <ChangeButton icon={Plus} isBusy={isBusy} onClick={onSubmit}>
             Add key
-          </Button>
+          </ChangeButton>
         </>
       }
     >
@@ -234,7 +243,7 @@ export function KeysCard(props: UserProps) {
         <Empty
           icon={KeyRound}
           title="No access keys"
-          description="This user needs a key to use S3 or to sign in."
+          description="This user needs a key to use an S3 client."
         />
       ) : (
         <Table

@@ -6,7 +6,7 @@ import { request } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useQuery } from "../../client/use-query.ts";
-import { Button } from "../../ui/controls.tsx";
+import { ChangeButton } from "../../ui/controls.tsx";
 import { Card, type Column, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { describeQuota } from "../../ui/quota.tsx";
@@ -28,9 +28,9 @@ function UserListPage() {
       title="Users"
       description="Users own buckets and sign S3 requests with their access keys."
       actions={
-        <Button kind="primary" icon={UserPlus} onClick={create}>
+        <ChangeButton kind="primary" icon={UserPlus} onClick={create}>
           Create user
-        </Button>
+        </ChangeButton>
       }
     >
       <Loaded query={query}>{(users) => <UserList users={users} onChange={query.reload} />}</Loaded>

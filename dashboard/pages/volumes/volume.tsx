@@ -7,7 +7,7 @@ import { RequestError, request } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
 import { useListing } from "../../client/use-listing.ts";
 import { type Query, useQuery } from "../../client/use-query.ts";
-import { Button, Copyable, Menu } from "../../ui/controls.tsx";
+import { Button, ChangeButton, Copyable, Menu } from "../../ui/controls.tsx";
 import {
   Badge,
   Card,
@@ -63,7 +63,10 @@ function Cards({ volume }: VolumeProps) {
   return (
     <>
       {isPaused && (
-        <Notice tone="warning" action={<Button onClick={() => resumeWork(volume)}>Resume</Button>}>
+        <Notice
+          tone="warning"
+          action={<ChangeButton onClick={() => resumeWork(volume)}>Resume</ChangeButton>}
+        >
           The pending work of this volume is paused{workError ? `: ${workError}` : "."}
         </Notice>
       )}
@@ -85,7 +88,7 @@ function PropertiesCard({ volume }: VolumeProps) {
   return (
     <Card
       title="Properties"
-      actions={<Button onClick={opener(ResizeDialog, volume)}>Resize</Button>}
+      actions={<ChangeButton onClick={opener(ResizeDialog, volume)}>Resize</ChangeButton>}
     >
       <Facts
         rows={[
@@ -169,9 +172,9 @@ function SnapshotsCard({ volume, usage }: VolumeProps & { usage: VolumeUsage | u
       title="Snapshots"
       description={rows.length > 0 && "Removing a snapshot frees its exclusive data."}
       actions={
-        <Button icon={Camera} onClick={opener(SnapshotDialog, volume)}>
+        <ChangeButton icon={Camera} onClick={opener(SnapshotDialog, volume)}>
           Take snapshot
-        </Button>
+        </ChangeButton>
       }
     >
       {rows.length === 0 ? (

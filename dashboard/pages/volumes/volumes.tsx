@@ -6,7 +6,7 @@ import { path, request } from "../../client/api.ts";
 import { route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useListing, usePolledListings } from "../../client/use-listing.ts";
-import { Button, Copyable, useInput } from "../../ui/controls.tsx";
+import { ChangeButton, Copyable, useInput } from "../../ui/controls.tsx";
 import { Card, type Column, Empty, Loaded, Page, Table } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
@@ -40,9 +40,9 @@ function VolumeListPage() {
         maxLength={MAX_NAME_LENGTH}
         {...search}
       />
-      <Button kind="primary" icon={Plus} onClick={create}>
+      <ChangeButton kind="primary" icon={Plus} onClick={create}>
         Create volume
-      </Button>
+      </ChangeButton>
     </>
   );
   const empty =

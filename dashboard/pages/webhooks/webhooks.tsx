@@ -4,7 +4,7 @@ import type { WebhookView } from "../../../admin/view/schemas.ts";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { path, request } from "../../client/api.ts";
 import { usePolling, useQuery } from "../../client/use-query.ts";
-import { Button, Copyable } from "../../ui/controls.tsx";
+import { ChangeButton, Copyable } from "../../ui/controls.tsx";
 import {
   Badge,
   Card,
@@ -59,7 +59,7 @@ function WebhookList(props: { webhooks: readonly WebhookView[]; onChange: () => 
       title: "Actions",
       kind: "actions",
       cell: ({ name }) => (
-        <Button
+        <ChangeButton
           kind="quiet"
           icon={Trash2}
           label={`Remove ${name}`}

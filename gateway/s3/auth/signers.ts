@@ -7,8 +7,8 @@ import { hash } from "node:crypto";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { type Generations, openWithAny } from "../../../cluster/auth/secrets.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
-import type { Secret } from "../../../cluster/config/config-value.ts";
-import type { RandomBytes } from "../../users/user.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
+import type { RandomBytes, User } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
 import { openSession, type Session, type SessionClaims, sealSession } from "./session-token.ts";
 
@@ -16,6 +16,8 @@ import { openSession, type Session, type SessionClaims, sealSession } from "./se
 export const SESSION_TOKEN = "x-amz-security-token";
 
 const MAX_CACHED_SESSIONS = 512;
+/** Marks the parent of a session that belongs to no key. Access keys cannot contain a colon. */
+const USER_PARENT_PREFIX = "user:";
 
 export interface Signer {
   /** The long-term key: the one that signs, or the parent of the session. */
@@ -25,7 +27,10 @@ export interface Signer {
 }
 
 export interface SignersOptions {
-  readonly users: { byAccessKey(accessKey: string): KeyHolder | undefined };
+  readonly users: {
+    byAccessKey(accessKey: string): KeyHolder | undefined;
+    byId(id: string): User | undefined;
+  };
   /** Shared by all gateways. It is used only as input to HKDF. */
   readonly secrets: Generations<Uint8Array>;
   readonly clock: Clock;
@@ -54,9 +59,19 @@ export class Signers {
     const session = this.openToken(token);
     if (session?.accessKey !== accessKey) throw new S3Error("InvalidToken");
     if (clock.wallMs() >= session.expiresAtMs) throw new S3Error("ExpiredToken");
-    const holder = users.byAccessKey(session.parentKey);
+    const holder = this.findParent(session.parentKey);
     if (holder === undefined || digestKey(holder) !== session.parentDigest) return undefined;
     return { holder, session, secretKey: session.secretKey };
+  }
+
+  /** Returns undefined if the parent does not exist or its user is suspended. */
+  findParent(parentKey: string): KeyHolder | undefined {
+    const { users } = this.#options;
+    // This lookup comes first because it throws if the user cache is stale.
+    const holder = users.byAccessKey(parentKey);
+    if (!parentKey.startsWith(USER_PARENT_PREFIX)) return holder;
+    const user = users.byId(parentKey.slice(USER_PARENT_PREFIX.length));
+    return user === undefined || user.isSuspended ? undefined : asParent(user);
   }
 
   /** Returns undefined for a forged token. The session may have expired or lost its parent. */
@@ -73,7 +88,7 @@ export class Signers {
 
   /** Throws for temporary credentials, which could otherwise escape their expiry and policy. */
   createSession(
-    { holder, session }: Signer,
+    { holder, session }: Pick<Signer, "holder" | "session">,
     claims: Omit<SessionClaims, "parentKey" | "parentDigest">,
   ): Session {
     if (session !== undefined) {
@@ -81,9 +96,23 @@ export class Signers {
       throw new S3Error("AccessDenied", message);
     }
     const { secrets, randomBytes } = this.#options;
-    const parent = { parentKey: holder.accessKey, parentDigest: digestKey(holder) };
+    const parent = parentClaimsOf(holder);
     return sealSession(secrets[0], { ...claims, ...parent }, randomBytes);
   }
+}
+
+/**
+ * Returns the parent of sessions that belong to the user itself instead of one of its keys. It
+ * cannot sign requests. Its digest covers the OIDC identity, so unbinding that ends the sessions.
+ */
+export function asParent(user: User): KeyHolder {
+  const { id, createdMs, oidc } = user;
+  const secretKey = new Secret(`${oidc?.issuer} ${oidc?.subject}`);
+  return { user, accessKey: USER_PARENT_PREFIX + id, secretKey, createdMs };
+}
+
+export function parentClaimsOf(holder: KeyHolder) {
+  return { parentKey: holder.accessKey, parentDigest: digestKey(holder) };
 }
 
 function digestKey({ user, createdMs, secretKey }: KeyHolder): string {

@@ -2,10 +2,11 @@
 
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Log } from "../../../cluster/base/log.ts";
+import type { Issuers } from "../../oidc/issuers.ts";
 import type { ObjectService } from "../../service/object-service.ts";
 import type { Bucket, Buckets } from "../../store/buckets.ts";
 import type { Quotas } from "../../store/quotas.ts";
-import type { User } from "../../users/user.ts";
+import type { OidcIdentity, User } from "../../users/user.ts";
 import type { KeyHolder } from "../../users/user-directory.ts";
 import type { WebhookStore } from "../../webhooks/webhook-store.ts";
 import type { Accounts, Acl } from "../access/acl.ts";
@@ -16,6 +17,7 @@ import type { PublicUrl } from "../protocol/request.ts";
 export interface Users extends Accounts {
   byId(id: string): User | undefined;
   byAccessKey(accessKey: string): KeyHolder | undefined;
+  byIdentity(identity: OidcIdentity): User | undefined;
 }
 
 export interface CompletedRequest {
@@ -41,6 +43,7 @@ export interface Gateway {
   readonly users: Users;
   readonly authenticator: Authenticator;
   readonly signers: Signers;
+  readonly issuers: Issuers;
   readonly clock: Clock;
   readonly log: Log;
   /** Returns an ID that is unique across all gateways. */

@@ -4,6 +4,8 @@
  *
  * A session belongs to the caller and never has more rights than the key that requested it, so no
  * action needs a permission. There are no roles other than the caller's own user.
+ * AssumeRoleWithWebIdentity is not signed: its caller is the user that is bound to the token's
+ * issuer and subject.
  */
 import { isUtf8 } from "node:buffer";
 import { hash } from "node:crypto";
@@ -12,11 +14,12 @@ import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { formatExtended } from "../../../client/s3/protocol/timestamp.ts";
 import { fieldsXml, writeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { MAX_KEY_POLICY_BYTES, type User } from "../../users/user.ts";
+import { isOperationError } from "../../../cluster/base/operation-error.ts";
+import { formatIdentity, MAX_KEY_POLICY_BYTES, type User } from "../../users/user.ts";
 import { arnOf } from "../access/condition-keys.ts";
 import { compactIdentityPolicy } from "../access/identity-policy.ts";
 import type { Session } from "../auth/session-token.ts";
-import { SESSION_TOKEN, type Signer } from "../auth/signers.ts";
+import { asParent, SESSION_TOKEN, type Signer } from "../auth/signers.ts";
 import { readDocument } from "../body/upload-body.ts";
 import { formFields, type HttpRequest } from "../protocol/request.ts";
 import type { StsAction } from "../protocol/route.ts";
@@ -38,7 +41,7 @@ export interface StsRequest {
 
 interface StsCall {
   readonly gateway: Gateway;
-  readonly signer: Signer;
+  readonly signer: Pick<Signer, "holder" | "session">;
   readonly parameters: StsRequest["parameters"];
 }
 
@@ -52,6 +55,10 @@ const ACTIONS: Readonly<Record<StsAction, Action>> = {
   AssumeRole: {
     parameters: ["RoleArn", "RoleSessionName", "DurationSeconds", "Policy"],
     run: assumeRole,
+  },
+  AssumeRoleWithWebIdentity: {
+    parameters: ["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "WebIdentityToken"],
+    run: assumeRoleWithWebIdentity,
   },
   GetSessionToken: { parameters: ["DurationSeconds"], run: getSessionToken },
   GetCallerIdentity: { parameters: [], run: getCallerIdentity },
@@ -84,7 +91,7 @@ function isAction(name: string): name is StsAction {
   return Object.hasOwn(ACTIONS, name);
 }
 
-export function runSts(
+export async function runSts(
   gateway: Gateway,
   { action, parameters, bodySha256 }: StsRequest,
   incoming: {
@@ -92,15 +99,12 @@ export function runSts(
     readonly ids: { readonly requestId: string };
     readonly trace?: RequestTrace | undefined;
   },
-): S3Response {
+): Promise<S3Response> {
   const { request, ids, trace } = incoming;
-  const accessKey = gateway.authenticator.authenticateSts(
-    request,
-    bodySha256,
-    gateway.clock.wallMs(),
-  );
-  const found = gateway.signers.find(accessKey, request.headers[SESSION_TOKEN]);
-  const signer = assertDefined(found, "the authenticated signer");
+  const signer =
+    action === "AssumeRoleWithWebIdentity"
+      ? await authenticateToken(gateway, parameters.get("WebIdentityToken") ?? "")
+      : authenticateSignature(gateway, request, bodySha256);
   if (trace !== undefined) [trace.user, trace.signer] = [signer.holder.user, signer];
   const supported = ["Action", "Version", ...ACTIONS[action].parameters];
   const unknown = [...parameters.keys()].find((name) => !supported.includes(name));
@@ -115,6 +119,39 @@ export function runSts(
     headers: { "content-type": "text/xml", "cache-control": "no-store" },
     body: writeXml([`${action}Response`, content, NAMESPACE]),
   };
+}
+
+function authenticateSignature(
+  { authenticator, signers, clock }: Gateway,
+  request: HttpRequest,
+  bodySha256: string,
+): Signer {
+  const accessKey = authenticator.authenticateSts(request, bodySha256, clock.wallMs());
+  const signer = signers.find(accessKey, request.headers[SESSION_TOKEN]);
+  return assertDefined(signer, "the authenticated signer");
+}
+
+async function authenticateToken({ issuers, users }: Gateway, token: string) {
+  // SDKs send the contents of the token file, including a final newline.
+  const identity = await issuers.identify(token.trim()).catch((cause: unknown) => {
+    if (!isOperationError(cause)) throw cause;
+    const code = cause.reason === "ExpiredToken" ? "ExpiredTokenException" : "InvalidIdentityToken";
+    throw new S3Error(cause.code === "DENIED" ? code : "IDPCommunicationError", cause.message, {
+      cause,
+    });
+  });
+  const user = users.byIdentity(identity);
+  if (user !== undefined) return { holder: asParent(user) };
+  const message = `No active user is bound to ${formatIdentity(identity)}. See kelp oidc bind.`;
+  throw new S3Error("AccessDenied", message);
+}
+
+function assumeRoleWithWebIdentity(call: StsCall): readonly XmlNode[] {
+  const { issuer, subject } = assertDefined(call.signer.holder.user.oidc, "the user's identity");
+  return [
+    ...assumeRole(call),
+    ...fieldsXml({ SubjectFromWebIdentityToken: subject, Provider: issuer }),
+  ];
 }
 
 /** MinIO's clients omit RoleArn and RoleSessionName, so both are optional. */

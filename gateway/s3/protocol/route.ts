@@ -129,7 +129,11 @@ const OBJECT = {
 
 type Entries<Table> = { [Name in keyof Table]: Table[Name][keyof Table[Name]] }[keyof Table];
 
-export type StsAction = "AssumeRole" | "GetSessionToken" | "GetCallerIdentity";
+export type StsAction =
+  | "AssumeRole"
+  | "AssumeRoleWithWebIdentity"
+  | "GetSessionToken"
+  | "GetCallerIdentity";
 
 export type Operation =
   | Entries<typeof SERVICE>

@@ -6,9 +6,10 @@ import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { resolveCluster } from "../../../cli/connect/coordinator.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
+import { PUBLIC_KEYS } from "../../gateway/oidc/fake-issuer.ts";
 import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
-import { createUser, signingClient } from "../api-client.ts";
+import { apiClient, createUser } from "../api-client.ts";
 import { ALL_OPERATIONS } from "./all-operations.ts";
 
 const cluster = useLocalCluster("--monitors", "1", "--osds", "1");
@@ -38,6 +39,13 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "user.policy.set": "user policy set one ~/policy",
   "user.policy.remove": "user policy rm one",
   "user.key.remove": "user key rm one one",
+  "oidc.put":
+    "oidc create one https://one.test --audience kelp --jwks-file ~/jwks --secret-file ~/secret",
+  "oidc.bind": "oidc bind one one app",
+  "oidc.unbind": "oidc unbind one",
+  "oidc.remove": "oidc rm one --yes",
+  "user.api-key.create": "user api-key create one",
+  "user.api-key.remove": "user api-key rm bot-one bot-one-api",
   "user.remove": "user rm one --yes",
   "bucket.change": ["", { input: { method: "PUT", bucket: "one" } }],
   "bucket.update": "bucket set two --versioning --quota 1G --cors * --tags a=b",
@@ -123,7 +131,7 @@ async function kelp(command: string): Promise<string> {
 }
 
 async function readLog(): Promise<{ number: number; text: string }[]> {
-  return JSON.parse((await signingClient(cluster.info.dashboard, "root").get("/v1/log")).text);
+  return JSON.parse((await apiClient(cluster.info.dashboard, "root").get("/v1/log")).text);
 }
 
 /** Waits for a record after event `after` that contains `text` and names the author. */
@@ -138,13 +146,19 @@ async function expectRecord(after: number, text: string, author: string): Promis
 
 beforeAll(async () => {
   const policy = '{"Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}';
-  for (const [name, text] of Object.entries({ policy, secret: SECRET, diff: "rbd diff v1\ne" }))
+  for (const [name, text] of Object.entries({
+    policy,
+    jwks: PUBLIC_KEYS,
+    secret: SECRET,
+    diff: "rbd diff v1\ne",
+  }))
     writeFileSync(join(directory, name), text);
   await createUser(cluster, "root", "--admin");
+  for (const name of ["bot-one", "bot-two"]) await createUser(cluster, name);
   // An OSD without data, for which the stubbed drain need not wait.
   await kelp(`osd new ${randomUUID()} --id 9`);
   host = JSON.parse(await kelp("host ls")).find(({ osds }: { osds: [] }) => osds.length > 0).name;
-  const { text } = await signingClient(cluster.info.dashboard, "root").get("/v1/openapi.json");
+  const { text } = await apiClient(cluster.info.dashboard, "root").get("/v1/openapi.json");
   routes = Object.entries<object>(JSON.parse(text).paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, { "x-operation": operation }]) => ({
       method: method.toUpperCase(),
@@ -196,7 +210,7 @@ test.each(Object.entries(CASES))(
       delete fields[field];
       return value;
     });
-    const client = signingClient(cluster.info.dashboard, "root");
+    const client = apiClient(cluster.info.dashboard, "root");
     const { status, text } = await client.send(
       route.method,
       path,

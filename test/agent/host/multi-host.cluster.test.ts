@@ -1,5 +1,4 @@
 /** Runs the commands of docs/how-to/multi-host.md, with network namespaces as hosts. */
-import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -194,10 +193,9 @@ async function replaceFirstHost(guide: Guide): Promise<void> {
 /** Sends the request that the dashboard would send, to the admin API of host3. */
 function postToDashboard(guide: Guide, path: string, body: object): Promise<string> {
   const json = JSON.stringify(body);
-  const hash = createHash("sha256").update(json).digest("hex");
-  return guide.host(3).run(`eval "$(kelp env)"
-    curl -sS --cacert "$AWS_CA_BUNDLE" --aws-sigv4 aws:amz:us-east-1:s3 --json '${json}' \\
-      --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" -H "x-amz-content-sha256: ${hash}" \\
+  return guide.host(3).run(`key=$(kelp user api-key create default | awk '{print $3}' | paste -sd:)
+    eval "$(kelp env)"
+    curl -sS --cacert "$AWS_CA_BUNDLE" --user "$key" --json '${json}' \\
       https://${guide.net.host(3).address}:9080/v1${path}`);
 }
 

@@ -11,6 +11,7 @@ import { createPrng, randomBytes as seededBytes } from "../../../cluster/base/pr
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
+import { Issuers } from "../../../gateway/oidc/issuers.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
 import { Signers } from "../../../gateway/s3/auth/signers.ts";
 import type { S3Response } from "../../../gateway/s3/handlers/call.ts";
@@ -124,6 +125,7 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
     notifier,
     authenticator: new Authenticator({ findKey: signers.find.bind(signers) }),
     signers,
+    issuers: new Issuers({ clock, log, readProviders: async () => [] }),
     region: "us-east-1",
     domains: [HOST],
     websiteDomain: () => WEBSITE_DOMAIN,

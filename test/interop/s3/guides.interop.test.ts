@@ -1,6 +1,7 @@
 /** Runs the AWS CLI commands of the how-to guides against real processes. */
 import { readFileSync } from "node:fs";
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { signToken, startFakeIssuer } from "../../gateway/oidc/fake-issuer.ts";
 import { interopTool } from "../../support/interop.ts";
 import { S3Cluster } from "./s3-cluster.ts";
 
@@ -33,6 +34,27 @@ interopTool({ command: "aws", debianPackage: "awscli" })("the guides", () => {
           --bypass-governance-retention 2>&1 || true`,
     });
     expect(output).toMatch(/"Mode": "GOVERNANCE".*AccessDenied.*legal hold/s);
+  });
+
+  test("a workload gets credentials from a token file alone", async ({ skip }) => {
+    const version = await cluster.shell("aws CLI", "aws --version");
+    skip(/^aws-cli\/2\.(?:\d|1[0-2])\./.test(version), "this AWS CLI ignores AWS_ENDPOINT_URL");
+    const issuer = await startFakeIssuer();
+    onTestFinished(issuer.close);
+    await cluster.kelp("oidc", "create", "k8s", issuer.url, "--audience", "kelp");
+    await cluster.kelp("user", "create", "app");
+    const role = await cluster.kelp("oidc", "bind", "app", "k8s", "app");
+    const output = await cluster.shell(
+      "aws CLI",
+      `echo ${await signToken(issuer.url)} > token
+      workload() {
+        env -i PATH="$PATH" HOME="$PWD/pod" AWS_ENDPOINT_URL=${cluster.endpoint} \\
+          AWS_WEB_IDENTITY_TOKEN_FILE=token AWS_ROLE_ARN=${role.trim()} aws "$@"
+      }
+      workload s3 mb s3://workload
+      workload s3api get-bucket-acl --bucket workload --query Owner.ID`,
+    );
+    expect(output).toContain('"app"');
   });
 
   test("websites", async () => {

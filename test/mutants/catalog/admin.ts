@@ -17,7 +17,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/api/server.ts",
     find: "    await access.authorize(request);\n    return bytes",
     replace: "    return bytes",
-    killedBy: { test, title: "losing the admin flag" },
+    killedBy: { test, title: "losing the admin role" },
   },
   {
     name: "admin/any-prometheus-token",

@@ -47,8 +47,8 @@ export const CREDENTIAL_MUTANTS: readonly Mutant[] = [
   {
     name: "credentials/scoped-admin-key",
     invariant: "The admin API does not accept a key that has a policy.",
-    file: "admin/api/access.ts",
-    find: "(holder && isScopedKey(holder)) || ",
+    file: "admin/operations/sign-ins.ts",
+    find: "!isScoped && ",
     replace: "",
     killedBy: { test: "test/admin/sessions.cluster.test.ts", title: "a policy ends" },
   },

@@ -120,9 +120,9 @@ test("the admin API sets Secure cookies and reaches the gateway over HTTPS", asy
   };
   const { cookies, json } = await post("/v1/session", { token: info.dashboard.split("/").at(-1) });
   expect(json.s3Url).toBe(info.s3.endpoint);
-  expect(cookies.map((line) => line.includes("; Secure"))).toEqual([true, true]);
+  expect(cookies.map((line) => line.includes("; Secure"))).toEqual([true]);
   const cookie = cookies.map((line) => line.split(";")[0]).join("; ");
-  const session = { cookie, "x-csrf-token": json.csrfToken };
+  const session = { cookie, "x-session-secret": json.secret };
   const created = await post("/v1/s3/bucket-changes", { method: "PUT", bucket: "new" }, session);
   expect(created.json).toMatchObject({ status: 200 });
 });

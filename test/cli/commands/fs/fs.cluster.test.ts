@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { createUser, signingClient } from "../../../admin/api-client.ts";
+import { apiClient, createUser } from "../../../admin/api-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../../../support/cluster/local-cluster.ts";
 import { runInProcess } from "../../kelp-command.ts";
@@ -120,7 +120,7 @@ test("a file system that has lost its journal is listed as failed", async () => 
 test("the admin API manages a file system that has no server", async () => {
   await createUser(cluster, "root", "--admin");
   const request = async (method: string, path: string, body?: object) => {
-    const client = signingClient(cluster.info.dashboard, "root");
+    const client = apiClient(cluster.info.dashboard, "root");
     const { status, text } = await client.send(
       method,
       `/v1/file-systems${path}`,

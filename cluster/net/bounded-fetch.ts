@@ -1,0 +1,44 @@
+/** HTTP requests to servers that may be slow or hostile. Node's `fetch` cannot take a CA. */
+import { once } from "node:events";
+import http, { type IncomingMessage } from "node:http";
+import https from "node:https";
+
+const TIMEOUT_MS = 10_000;
+export const MAX_RESPONSE_BYTES = 256 << 10;
+
+export interface FetchOptions {
+  readonly method?: string;
+  readonly headers?: Record<string, string>;
+  readonly body?: string | undefined;
+  /** PEM certificates that replace the default CAs. */
+  readonly ca?: string | undefined;
+}
+
+/** Does not follow redirects. */
+export async function fetchBounded(
+  url: URL,
+  { body, ...options }: FetchOptions,
+): Promise<Response> {
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const outgoing = (url.protocol === "http:" ? http : https).request(url, {
+    ...options,
+    signal,
+    agent: false,
+  });
+  outgoing.on("error", () => {}).end(body);
+  const [response] = (await once(outgoing, "response")) as [IncomingMessage];
+  const headers = { "content-type": response.headers["content-type"] ?? "" };
+  return new Response(await readBody(response), { status: response.statusCode ?? 0, headers });
+}
+
+export async function readBody(response: IncomingMessage): Promise<string> {
+  const chunks: Buffer[] = [];
+  let size = 0;
+  for await (const chunk of response) {
+    size += chunk.byteLength;
+    if (size > MAX_RESPONSE_BYTES)
+      throw new Error(`the response exceeds ${MAX_RESPONSE_BYTES} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString();
+}

@@ -1,0 +1,67 @@
+/** A user's keys for the admin API. */
+import { Plus } from "lucide";
+import type { KeyView, UserView } from "../../../admin/view/schemas.ts";
+import { path, request } from "../../client/api.ts";
+import { ChangeButton } from "../../ui/controls.tsx";
+import { Card, type Column, Table, Time } from "../../ui/layout.tsx";
+import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
+import { showNewKey, type UserProps, userPath } from "./user-dialogs.tsx";
+
+export function ApiKeysCard({ user, onChange }: UserProps) {
+  const keysPath = `${userPath(user)}/api-keys`;
+  const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
+    showNewKey(user, await request<KeyView>("POST", keysPath), "API key");
+    onChange();
+  });
+  const revoke = (accessKey: string) =>
+    openDialog((close) => (
+      <FormDialog
+        title="Revoke this API key?"
+        submitLabel="Revoke"
+        isDangerous
+        onSubmit={() => request("DELETE", keysPath + path`/${accessKey}`).then(onChange)}
+        onClose={close}
+      >
+        <p>
+          Scripts and dashboard sessions that use <code class="users-key">{accessKey}</code> stop
+          working. This cannot be undone.
+        </p>
+      </FormDialog>
+    ));
+  const columns: Column<UserView["apiKeys"][number]>[] = [
+    { title: "API key", cell: ({ accessKey }) => <code class="users-key">{accessKey}</code> },
+    { title: "Created", kind: "secondary", cell: ({ createdMs }) => <Time ms={createdMs} /> },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: ({ accessKey }) => (
+        <ChangeButton label={`Revoke ${accessKey}`} onClick={() => revoke(accessKey)}>
+          Revoke
+        </ChangeButton>
+      ),
+    },
+  ];
+  return (
+    <Card
+      title="API keys"
+      description="These have the user's role in the admin API and the dashboard. Access keys do not."
+      actions={
+        <ChangeButton icon={Plus} isBusy={isBusy} onClick={onSubmit}>
+          Add API key
+        </ChangeButton>
+      }
+    >
+      {errorNotice}
+      {user.apiKeys.length === 0 ? (
+        <p class="muted">None.</p>
+      ) : (
+        <Table
+          label="API keys"
+          columns={columns}
+          rows={user.apiKeys}
+          keyOf={(key) => key.accessKey}
+        />
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,109 @@
+/**
+ * The cluster's OpenID Connect providers. They share one znode, so that a conditional write keeps
+ * their issuers unique. Gateways can read it, but cannot change it or decrypt its client secrets.
+ */
+import { randomBytes } from "node:crypto";
+import { NONCE_SIZE, openGcm, sealGcm } from "../../cluster/auth/gcm.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { openWithAny } from "../../cluster/auth/secrets.ts";
+import { concatBytes, decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { OIDC_PATH } from "../../cluster/coordination/paths.ts";
+import {
+  bytes,
+  encode,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+
+export const MAX_PROVIDERS = 16;
+/** Half of the largest znode. */
+const MAX_TOTAL_BYTES = 512 << 10;
+
+const texts = list(str, { max: 256 });
+
+/** admin/view/oidc-schemas.ts describes the fields. */
+const provider = record({
+  name: str,
+  issuer: str,
+  ca: optional(str),
+  jwks: optional(str),
+  audiences: texts,
+  clientId: optional(str),
+  sealedSecret: optional(bytes),
+  scopes: texts,
+  groupsClaim: str,
+  groupPrefix: str,
+  adminGroups: texts,
+  readOnlyGroups: texts,
+  userGroups: texts,
+});
+export type Provider = TypeOf<typeof provider>;
+
+export const providerList = versioned(1, list(provider, { max: MAX_PROVIDERS }));
+
+export async function readProviders(client: ZooKeeperClient): Promise<readonly Provider[]> {
+  return (await withRetries(client, () => readNode(client))).providers;
+}
+
+/** `edit` is called again after a conflict or a lost response, so it must be idempotent. */
+export function updateProviders(
+  client: ZooKeeperClient,
+  edit: (providers: readonly Provider[]) => readonly Provider[],
+): Promise<void> {
+  return withRetries(client, async () => {
+    for (;;) {
+      const { providers, version } = await readNode(client);
+      const edited = edit(providers);
+      const data = edited.length > MAX_PROVIDERS ? undefined : encode(providerList, edited);
+      if (data === undefined || data.byteLength > MAX_TOTAL_BYTES) {
+        throw usageError(
+          `the OIDC providers would exceed ${MAX_PROVIDERS} entries or ${MAX_TOTAL_BYTES} bytes; remove one first`,
+        );
+      }
+      const written =
+        version === undefined
+          ? await ignoreError("NODEEXISTS", client.create(OIDC_PATH, data))
+          : await ignoreError("BADVERSION", client.setData(OIDC_PATH, data, version));
+      if (written !== undefined) return;
+    }
+  });
+}
+
+/** The first provider creates the znode. Without it, no token is accepted. */
+async function readNode(client: ZooKeeperClient) {
+  await client.sync();
+  const node = await ignoreError("NONODE", client.getData(OIDC_PATH));
+  const providers = node === undefined ? [] : tryDecode(providerList, node.data);
+  if (providers !== undefined) return { providers, version: node?.stat.version };
+  const hint = "Remove the znode, and create the providers again with kelp oidc create.";
+  throw errorWithHint("IO", `the OIDC providers in ${OIDC_PATH} are corrupt`, hint);
+}
+
+export function sealClientSecret(keyring: Keyring, issuer: string, secret: string): Uint8Array {
+  const nonce = randomBytes(NONCE_SIZE);
+  const parameters = { key: keyring.secret("oidcSecrets"), nonce, additionalData: utf8(issuer) };
+  return concatBytes(nonce, sealGcm(parameters, utf8(secret)));
+}
+
+/** Returns undefined if the provider has no client secret. */
+export function openClientSecret(
+  keyring: Keyring,
+  { name, issuer, sealedSecret }: Provider,
+): string | undefined {
+  if (sealedSecret === undefined) return undefined;
+  const parameters = { nonce: sealedSecret.subarray(0, NONCE_SIZE), additionalData: utf8(issuer) };
+  const secret = openWithAny(keyring.secrets("oidcSecrets"), (key) =>
+    openGcm({ key, ...parameters }, sealedSecret.subarray(NONCE_SIZE)),
+  );
+  if (secret !== undefined) return decodeUtf8(secret);
+  const problem = `cannot decrypt the client secret of OIDC provider ${name}`;
+  throw errorWithHint("IO", problem, "Set it again with kelp oidc create --replace.");
+}
