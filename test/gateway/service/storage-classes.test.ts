@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { DAY_MS, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { startOnePartUpload } from "../s3/handlers/s3-caller.ts";
@@ -37,11 +37,11 @@ test("reads and collects an object after its class is removed", async () => {
   expect(countStripes()).toEqual([0, 0]);
 });
 
-test("collects the stripes of a rejected upload from the pool of its class", async () => {
+test("deletes the stripes of a rejected upload from the pool of its class", async () => {
   const { fixture, alice, countStripes } = await start();
+  const operate = vi.spyOn(fixture.cluster, "operate");
   expect((await alice.put("/bucket/a", BODY, { ...COLD, "if-match": '"a"' })).status).toBe(404);
-  expect(countStripes()).toEqual([0, 1]);
-  await fixture.collectAfter(DAY_MS, 2);
+  expect(operate.mock.calls.map(([{ pool }]) => pool)).toContain(COLD_POOL);
   expect(countStripes()).toEqual([0, 0]);
 });
 
