@@ -343,7 +343,7 @@ test("a preview changes nothing, and each change is in the cluster log with its 
   expect(newest).toMatchObject({ epoch, isUndoable: true, causes: [{ author: "root@127.0.0.1" }] });
   await request("PUT", "/v1/config/controller/down-out-interval", { text: "1h" });
   await request("PUT", "/v1/health/mutes/OSD_DOWN", {});
-  await request("PATCH", "/v1/users/bob", { bucketsMax: 7 });
+  await request("PATCH", "/v1/users/bob", { bucketsMax: 70 });
   await request("POST", "/v1/s3/bucket-changes", { method: "PUT", bucket: "three", user: "bob" });
   const changes = ["noout", "down-out-interval to 1h", "OSD_DOWN", "bucketsMax", "bucket three"];
   const listUnlogged = async () => {

@@ -490,7 +490,7 @@ describeInBrowser("the Buckets page", () => {
     const { settings } = JSON.parse(await cluster.kelp("bucket", "info", "alices", "--json"));
     expect(settings).toMatchObject({ quota: { bytesMax: 1_024 }, tags: [{ key: "team" }] });
     await page.getByRole("link", { name: "Hosts" }).click();
-    for (const name of [/^osd.2 /, /monitor/, /http:/])
+    for (const name of [/^osd.2 /, / up 127.0.0.1 /, /http:/])
       await page.getByRole("row", { name }).first().waitFor();
     await expectPresentable(page, "hosts");
     await page.getByRole("link", { name: "Overview" }).click();
