@@ -175,7 +175,7 @@ export class BucketModel {
     if (hasStatement(settings, "Allow", user, action)) return true;
     switch (action) {
       case "read":
-        return user === target?.owner || target?.isPublic === true;
+        return [this.spec.owner, target?.owner].includes(user) || target?.isPublic === true;
       case "setAcl":
       case "setTag":
         return user === target?.owner;

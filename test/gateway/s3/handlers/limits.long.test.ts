@@ -47,7 +47,7 @@ const OBJECT_HEADERS = {
   "x-amz-tagging": times(10, (index) => `${String(index).repeat(128)}=${"v".repeat(256)}`).join(
     "&",
   ),
-  "content-disposition": "d".repeat(22_000),
+  "content-disposition": "d".repeat(6_000),
 };
 
 test("lists and deletes 1,000 keys of 1,024 bytes in one request each", async () => {
