@@ -1,6 +1,6 @@
 /** Root installs the unit from a host.json that the unprivileged service can write. */
 import { expect, test } from "vitest";
-import { formatUnit, listOsdDisks } from "../../../agent/host/systemd.ts";
+import { formatServerUnits, formatUnit, listOsdDisks } from "../../../agent/host/systemd.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
@@ -19,4 +19,10 @@ test("only directories that hold an OSD change their owner", async () => {
   const disk = temporaryDirectory();
   await claimDirectory(disk, "cluster");
   expect(listOsdDisks(layoutOf("/etc", `${disk}/missing`, disk))).toEqual([disk]);
+});
+
+test("a server's unit denies it the monitor's ports, but not its own", () => {
+  const ports = { "mon.1 dashboard": 8443, "gateway.a": 9080 };
+  const units = formatServerUnits("gateway", "/var/lib/kelp", { ports }).join();
+  expect(units.match(/(?<=^SocketBindDeny=)\d+/gm)).toEqual(["2181", "2888", "6789", "8443"]);
 });
