@@ -176,7 +176,7 @@ describe("conventions", async () => {
     const without = (verb: string) =>
       pathsWhere((each) => hasVerb(each, "create") && !hasVerb(each, verb));
     // `user info` lists a user's keys, and a master key can only be disabled.
-    expect([without("ls"), without("rm")]).toEqual([["user key"], ["kms"]]);
+    expect([without("ls"), without("rm")]).toEqual([["user api-key", "user key"], ["kms"]]);
   });
 
   test("a removal takes --yes, unless it loses no data or only the one object that it names", () => {
@@ -194,6 +194,7 @@ describe("conventions", async () => {
         "osd",
         "token",
         "upmap",
+        "user api-key",
         "user key",
         "user policy",
         "znode",

@@ -186,9 +186,10 @@ describeInBrowser("the administration pages", () => {
         /^(?:Actions|Add|Create|Delete|Edit|Load|Mute|New|Remove|Reset|Revoke|Save|Share|Undo|Upload)/;
       expect(await page.getByRole("button", { name }).allTextContents(), hash).toEqual([]);
     }
+    await page.close();
     await button(admin, `Revoke ${accessKey}`).click();
     await submit(admin, "Revoke");
-    await page.getByText("Your session has ended").waitFor();
+    expect((await json("user", "info", "viewer")).apiKeys).toEqual([]);
   });
 
   test("creates, changes and deletes a pool", async () => {

@@ -47,7 +47,7 @@ export function registerOidc(program: Command): void {
 
 function registerCreate(oidc: Command): void {
   addQueryOptions(subcommand(oidc, "create", "add an OpenID Connect provider"))
-    .argument("<name>", "name on the sign-in page: letters, digits, - and _")
+    .argument("<name>", "provider name: letters, digits, - and _")
     .argument("<issuer>", "issuer URL, exactly as in the iss claim")
     .option("--client-id <id>", "offer dashboard sign-in with this client")
     .option("--secret-file <file>", "file with the client's secret")

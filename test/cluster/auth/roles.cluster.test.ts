@@ -102,6 +102,7 @@ describe("znodes", () => {
     nbd: [NBD_SERVERS, NBD_SERVERS],
     nfs: [NFS_SERVERS, NFS_SERVERS],
     "nfs-group": [NFS_SERVERS, NFS_SERVERS],
+    oidc: [GATEWAYS, OWNERS],
     osd: [OSDS, OSDS],
     recoveries: [EVERYONE, OWNERS],
     repair: [OWNERS, OWNERS],

@@ -258,7 +258,7 @@ test("STS rejects what it does not support, in its own error format", async () =
   const invalid = "400 ValidationError";
   const malformed = "400 MalformedPolicyDocument";
   for (const [fields, outcome] of [
-    [{ Action: "AssumeRoleWithWebIdentity" }, "400 InvalidAction"],
+    [{ Action: "AssumeRoleWithSAML" }, "400 InvalidAction"],
     [{ Action: "constructor" }, "400 InvalidAction"],
     [{ RoleArn: "arn:aws:iam:::role/bob" }, DENIED],
     [{ "PolicyArns.member.1.arn": "arn:aws:iam::aws:policy/ReadOnly" }, invalid],
