@@ -123,12 +123,14 @@ test.each(Array.from({ length: 12 }, (_, seed) => seed))(
       const found = await alice.get(`/bucket/${keys[index]}?versionId=${versionId}`);
       if (found.status !== 405) expect(found.etag).toBe(etagOf(found.bytes, found.etag));
     }
+    const uploads = await alice.get("/bucket?uploads");
     const usage = await alice.head("/bucket?read-stats=true");
-    expect(usage.headers["x-rgw-object-count"]).toBe(String(versions.all("ETag").length));
+    expect(usage.headers["x-rgw-object-count"]).toBe(
+      String(versions.all("ETag").length + uploads.all("UploadId").length),
+    );
     for (const [index, versionId] of versions.all("VersionId").entries()) {
       await alice.delete(`/bucket/${keys[index]}?versionId=${versionId}`);
     }
-    const uploads = await alice.get("/bucket?uploads");
     for (const [index, id] of uploads.all("UploadId").entries()) {
       await alice.delete(`/bucket/${uploads.all("Key")[index]}?uploadId=${id}`);
     }
