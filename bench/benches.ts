@@ -16,6 +16,7 @@ import { s3Bench } from "./cluster/s3.ts";
 import { swiftBench } from "./cluster/swift.ts";
 import { tlsBench } from "./cluster/tls.ts";
 import { volumesBench } from "./cluster/volumes.ts";
+import { fairnessBench } from "./fairness/fairness.ts";
 import { crushBench } from "./micro/crush.ts";
 import { healthBench } from "./micro/health.ts";
 import { kvBench } from "./micro/kv.ts";
@@ -51,6 +52,7 @@ export const BENCHES: readonly Bench[] = [
   volumesBench,
   filesBench,
   isolationBench,
+  fairnessBench,
   tlsBench,
   encryptionBench,
   budgetBench,

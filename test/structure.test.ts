@@ -64,6 +64,7 @@ const PRODUCT_ENTRY_POINTS = [
 /** Files that are started by npm scripts, by vitest or as child processes of tests. */
 const OTHER_ENTRY_POINTS = [
   "bench/budget/preload.ts",
+  "bench/fairness/attacker.ts",
   "bench/floor/main.ts",
   "bench/load/baseline-store.ts",
   "bench/load/main.ts",
