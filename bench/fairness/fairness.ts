@@ -173,9 +173,14 @@ async function measurePort(run: Run, port: string, target: Target): Promise<Meas
 type Settings = Omit<Run, "kelp" | "coordinator">;
 
 async function measureServices(kelp: LocalKelp, settings: Settings, ports: readonly string[]) {
+  let info = await startKelp(kelp, "leveldb");
   const stopKeystone = await startKeystone(kelp);
   try {
-    const info = await startKelp(kelp, "leveldb");
+    if (ports.includes("swift")) {
+      // A new cluster needs an empty directory, and a gateway reads keystone.json only at startup.
+      await kelp.run("down");
+      info = JSON.parse(await kelp.run("up", "--detach", "--json"));
+    }
     const run = { kelp, coordinator: info.zookeeper, ...settings };
     await createUsers(kelp);
     const results: Measurement[] = [];

@@ -1,5 +1,6 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
+import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
@@ -52,6 +53,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COLLECTOR_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
+  ...ADMISSION_MUTANTS,
   ...CONTROLLER_MUTANTS,
   ...CREDENTIAL_MUTANTS,
   ...DISK_MUTANTS,

@@ -1,0 +1,55 @@
+import type { Mutant } from "../mutant.ts";
+
+const GATEWAY = "test/gateway/http/admission.test.ts";
+const MONITOR = "test/monitor/zookeeper/connection.test.ts";
+
+export const ADMISSION_MUTANTS: readonly Mutant[] = [
+  {
+    name: "admission/throttles-every-client",
+    invariant: "R11: a monitor throttles only heavy principals.",
+    file: "monitor/zookeeper/admission.ts",
+    find: " && memory.isHeavy(principalOf(state, client))",
+    replace: "",
+    killedBy: { test: MONITOR, title: "do not delay" },
+  },
+  {
+    name: "admission/daemons-share-an-address",
+    invariant: "R11: the cluster's daemons are their own principal.",
+    file: "monitor/zookeeper/admission.ts",
+    find: "? CLUSTER : outsider",
+    replace: "? outsider : outsider",
+    killedBy: { test: MONITOR, title: "do not delay" },
+  },
+  {
+    name: "admission/one-share-takes-all",
+    invariant: "R11: a principal leaves memory for the others.",
+    file: "gateway/http/admission.ts",
+    find: "share: 0.8",
+    replace: "share: 8",
+    killedBy: { test: GATEWAY, title: "idle downloads" },
+  },
+  {
+    name: "admission/manifests-are-free",
+    invariant: "R11: parsed manifests are charged.",
+    file: "gateway/swift/large-objects.ts",
+    find: "2 * version.summary.size",
+    replace: "0",
+    killedBy: { test: GATEWAY, title: "nested manifests" },
+  },
+  {
+    name: "admission/known-token-waits-with-guesses",
+    invariant: "R11: a token that was valid before is charged to its project.",
+    file: "gateway/swift/keystone.ts",
+    find: "get(text, -Infinity)",
+    replace: "get(text, nowMs)",
+    killedBy: { test: GATEWAY, title: "guessed Keystone" },
+  },
+  {
+    name: "admission/copy-reserves-twice",
+    invariant: "R12: a copy reserves for both directions together.",
+    file: "gateway/service/object-service.ts",
+    find: "2 * MIN_TRANSFER_BYTES",
+    replace: "MIN_TRANSFER_BYTES",
+    killedBy: { test: GATEWAY, title: "more copies" },
+  },
+];
