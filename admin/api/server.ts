@@ -245,12 +245,15 @@ function limitConnections({ app, access }: RouteContext): void {
   const turns = new Turns(realClock);
   app.server.on("connection", (socket: Socket) => {
     table.add(socket, socket.remoteAddress);
+    turns.noteAccept();
     socket.once("close", () => table.delete(socket));
   });
   app.addHook("onRequest", async ({ ip }) => await turns.take(addressPrincipal(ip)));
   app.addHook("preParsing", async (request) => {
-    const user = access.findCaller(request)?.user;
-    if (user !== undefined) table.assign(tcpSocketOf(request.socket), userPrincipal(user.id));
+    const caller = access.findCaller(request);
+    if (caller === undefined) return;
+    // An admin's S3 key has a lesser role, and must not use up the admin's own connections.
+    table.assign(tcpSocketOf(request.socket), userPrincipal(`${caller.user.id} ${caller.role}`));
   });
 }
 

@@ -12,10 +12,9 @@ export function findDaemon(kelp: LocalKelp, command: string, { child = false } =
     processesWith(command).find((each) => own.includes(each)),
     command,
   );
-  if (!child) return pid;
-  const isChild = (each: number) =>
-    readFileSync(`/proc/${each}/status`, "latin1").includes(`PPid:\t${pid}\n`);
-  return assertDefined(processesWith("admin/daemon").find(isChild), "the admin API's process");
+  return child
+    ? Number.parseInt(readFileSync(`/proc/${pid}/task/${pid}/children`, "latin1"), 10)
+    : pid;
 }
 
 /** Returns the sessions that own an ephemeral znode. Every daemon registers with one. */

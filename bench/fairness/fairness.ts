@@ -95,7 +95,11 @@ class TenantLoad {
     this.probeCount += 1;
     try {
       await new Promise((resolve, reject) => {
-        timer = setTimeout(reject, PROBE_TIMEOUT_MS, "timeout");
+        timer = setTimeout(
+          reject,
+          PROBE_TIMEOUT_MS,
+          existing ? "timeout" : "timeout of a new connection",
+        );
         connecting.then((tenant) => tenant.probe()).then(resolve, reject);
       });
       return [await connecting];

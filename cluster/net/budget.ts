@@ -89,6 +89,10 @@ export class Budget {
     return this.#held.heldBy(account);
   }
 
+  countWaiting(principal: string): number {
+    return this.#queues.get(principal)?.size ?? 0;
+  }
+
   /** Returns how much more the principal could use if its fraction were `share`. May be negative. */
   roomFor(principal: string, share: number): number {
     const own = this.#held.usedBy(principal);

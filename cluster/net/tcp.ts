@@ -38,6 +38,8 @@ import { limitTlsWrites } from "./tls-writes.ts";
 const READ_BUFFER = uninitializedBytes(256 << 10);
 /** Time that a refused peer has to read the reason. */
 const REFUSAL_LINGER_MS = 1_000;
+/** With Node's default of 511, a burst of connections makes other clients retry their SYNs. */
+export const LISTEN_BACKLOG = 4_096;
 const TLS_REQUIRED = "this port requires TLS; use a credential or KELP_TLS=always";
 
 const LOOPBACK = new BlockList();
@@ -85,7 +87,7 @@ export function listenOn(server: Server, address: string): Promise<Listener> {
       const hint = cause.code === "EADDRINUSE" ? "address already in use" : cause.message;
       reject(new ClusterError("CANNOT_LISTEN", `cannot listen on ${address}: ${hint}`, { cause }));
     });
-    server.listen({ host, port }, () => {
+    server.listen({ host, port, backlog: LISTEN_BACKLOG }, () => {
       // Later errors are failed accepts. Ignore them; the peer will reconnect.
       server.on("error", () => {});
       resolve(toListener(server));

@@ -2,7 +2,7 @@
  * An ONC RPC server over TCP.
  *
  * Each authorized host has a share of the memory budget, and all unauthorized hosts have one
- * together. Any connection may be evicted, because RPC clients reconnect on demand.
+ * together. Idle connections may be evicted, because RPC clients reconnect on demand.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import type { Log } from "../../cluster/base/log.ts";
@@ -46,7 +46,7 @@ export class RpcServer {
       anonymousReserve: UNAUTHORIZED_RESERVE,
       observe: options.observeAdmission,
       close: (connection, reason) => connection.close(reason),
-      idleSinceMs: ({ activeAtMs }) => activeAtMs,
+      idleSinceMs: (each) => (this.budget.heldBy(each) > 0 ? Infinity : each.activeAtMs),
     });
     this.#options = { budget: this.budget, onFailure: this.#logFailure, ...options };
     this.#server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) =>

@@ -28,11 +28,11 @@ import { abortConnection, tcpSocketOf } from "./https.ts";
 import { RateLimiter, type RatePeers } from "./rate-limiter.ts";
 import { isStreamed } from "./streamed-body.ts";
 
-const DEFAULT_MEMORY_BYTES = 128 << 20;
+const DEFAULT_MEMORY_BYTES = 96 << 20;
 const CONNECTIONS = { capacity: 4_096, anonymousReserve: 512 };
 /** Kernels and proxies buffer megabytes, so a slow client can appear to stall for many seconds. */
 const MEMORY = { resource: "memory", share: 0.8, maxOwnStallMs: 30_000 };
-const BORROW_SHARE = 0.5;
+const BORROW_SHARE = 0.6;
 const GROWTH_SHARE = 0.9;
 /** Memory that a connection may use without a charge. It covers an inline object and its headers. */
 const UNCHARGED_BYTES = 80 << 10;
@@ -40,8 +40,10 @@ const UNCHARGED_BYTES = 80 << 10;
 const MIN_PROGRESS_BYTES = 64 << 10;
 /** A request that would wait longer for a resource is refused. */
 export const MAX_WAIT_MS = 10_000;
-/** Bulk work that takes longer loses its slot, because it may be waiting for a client or a PG. */
-const BULK_LEASE_MS = 250;
+/** Maximum uploads that wait for memory, per principal. Node buffers up to 80 KiB for each. */
+const MAX_WAITING_BODIES = 256;
+/** Work that takes longer loses its slot, because it may be waiting for a client or a PG. */
+const LEASES_MS: Partial<Record<WorkKind, number>> = { bulk: 250, read: 250 };
 
 export interface AdmissionOptions {
   readonly clock: Clock;
@@ -81,8 +83,13 @@ export class Admission {
       idleSinceMs: ({ ticket, idleSinceMs }) => (ticket === undefined ? idleSinceMs : Infinity),
     });
     this.memory = new Budget(clock, { capacity: memoryBytes, ...MEMORY }, observe);
-    // An element tree can take 80 times the memory of its text, so only one is built at a time.
-    this.slots = { bulk: slots("bulk", 8), xml: slots("xml", 1), keystone: slots("keystone", 64) };
+    this.slots = {
+      bulk: slots("bulk", 8),
+      read: slots("read", 16),
+      // An element tree can take 80 times the memory of its text, so only one is built at a time.
+      xml: slots("xml", 1),
+      keystone: slots("keystone", 64),
+    };
     this.turns = new Turns(clock);
     this.rates = new RateLimiter(clock, ratePeers);
   }
@@ -96,6 +103,7 @@ export class Admission {
     const connection: Connection = { socket, principal, ticket: undefined, idleSinceMs: 0 };
     this.#bySocket.set(socket, connection);
     this.connections.add(connection, socket.remoteAddress);
+    this.turns.noteAccept();
     // Each wait of a request adds a listener.
     socket.setMaxListeners(0).once("close", () => this.connections.delete(connection));
     return connection;
@@ -242,8 +250,10 @@ export class RequestTicket implements Ticket {
     await this.#acquire(budget, slot, 1);
     const release = (): void => budget.release(slot, budget.heldBy(slot));
     const { clock } = this.#admission.options;
-    const lease = kind === "bulk" ? clock.after(BULK_LEASE_MS, release) : undefined;
+    const leaseMs = LEASES_MS[kind];
+    const lease = leaseMs === undefined ? undefined : clock.after(leaseMs, release);
     try {
+      await this.#admission.turns.take(principal);
       return await work();
     } finally {
       lease?.cancel();
@@ -280,6 +290,9 @@ export class RequestTicket implements Ticket {
   async #reserveFloor(floorBytes: number): Promise<void> {
     const { memory, options } = this.#admission;
     const account = new ClientAccount(this.#socket, this.principal, options.clock, this.#raw);
+    if (this.#raw.method !== "GET" && memory.countWaiting(this.principal) >= MAX_WAITING_BODIES) {
+      throw this.#refuse(MEMORY.resource);
+    }
     await this.#acquire(memory, account, floorBytes);
     this.#memory = { account, floorBytes };
     this.#hold(this.heldBytes);

@@ -4,19 +4,19 @@ import type { FastifyInstance } from "fastify";
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { IpRange } from "../../cluster/net/ip-range.ts";
-import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress, LISTEN_BACKLOG, parseAddress } from "../../cluster/net/tcp.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
 import { resolveClient } from "./client-address.ts";
 import { isEncrypted, tlsVersionOf } from "./https.ts";
 
 type Listenable = Pick<FastifyInstance, "server"> & {
-  listen(options: { readonly host: string; readonly port: number }): Promise<string>;
+  listen(options: { host: string; port: number; backlog: number }): Promise<string>;
 };
 
 /** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
 export async function listenAt(app: Listenable, address: string): Promise<string> {
   const { host, port } = parseAddress(address);
-  await app.listen({ host, port }).catch((cause: Error) => {
+  await app.listen({ host, port, backlog: LISTEN_BACKLOG }).catch((cause: Error) => {
     const message = `cannot listen on ${address}: ${cause.message}`;
     throw new ClusterError("CANNOT_LISTEN", message, { cause });
   });

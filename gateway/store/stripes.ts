@@ -134,7 +134,9 @@ export async function* readStripes(
     const loan = ticket.borrow(stripe.length - skipped);
     const length = loan || Math.min(stripe.length - skipped, MIN_TRANSFER_BYTES);
     const [offset, segmentOffset] = [stripe.offset + skipped, stripe.segmentOffset + skipped];
-    const chunks = readStripeRange(pool, { ...stripe, offset, segmentOffset, length }, format);
+    const read = () => readStripeRange(pool, { ...stripe, offset, segmentOffset, length }, format);
+    // A principal without loans has hundreds of downloads, which would fill the OSDs' queues.
+    const chunks = loan === 0 ? ticket.run("read", read) : read();
     // Avoids an unhandled rejection if the consumer stops before this read is awaited.
     chunks.catch(() => {});
     reads.push({ chunks, loan });

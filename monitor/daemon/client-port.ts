@@ -32,6 +32,7 @@ import type {
   StreamHandler,
   StreamNetwork,
 } from "../../cluster/net/stream.ts";
+import { Turns } from "../../cluster/net/turns.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { PacketDecoder } from "../../cluster/zookeeper/protocol/packets.ts";
 import { PUBLIC_SHARE } from "../tree/quota.ts";
@@ -49,6 +50,8 @@ export const MAX_CONNECTIONS = 20_000;
  * most loses its largest.
  */
 const MAX_PARTIAL_BYTES = 256 << 20;
+/** With more connections, principals take turns. One iteration could otherwise read them all. */
+const MAX_UNSCHEDULED_CONNECTIONS = 256;
 const PASSWORD_SIZE = 16;
 const DRAIN_REPORT_BYTES = 256 << 10;
 const MAX_CONNECTION_ID = 2 ** 32 - 1;
@@ -101,6 +104,7 @@ interface Connection {
   ignoresInput: boolean;
   isPausedByCore: boolean;
   isPausedByQueue: boolean;
+  isPausedByTurn: boolean;
   buffered: Uint8Array[];
   bufferedBytes: number;
   /** Set while the connection is provisional. */
@@ -117,6 +121,7 @@ export class ClientPort {
   readonly #admitted = new Ledger<Connection>();
   readonly #provisional = new Ledger<Connection>();
   readonly #partialBytes = new Ledger<Connection>();
+  readonly #turns: Turns;
   readonly #listeners: Listener[] = [];
   #nextId = 1;
   #unflushed: Connection[] = [];
@@ -129,6 +134,7 @@ export class ClientPort {
 
   constructor(options: ClientPortOptions) {
     this.#options = options;
+    this.#turns = new Turns(options.clock);
   }
 
   get connectionCount(): number {
@@ -186,6 +192,7 @@ export class ClientPort {
   }
 
   #accept(stream: ByteStream): void {
+    this.#turns.noteAccept();
     const { host } = splitAddress(stream.remoteAddress);
     const principal = addressPrincipal(host);
     const exceededLimit = this.#checkPublicLimits(host, principal);
@@ -203,6 +210,7 @@ export class ClientPort {
       ignoresInput: false,
       isPausedByCore: false,
       isPausedByQueue: false,
+      isPausedByTurn: false,
       buffered: [],
       bufferedBytes: 0,
       deadline: undefined,
@@ -345,6 +353,19 @@ export class ClientPort {
     if (!connection.isInitialized) this.#reportCertificate(connection);
     connection.isInitialized = true;
     this.#submit({ type: "clientPackets", client: connection.id, packets }, connection);
+    if (this.#connections.size > MAX_UNSCHEDULED_CONNECTIONS) this.#takeTurn(connection);
+  }
+
+  #takeTurn(connection: Connection): void {
+    if (connection.isPausedByTurn || this.#isFromCluster(connection)) return;
+    const turn = this.#turns.take(connection.principal);
+    if (turn === undefined) return;
+    connection.isPausedByTurn = true;
+    connection.stream.pause();
+    void turn.then(() => {
+      connection.isPausedByTurn = false;
+      this.#maybeResume(connection);
+    });
   }
 
   #reportCertificate({ id, stream }: Connection): void {
@@ -439,7 +460,8 @@ export class ClientPort {
   }
 
   #maybeResume(connection: Connection): void {
-    if (!connection.isPausedByCore && !connection.isPausedByQueue) connection.stream.resume();
+    const { isPausedByCore, isPausedByQueue, isPausedByTurn, stream } = connection;
+    if (!isPausedByCore && !isPausedByQueue && !isPausedByTurn) stream.resume();
   }
 
   #buffer(connection: Connection, chunks: readonly Uint8Array[]): void {

@@ -195,6 +195,7 @@ test("guessed Keystone tokens delay neither other addresses nor known tokens", a
   const waits = vi.spyOn(admission.slots.keystone, "wait");
   times(70, (index) => head(`guess${index}`).catch(() => {}));
   await until(() => expect(waits).toHaveBeenCalledTimes(70 - 48));
+  await until(() => expect(keystone.requests).toHaveLength(2 + 48));
   keystone.state = "up";
   expect([await head("known"), await head("new", "203.0.113.2")]).toEqual([204, 204]);
 });
