@@ -14,6 +14,8 @@ import type { Waiters } from "../../cluster/base/waiters.ts";
 import { MAX_STALL_MS } from "../../cluster/net/budget.ts";
 
 const POLL_MS = 20;
+/** With more pending writers, a connection polls less often. */
+const MAX_FAST_POLLS = 8;
 /** A socket that the client has closed answers a reply with a TCP reset within this time. */
 export const RESET_WAIT_MS = 1_000;
 
@@ -56,7 +58,8 @@ export async function waitForWriters(
     await new Promise<void>((resolve) => clock.soon(() => clock.soon(resolve)));
     pending = pending.filter((each) => !each.poll(clock.nowMs()));
     if (pending.length === 0) return;
-    await sleep(clock, POLL_MS);
+    // Each of the pending writers may be polling too, which would take quadratic time.
+    await sleep(clock, POLL_MS * Math.max(1, pending.length - MAX_FAST_POLLS));
   }
 }
 

@@ -223,7 +223,8 @@ test.each([60_000, MIB])("the bandwidth limit delays both transfers of %i bytes"
   const startMs = clock.nowMs();
   const after = clock.after.bind(clock);
   clock.after = (delayMs, callback) => {
-    setImmediate(() => clock.advance(delayMs));
+    // Shorter timers are the leases of reads.
+    if (delayMs >= 1_000) setImmediate(() => clock.advance(delayMs));
     return after(delayMs, callback);
   };
   await as("alice").put("/box/key", Buffer.alloc(size));
