@@ -171,10 +171,10 @@ export const prepareSwift: Prepare = async (kelp, { s3: { endpoint } }) => {
   };
 };
 
-export const prepareDashboard: Prepare = async (kelp, { admin }) => {
-  const anonymous = new HttpClient(admin);
+export const prepareDashboard: Prepare = async (kelp, { dashboard }) => {
+  const anonymous = new HttpClient(dashboard);
   await anonymous.send("GET", "/healthz");
-  const signedIn = new HttpClient(admin, "attacker").format("GET", "/v1/buckets");
+  const signedIn = new HttpClient(dashboard, "attacker").format("GET", "/v1/buckets");
   return {
     address: anonymous.address,
     pid: findDaemon(kelp, "\0monitor\0", { child: true }),
@@ -183,7 +183,7 @@ export const prepareDashboard: Prepare = async (kelp, { admin }) => {
       "flood of requests": flood(anonymous.format("GET", "/healthz")),
     },
     async connect() {
-      const tenant = new HttpClient(admin, "tenant");
+      const tenant = new HttpClient(dashboard, "tenant");
       return { probe: () => tenant.send("GET", "/v1/buckets"), close: tenant.close };
     },
   };

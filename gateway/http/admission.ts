@@ -85,7 +85,7 @@ export class Admission {
     this.memory = new Budget(clock, { capacity: memoryBytes, ...MEMORY }, observe);
     this.slots = {
       bulk: slots("bulk", 8),
-      read: slots("read", 16),
+      read: slots("read", 8),
       // An element tree can take 80 times the memory of its text, so only one is built at a time.
       xml: slots("xml", 1),
       keystone: slots("keystone", 64),
