@@ -190,6 +190,8 @@ function acl(owner: string): string {
 }
 
 export const CONDITIONS = [
+  { Bool: { "s3:ObjectCreationOperation": true }, Null: { "s3:if-none-match": true } },
+  { StringNotLike: { "s3:ResourceAccount": "a*", "s3:x-amz-copy-source": "*/dir/*" } },
   { StringLike: { "aws:Referer": "http://*/$\u007baws:username, 'none'}?" } },
   { IpAddress: { "aws:SourceIp": ["10.0.0.0/8", "2001:db8::/32"] } },
   { DateLessThan: { "aws:CurrentTime": "2020-01-01T00:00:00Z" } },

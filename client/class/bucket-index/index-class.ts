@@ -421,7 +421,7 @@ export const indexClass = declareClass("bucket-index", {
       cursor: optional(bytes),
     },
   ),
-  /** Deletes an expired version. Adds a delete marker if an older version would become current. */
+  /** Deletes an expired version. With versioning, keeps it and hides it if it is current. */
   removeExpired: cleanup({ ...mutationFields, sequence: u53, owner: str, ...eventFields }, {}),
   /** Like `abortUpload`, but fails if the clocks of the gateway and the OSD differ. */
   expireUpload: cleanup({ ...mutationFields, upload: id }, {}),

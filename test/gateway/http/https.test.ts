@@ -43,8 +43,11 @@ function signedGet(path: string): string {
 }
 
 describe("an HTTPS port", () => {
-  test("satisfies aws:SecureTransport", async () => {
-    const Condition = { Bool: { "aws:SecureTransport": "true" } };
+  test("satisfies aws:SecureTransport and s3:TlsVersion", async () => {
+    const Condition = {
+      Bool: { "aws:SecureTransport": "true" },
+      NumericEquals: { "s3:TlsVersion": 1.3 },
+    };
     const grant = { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Condition };
     const Statement = [{ ...grant, Resource: "arn:aws:s3:::bucket/secure" }];
     await fixture.caller().put("/bucket?policy", JSON.stringify({ Statement }));
