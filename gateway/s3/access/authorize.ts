@@ -107,7 +107,8 @@ function isResourceOwner({
   if (requester === undefined) return false;
   if (UPLOAD_ACTIONS.includes(action) && requester.id === uploaderId) return true;
   // Unlike on AWS, another user's upload cannot break the backup of a bucket's owner.
-  if (requester.id === bucket.acl.owner && action.startsWith("s3:GetObject")) return true;
+  const readsContent = action.startsWith("s3:GetObject") && !action.endsWith("Acl");
+  if (requester.id === bucket.acl.owner && readsContent) return true;
   const rule: ActionRule = ACTIONS[action];
   const acl = rule.owner === "bucket" ? bucket.acl : objectAcl && effectiveAcl(objectAcl, bucket);
   return requester.id === acl?.owner;

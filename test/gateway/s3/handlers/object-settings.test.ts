@@ -108,3 +108,12 @@ test.each([
 test("rejects a header with invalid percent-encoding", () => {
   expect(() => readTaggingHeader("a=%")).toThrow(withCode("InvalidArgument"));
 });
+
+test("a bucket's owner reads another user's object, but not its ACL", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  await alice.put("/bucket?acl", "", { "x-amz-grant-write": "id=bob" });
+  await fixture.caller("bob").put("/bucket/key", "data");
+  expect((await alice.get("/bucket/key")).text).toBe("data");
+  expect((await alice.get("/bucket/key?acl")).outcome).toBe("403 AccessDenied");
+});
