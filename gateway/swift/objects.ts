@@ -29,7 +29,7 @@ import { STANDARD } from "../service/storage-classes.ts";
 import { readSwiftQuota } from "../store/bucket-quota.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
 import type { AccessDetails, SwiftCall } from "./call.ts";
-import type { StoredHeaders } from "./object-headers.ts";
+import { DELETE_MARKER_TYPE, type StoredHeaders } from "./object-headers.ts";
 import { SwiftError } from "./swift-error.ts";
 
 const NO_TAGS = encode(storedTags, []);
@@ -46,7 +46,9 @@ export interface FoundObject extends ObjectRef {
 }
 
 function objectNotFound(marker?: VersionIdFields): SwiftError {
-  const headers = marker ? { "x-object-version-id": formatVersionId(marker) } : {};
+  const headers = marker
+    ? { "x-object-version-id": formatVersionId(marker), "content-type": DELETE_MARKER_TYPE }
+    : {};
   return new SwiftError(404, "The object does not exist.", { headers });
 }
 

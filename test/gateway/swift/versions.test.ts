@@ -68,7 +68,7 @@ test("responses identify versions and delete markers", async () => {
   const marker = (await alice.delete("/box/a")).headers[VERSION_ID];
   expect(await alice.head(`/box/a?version-id=${marker}`)).toMatchObject({
     status: 404,
-    headers: { [VERSION_ID]: marker },
+    headers: { [VERSION_ID]: marker, "content-type": expect.stringContaining("x-deleted") },
   });
   for (const key of ["a", "missing"]) expect(await statusOf(alice.delete(`/box/${key}`))).toBe(404);
 });
