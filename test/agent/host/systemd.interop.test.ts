@@ -8,6 +8,7 @@ import { checkNamespaceSupport } from "../../support/cluster/net-hosts.ts";
 import { interopTool } from "../../support/interop.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
+const { KELP_LONG } = process.env;
 const WAIT = { timeout: 120_000, interval: 250 };
 const TIMEOUT_MS = 300_000;
 const ADDRESS = "198.18.0.1";
@@ -107,6 +108,12 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       expect(await connect('certfile="/mnt/app.pem", keyfile="/mnt/app.pem"')).toContain("/app");
       await run(`kelp config set monitor anonymous-clients ${ADDRESS}`);
       expect(await connect()).toContain("/app");
+    });
+
+    test.runIf(KELP_LONG)("the servers follow a rotation of the cluster key", async () => {
+      const rotate = "kelp auth rotate-cluster-key /mnt/new.key --force";
+      await run(`${rotate}; ${rotate} --retire --yes`);
+      await expect.poll(() => run("kelp s3 ls s3://photos"), WAIT).toContain("passwd");
     });
 
     test("a replaced credential reaches the server, and the agent renews it", async () => {
