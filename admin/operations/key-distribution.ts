@@ -9,7 +9,12 @@ import {
 } from "../../cluster/coordination/agent-requests.ts";
 import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
 import { coordinatorNetwork, digestOf } from "../../cluster/coordination/identity.ts";
-import { fingerprintOf, sealKeyFiles, stageIdOf } from "../../cluster/coordination/key-rotation.ts";
+import {
+  fingerprintOf,
+  generationIdOf,
+  sealKeyFiles,
+  stageIdOf,
+} from "../../cluster/coordination/key-rotation.ts";
 import { readMonitors } from "../../cluster/coordination/monitor-list.ts";
 import { probeMember } from "../../cluster/coordination/monitor-probe.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
@@ -71,6 +76,12 @@ export function requireConfirmedHosts(
   hosts: readonly HostKeys[],
   confirmed: readonly string[],
 ): void {
+  const expected = [generationIdOf(session.keyring), stageIdOf(session.keyring)];
+  const ahead = hosts.find(({ stageId }) => !expected.includes(stageId));
+  if (ahead !== undefined) {
+    const hint = "Resume with its file. If that was lost, name a new file on that host.";
+    throw refusalError(`${ahead.agent.uuid} is in another rotation, or at a later stage`, hint);
+  }
   const unconfirmed = hosts.filter(
     ({ stageId, request }) =>
       stageId !== stageIdOf(session.keyring) && !confirmed.includes(fingerprintOf(request)),

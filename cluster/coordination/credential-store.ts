@@ -286,10 +286,14 @@ export class CredentialStore {
     const { keyId } = record;
     const untilMs = this.#wallMs() + graceMs;
     const retired = previous && graceMs > 0 ? [{ keyId: previous.record.keyId, untilMs }] : [];
-    const validKeys = [{ keyId, untilMs: undefined }, ...retired];
+    // If a rotation was started again with another key, the holder never got the recorded key.
+    const known = [undefined, ...this.#keyring.generations.map(generationIdOf)];
+    const isAbandoned = graceMs > 0 && !known.includes(previous?.record.generation);
     return await this.#update(name, (stored, revocation) => {
       if (stored?.record.keyId === keyId) return "done";
       if (stored?.record.keyId !== previous?.record.keyId) return "conflict";
+      const inUse = isAbandoned ? (revocation?.validKeys.slice(1) ?? []) : retired;
+      const validKeys = [{ keyId, untilMs: undefined }, ...inUse];
       const needsEntry = stored !== undefined || revocation !== undefined;
       return { record, validKeys: needsEntry ? validKeys : undefined };
     });

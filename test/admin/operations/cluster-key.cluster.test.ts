@@ -211,3 +211,12 @@ test("rekey-host gives a host its credentials, but not a cluster key that it nev
   await kelp("auth ls", 0, credentialPath("host9", "agent.host9"));
   expect(existsSync(keyPath(directory))).toBe(false);
 });
+
+test("a rotation that starts again with another key keeps running daemons valid", async () => {
+  await cluster.issue("osd.0", "osd");
+  for (const _ of ["abandoned", "resumed"]) {
+    const keyring = rotationStages(cluster.owner.keyring).accept;
+    await new CredentialStore({ ...cluster.owner, keyring }).reissue("osd.0", "osd", []);
+  }
+  await kelp("auth ls", 0, "osd.0");
+});

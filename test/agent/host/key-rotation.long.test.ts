@@ -1,7 +1,4 @@
-/**
- * Rotates the cluster key of joined hosts under load, and kills the command at each step. Hosts 1
- * to 3 run monitors. Host 4 has only an OSD, and so has host 5, which is down during the rotation.
- */
+/** Rotates the cluster key of joined hosts. Hosts 1 to 3 run monitors, and others only an OSD. */
 import { once } from "node:events";
 import { copyFileSync, readFileSync } from "node:fs";
 import { connect } from "node:tls";
@@ -10,6 +7,7 @@ import { formatPrivateKey } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeRefusal } from "../../../cluster/net/tls.ts";
+import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import {
   expectEncryptedObjects,
   openS3,
@@ -70,6 +68,16 @@ async function expectRefusal(keyring: Keyring, host: string, port: number): Prom
   expect(decodeRefusal(chunk), `${host}:${port}`).toBeDefined();
 }
 
+async function connectNbd(host: string, directory: string, caDirectory = directory): Promise<void> {
+  const [cert, key] = ["cert", "key"].map((name) =>
+    readFileSync(`${directory}/client-${name}.pem`),
+  );
+  const ca = readFileSync(`${caDirectory}/ca-cert.pem`);
+  const nbd = await NbdClient.connect(`${host}:10809`);
+  await nbd.startTls({ ca, cert, key, servername: "", host });
+  await nbd.open("disk").finally(() => nbd.socket.destroy());
+}
+
 /** Follows "Recover a deployed cluster" in docs/how-to/disaster-recovery.md. */
 async function loseAndRecoverMonitors(first: Machine, machines: readonly Machine[]): Promise<void> {
   for (const machine of machines) machine.kill();
@@ -86,8 +94,8 @@ async function loseAndRecoverMonitors(first: Machine, machines: readonly Machine
   await waitForHealth(first);
 }
 
-async function formCluster() {
-  const net = new NetHosts(5);
+async function formCluster(count: number) {
+  const net = new NetHosts(count);
   const machines = net.hosts.map(
     (net, index) => new Machine({ name: `host${index + 1}`, root, script: KELP_SCRIPT, net }),
   );
@@ -98,7 +106,7 @@ async function formCluster() {
   const host = (number: number) => assertDefined(machines[number - 1], `host${number}`);
   const addresses = [1, 2, 3].map((number) => net.host(number).address);
   const { s3 } = await host(1).json(`kelp bootstrap --address ${addresses[0]} --disk /mnt/disk1`);
-  for (const number of [2, 3, 4, 5]) {
+  for (let number = 2; number <= count; number++) {
     const { token } = await host(1).json(
       `kelp token create --roles ${number > 3 ? "osd" : "monitor,osd,gateway"}`,
     );
@@ -108,11 +116,13 @@ async function formCluster() {
   return { machines, host, addresses, s3 };
 }
 
-test.skipIf(!KELP_LONG || checkNamespaceSupport() !== undefined)(
+const longTest = test.skipIf(!KELP_LONG || checkNamespaceSupport() !== undefined);
+
+longTest(
   "a rotation that is killed at each step loses no data, and locks out the old key",
   { timeout: 3_600_000 },
   async () => {
-    const { machines, host, addresses, s3 } = await formCluster();
+    const { machines, host, addresses, s3 } = await formCluster(5);
     const first = host(1);
     const read = (number: number, path: string) => readFileSync(host(number).pathOf(path), "utf8");
     await first.run(
@@ -162,5 +172,40 @@ test.skipIf(!KELP_LONG || checkNamespaceSupport() !== undefined)(
     await loseAndRecoverMonitors(first, machines);
     await load.verify();
     await expectEncryptedObjects(openS3(s3, await first.run("kelp auth ca")));
+  },
+);
+
+longTest(
+  "one of three hosts misses two rotations, and returns",
+  { timeout: 3_600_000 },
+  async () => {
+    const { host, addresses, s3 } = await formCluster(3);
+    const first = host(1);
+    await first.run("kelp kms create payroll; kelp volume create disk --size 1M");
+    await putEncryptedObjects(openS3(s3, await first.run("kelp auth ca")));
+    host(3).kill();
+    for (const name of ["second", "third"]) {
+      const rotate = `kelp auth rotate-cluster-key ${root}/${name}.key --skip host3 --force`;
+      await waitFor("a request for confirmation", async () =>
+        (await first.try(rotate)).err.includes("--confirm"),
+      );
+      await first.run(
+        `${rotate} --confirm ${await host(2).run("cat /var/lib/kelp/tls/fingerprint")}`,
+      );
+      await first.run(
+        `kelp nbd credential ${name} --out ${root}/${name}; kelp volume grant disk ${name}`,
+      );
+      await connectNbd(`${addresses[0]}`, `${root}/${name}`);
+      await first.run(`${rotate} --retire --yes`);
+      await connectNbd(`${addresses[0]}`, `${root}/${name}`);
+    }
+    await expect(
+      connectNbd(`${addresses[0]}`, `${root}/second`, `${root}/third`),
+    ).rejects.toThrow();
+    await first.run(`kelp auth create bob --role admin --out ${root}/bob`);
+    await host(3).run(`kelp auth rekey-host --key-file ${root}/bob; kelp agent --detach`);
+    await waitForHealth(host(3));
+    const endpoint = `https://${addresses[2]}:9000`;
+    await expectEncryptedObjects(openS3({ ...s3, endpoint }, await host(3).run("kelp auth ca")));
   },
 );
