@@ -52,7 +52,7 @@ const AGENT: Table = {
   "monitor admin": `
     startOsd killOsd addOsd shutdown queryAgent removeOsd stopOsd corruptReplica
     queryDaemons restartDaemon checkDisk addDisk leaveCluster checkServer addServer removeServer
-    agentDone agentError agent daemons`,
+    queryKeys installKeys advanceKeys keyStatus agentDone agentError agent daemons`,
 };
 const BACKUP: Table = { "monitor admin": "readBackup backupChunk" };
 
@@ -153,7 +153,7 @@ test.each<[Role, string]>([
   ["monitor", "readerPassword"],
   ["admin", "readerPassword"],
   ["osd", "readerPassword osdPassword"],
-  ["gateway", "userRecords userClaims dashboardOrigin readerPassword gatewayPassword"],
+  ["gateway", "userRecords userClaims customerKeys dashboardOrigin readerPassword gatewayPassword"],
   ["client", "readerPassword"],
   ["nbd", "readerPassword nbdPassword"],
   ["nfs", "readerPassword nfsPassword"],

@@ -108,6 +108,7 @@ describe("znodes", () => {
     repair: [OWNERS, OWNERS],
     "sign-in": [OWNERS, OWNERS],
     token: [OWNERS, OWNERS],
+    "key-rotation": [OWNERS, OWNERS],
     user: [GATEWAYS, OWNERS],
     "volume-wakeup": [NBD_SERVERS, NBD_SERVERS, OWNERS],
   };

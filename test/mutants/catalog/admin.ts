@@ -58,8 +58,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/backup-forgets-keys",
     invariant: "C13: a key store that lacks a key does not replace its backup.",
     file: "gateway/store/key-store.ts",
-    find: "present.get(id) === wrapped",
-    replace: "(present.get(id) ?? wrapped) === wrapped",
+    find: "backup.wrapped)) return found;",
+    replace: "backup.wrapped)) return found ?? backup;",
     killedBy: { test: "test/admin/backup/catalog-copier.test.ts", title: "lost a key version" },
   },
   {
