@@ -55,7 +55,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     invariant: "A6: only the tab that started a sign-in can finish it.",
     file: "admin/api/oidc-sign-in.ts",
     find: "expectedState: state",
-    replace: "expectedState: oidc.skipStateCheck",
+    replace: "expectedState: oidc.skipStateCheck as typeof oidc.skipStateCheck",
     killedBy: { test: "test/admin/oidc-sign-in.test.ts", title: "another state" },
   },
 ];
