@@ -197,7 +197,9 @@ test("guessed Keystone tokens delay neither other addresses nor known tokens", a
   await until(() => expect(waits).toHaveBeenCalledTimes(70 - 48));
   await until(() => expect(keystone.requests).toHaveLength(2 + 48));
   keystone.state = "up";
-  expect([await head("known"), await head("new", "203.0.113.2")]).toEqual([204, 204]);
+  const statuses = Promise.all([head("known"), head("new", "203.0.113.2")]).catch(() => []);
+  await until(() => expect(keystone.requests).toHaveLength(2 + 48 + 2));
+  expect(await statuses).toEqual([204, 204]);
 });
 
 test("S3 and Swift share a user's request limit, which delays and then refuses", async () => {
