@@ -143,7 +143,7 @@ async function recordHost(access: ControllerAccess, applicant: Applicant, token?
     if (earlier !== undefined) return checkRepeat(applicant, ...earlier);
     const transaction = token ? await spendToken(access, token) : client.transaction();
     if (transaction === undefined)
-      return "the token is used up; get a new one with kelp token create";
+      return `the token is used up; get a new one with kelp token create --roles ${roles.join()}`;
     const result =
       (await findConflict(access, applicant, hosts)) ??
       (await createHost(client, name, fields, totals, transaction));
