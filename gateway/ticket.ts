@@ -34,7 +34,7 @@ export interface Ticket {
   release(bytes: number): void;
   /** Counts bytes against the user's bandwidth limit. Returns a promise only if they exceed it. */
   pace(bytes: number): Promise<void> | undefined;
-  /** Runs expensive work in a slot that is charged to `userId`, or else like the request. */
+  /** Runs expensive work in a slot that is charged to `userId`, by default the request's principal. */
   run<T>(kind: WorkKind, work: () => Promise<T>, userId?: string): Promise<T>;
 }
 

@@ -17,7 +17,7 @@ import { parseAddress } from "../../cluster/net/tcp.ts";
 import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
-import { hashSecret } from "../../gateway/users/user.ts";
+import { hashSecretKey } from "../../gateway/users/user.ts";
 import { findRefusal, roleOf, type SignIn } from "../operations/sign-ins.ts";
 import type { AdminContext } from "./context.ts";
 
@@ -127,9 +127,9 @@ export class Access {
     const holder = users.byAccessKey(accessKey);
     const user = holder?.user ?? users.byApiKey(accessKey);
     const expected = holder
-      ? hashSecret(holder.secretKey.reveal())
+      ? hashSecretKey(holder.secretKey.reveal())
       : user?.apiKeys.find((key) => key.accessKey === accessKey)?.secretHash;
-    if (user && expected && timingSafeEqual(utf8(hashSecret(secretKey)), utf8(expected))) {
+    if (user && expected && timingSafeEqual(utf8(hashSecretKey(secretKey)), utf8(expected))) {
       return { user, method: holder ? "s3Key" : "apiKey", source: accessKey };
     }
     const message = "The access key or the secret key is wrong, or the user is suspended.";

@@ -58,7 +58,7 @@ import { accessFields, fullBucketName, quota } from "../view/schemas.ts";
 import type { OperationContext } from "./context.ts";
 import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
-import { checkPrefix, mergeLimits, openUsers } from "./users.ts";
+import { checkPrefix, mergeQuota, openUsers } from "./users.ts";
 
 const PAGE_SIZE = 20;
 const MAX_SUMMED_BUCKETS = 1_000;
@@ -232,8 +232,7 @@ export const updateBucket = defineOperation({
     }
     if (quota !== undefined) {
       await editBucket(context, name, (buckets, bucket) => {
-        const current = { quota: readSetting(bucket, "quota", storedQuota) ?? {} };
-        const merged = mergeLimits(current, { quota }).quota;
+        const merged = mergeQuota(readSetting(bucket, "quota", storedQuota), quota);
         return buckets.set(bucket, "quota", encode(storedQuota, merged));
       });
     }

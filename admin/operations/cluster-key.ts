@@ -61,7 +61,7 @@ type RotationInput = Shape<typeof input>;
 export interface RotationFiles {
   /** Reads the fingerprint of this machine's agent, which needs no confirmation. */
   readLocalFingerprint(): Promise<string>;
-  /** In the last stage: the keyring of the stage before, unless its file was lost. */
+  /** The new and the old key, for the stage "retire". Undefined if their file was lost. */
   readonly bothKeys?: Keyring | undefined;
 }
 
@@ -146,13 +146,8 @@ async function distributeKeys(
     caller.progress?.printLine(`updating the key files at ${host.request.address}`);
     for (const name of await updateHostKeys(context, host)) outdated.add(name);
   }
-  if (outdated.size > 0)
-    await restartSelected(
-      context,
-      input,
-      hosts.map(({ agent }) => agent),
-      outdated,
-    );
+  const agents = hosts.map(({ agent }) => agent);
+  if (outdated.size > 0) await restartSelected(context, input, agents, outdated);
   const whyNot = async () => {
     // Without a controller, an empty list could mean that no daemon is running.
     await context.request({ type: "queryStatus" }, "status");

@@ -4,7 +4,6 @@
  * A new secret does not compile until it is listed here. If it protects stored data, its readers
  * must try each of `Keyring.secrets`, and its entry must encrypt that data again.
  */
-import { randomBytes } from "node:crypto";
 import type { GatewaySecretName, SecretName } from "../../cluster/auth/secrets.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import {
@@ -13,10 +12,9 @@ import {
   updateProviders,
 } from "../../gateway/oidc/provider.ts";
 import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
-import { UserSeal } from "../../gateway/users/user-seal.ts";
-import { UserStore } from "../../gateway/users/user-store.ts";
 import type { Session } from "./context.ts";
 import { openMasterKeys, openWebhooks } from "./gateway.ts";
+import { openUsers } from "./users.ts";
 
 type Treatment =
   /** Encrypts the stored data with the current generation. It must be safe to repeat. */
@@ -61,9 +59,9 @@ export async function resealSecrets(session: Session): Promise<void> {
   }
 }
 
-async function resealUsers({ client, keyring, log }: Session): Promise<void> {
-  const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
-  for (const { name } of await users.list(({ message }) => log.warn(message))) {
+async function resealUsers(session: Session): Promise<void> {
+  const users = openUsers({ session });
+  for (const { name } of await users.list(({ message }) => session.log.warn(message))) {
     await users.update(name, (user) => user);
   }
 }

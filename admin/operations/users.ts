@@ -15,7 +15,7 @@ import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.t
 import { MAX_GRANT_PREFIX_BYTES } from "../../gateway/store/bucket-grants.ts";
 import {
   createKeyPair,
-  hashSecret,
+  hashSecretKey,
   MAX_KEY_POLICY_BYTES,
   MAX_USER_POLICY_BYTES,
   newUser,
@@ -95,7 +95,7 @@ export const createUser = defineOperation({
   async run(context, input) {
     const key = createKey(input);
     const policy = checkPolicy(input.policy, MAX_USER_POLICY_BYTES);
-    const limits = mergeLimits({ quota: {} }, input);
+    const limits = mergeLimits({}, input);
     const draft = newUser({ ...input, ...limits, policy, createdMs: key.createdMs, keys: [key] });
     const created = await openUsers(context).create(draft, { reuseId: input.reuseId === true });
     return { ...toUserView(created), accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
@@ -192,7 +192,7 @@ export const createApiKey = defineOperation({
   output: keyView,
   async run(context, input) {
     const { accessKey, secretKey, createdMs } = createKey({});
-    const key = { accessKey, secretHash: hashSecret(secretKey.reveal()), createdMs };
+    const key = { accessKey, secretHash: hashSecretKey(secretKey.reveal()), createdMs };
     await editUser(context, input.user, (old) => ({ ...old, apiKeys: [...old.apiKeys, key] }));
     return { accessKey, secretKey: secretKey.reveal() };
   },
@@ -247,7 +247,8 @@ export function openSignIns({ session: { client, keyring } }: OperationContext):
   return new SignIns(client, keyring);
 }
 
-export function openUsers({ session: { client, keyring } }: OperationContext): UserStore {
+export function openUsers({ session }: Pick<OperationContext, "session">): UserStore {
+  const { client, keyring } = session;
   return new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
 }
 
@@ -290,19 +291,28 @@ function checkPolicy(document: string | undefined, maxBytes: number): string | u
   }
 }
 
-/** In `change`, 0 removes a limit, as it does for pools and file systems. A stored 0 allows nothing. */
-export function mergeLimits(current: Pick<User, "quota" | "rateLimit">, change: UserChange) {
-  const merge = (old: number | undefined, next: number | undefined) =>
-    next === 0 ? undefined : (next ?? old);
-  const quota = (name: keyof User["quota"]) => merge(current.quota[name], change.quota?.[name]);
-  const [requestsPerSecond, bytesPerSecond] = (
-    ["requestsPerSecond", "bytesPerSecond"] as const
-  ).map((name) => merge(current.rateLimit?.[name], change.rateLimit?.[name]));
+/** A change to 0 removes a limit, as it does for pools and file systems. A stored 0 allows nothing. */
+function mergeLimit(current: number | undefined, change: number | undefined): number | undefined {
+  return change === 0 ? undefined : (change ?? current);
+}
+
+export function mergeQuota(current: User["quota"] | undefined, change: UserChange["quota"]) {
   return {
-    quota: { bytesMax: quota("bytesMax"), objectsMax: quota("objectsMax") },
-    rateLimit:
-      requestsPerSecond || bytesPerSecond ? { requestsPerSecond, bytesPerSecond } : undefined,
+    bytesMax: mergeLimit(current?.bytesMax, change?.bytesMax),
+    objectsMax: mergeLimit(current?.objectsMax, change?.objectsMax),
   };
+}
+
+function mergeLimits({ quota, rateLimit }: Partial<User>, change: UserChange) {
+  const rates = {
+    requestsPerSecond: mergeLimit(
+      rateLimit?.requestsPerSecond,
+      change.rateLimit?.requestsPerSecond,
+    ),
+    bytesPerSecond: mergeLimit(rateLimit?.bytesPerSecond, change.rateLimit?.bytesPerSecond),
+  };
+  const isLimited = rates.requestsPerSecond || rates.bytesPerSecond;
+  return { quota: mergeQuota(quota, change.quota), rateLimit: isLimited ? rates : undefined };
 }
 
 export function throwNoSuchKey({ name, keys }: UserView, accessKey: string | undefined): never {

@@ -97,11 +97,8 @@ export async function createConnectionInfo(
     layout,
     `${daemonsOf(layout, "controller")[0]?.name ?? "mon.1"} dashboard`,
   );
-  const token = await new SignIns(client, keyring).create("link", {
-    user,
-    method: "link",
-    source: "",
-  });
+  const signIn = { user, method: "link", source: "" } as const;
+  const token = await new SignIns(client, keyring).create("link", signIn);
   return {
     dashboard: formatSignInLink(dashboard, token),
     s3: { endpoint, accessKey, secretKey: secretKey.reveal() },

@@ -1,4 +1,4 @@
-/** What the operator's command and the host agents share during a rotation of the cluster key. */
+/** Stage IDs, host fingerprints and encrypted key delivery for a rotation of the cluster key. */
 import { createHash, createPublicKey, type KeyObject } from "node:crypto";
 import type { Keyring } from "../auth/keyring.ts";
 import { decodeUtf8Lossy, utf8 } from "../base/bytes.ts";

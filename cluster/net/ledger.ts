@@ -64,7 +64,7 @@ export class Ledger<Holder> {
     return this.usedBy(principal) * this.#byPrincipal.size >= this.#used;
   }
 
-  /** Replaces the holder's amount and principal. A holder of nothing is forgotten. */
+  /** Replaces the holder's amount and principal. An amount of 0 removes the holder. */
   set(holder: Holder, principal: string, amount: number): void {
     let share = this.#byHolder.get(holder);
     if (amount === 0 || share?.principal !== principal) {

@@ -123,12 +123,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   addCertificateMetric(metrics, certificate);
   const accessLog = await openAccessLog(options, { config, metrics });
   const observe = addAdmissionMetrics(metrics);
-  const admission = new Admission({
-    clock: realClock,
-    users,
-    observe,
-    ratePeers: options.ratePeers,
-  });
+  const { ratePeers } = options;
+  const admission = new Admission({ clock: realClock, users, observe, ratePeers });
   const server = new S3Server({
     admission,
     gateway,

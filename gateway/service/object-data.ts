@@ -103,12 +103,9 @@ export function withQuota<T>(
  * Deletes the stripes of a failed write while it still holds its reservation (invariant G10). The
  * index returns only stripes that were never committed (G4), so no read needs a grace period.
  */
-async function discardStripes({
-  options,
-  bucket: { id: bucket, index },
-  key,
-  intents,
-}: PendingWrite) {
+async function discardStripes(write: PendingWrite): Promise<void> {
+  const { options, key, intents } = write;
+  const { id: bucket, index } = write.bucket;
   const position = positionOfKey(key);
   for (const { id, writes } of intents) {
     await Promise.allSettled(writes);

@@ -194,7 +194,10 @@ export class ObjectService {
     openWithCustomerKey(this.#options.keys, metadata.envelope, customerKey);
   }
 
-  /** Returns undefined if the key or version does not exist. Only versioning outlasts expiry. */
+  /**
+   * Returns undefined if the key or version does not exist. With versioning, an expired version
+   * can still be read by its ID.
+   */
   async lookUp(
     bucket: Bucket,
     key: string,
@@ -284,30 +287,27 @@ export class ObjectService {
     const options = this.#options;
     const { key } = target;
     const pool = this.resolveStorageClass(target.storageClass);
-    return withQuota(
-      { options, ticket: guard.ticket, bucket: guard.boundBucket, key, pool },
-      1,
-      async (write) => {
-        const creating = this.#createCipher(write.bucket, target);
-        const cipher = creating && (await creating);
-        const data = await storeBody(write, body.source, body.size, cipher?.dataKey);
-        const newVersion = await describe();
-        await write.reserve(newVersion.size);
-        let sealed: { data: ObjectData; envelope?: Envelope } = cipher
-          ? sealData(cipher, data)
-          : { data };
-        const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
-          // Default encryption may have been enabled since the write began (invariant G15).
-          const late = sealed.envelope ? undefined : this.#createCipher(current, target);
-          if (late !== undefined) sealed = sealLate(await late, data);
-          const entry = this.#toIndexEntry(target, newVersion, current, sealed.envelope);
-          const input = { data: sealed.data, ...entry };
-          return options.buckets.mutate(current, indexClass.put, key, input, guard);
-        });
-        this.#splitIfNeeded(write.bucket, key, splitNeed);
-        return { newVersion, version, modifiedAtMs, envelope: sealed.envelope };
-      },
-    );
+    const pending = { options, ticket: guard.ticket, bucket: guard.boundBucket, key, pool };
+    return withQuota(pending, 1, async (write) => {
+      const creating = this.#createCipher(write.bucket, target);
+      const cipher = creating && (await creating);
+      const data = await storeBody(write, body.source, body.size, cipher?.dataKey);
+      const newVersion = await describe();
+      await write.reserve(newVersion.size);
+      let sealed: { data: ObjectData; envelope?: Envelope } = cipher
+        ? sealData(cipher, data)
+        : { data };
+      const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
+        // Default encryption may have been enabled since the write began (invariant G15).
+        const late = sealed.envelope ? undefined : this.#createCipher(current, target);
+        if (late !== undefined) sealed = sealLate(await late, data);
+        const entry = this.#toIndexEntry(target, newVersion, current, sealed.envelope);
+        const input = { data: sealed.data, ...entry };
+        return options.buckets.mutate(current, indexClass.put, key, input, guard);
+      });
+      this.#splitIfNeeded(write.bucket, key, splitNeed);
+      return { newVersion, version, modifiedAtMs, envelope: sealed.envelope };
+    });
   }
 
   /**
@@ -343,25 +343,22 @@ export class ObjectService {
     const options = this.#options;
     const { key, upload, number } = target;
     const pool = this.resolveStorageClass(target.storageClass);
-    return withQuota(
-      { options, ticket: guard.ticket, bucket: guard.boundBucket, key, pool },
-      0,
-      async (write) => {
-        const dataKey = await this.#openUpload(write.bucket, target);
-        const striped = { size: body.size, dataKey, part: number };
-        const { id: stripes, size } = await storeStripes(write, body.source, striped);
-        const newPart = await describe();
-        const { etag, checksum } = newPart;
-        const tag = dataKey?.sign("part", [{ stripes, size, part: number }]);
-        const part = { size, etag, checksum: encode(partMetadata, { checksum, tag }), stripes };
-        await write.reserve(size);
-        const { modifiedAtMs } = await this.commit(guard, (current) => {
-          checkUploadEncrypted(current, target);
-          return options.buckets.mutate(current, indexClass.putPart, key, { upload, number, part });
-        });
-        return { newPart, modifiedAtMs };
-      },
-    );
+    const pending = { options, ticket: guard.ticket, bucket: guard.boundBucket, key, pool };
+    return withQuota(pending, 0, async (write) => {
+      const dataKey = await this.#openUpload(write.bucket, target);
+      const striped = { size: body.size, dataKey, part: number };
+      const { id: stripes, size } = await storeStripes(write, body.source, striped);
+      const newPart = await describe();
+      const { etag, checksum } = newPart;
+      const tag = dataKey?.sign("part", [{ stripes, size, part: number }]);
+      const part = { size, etag, checksum: encode(partMetadata, { checksum, tag }), stripes };
+      await write.reserve(size);
+      const { modifiedAtMs } = await this.commit(guard, (current) => {
+        checkUploadEncrypted(current, target);
+        return options.buckets.mutate(current, indexClass.putPart, key, { upload, number, part });
+      });
+      return { newPart, modifiedAtMs };
+    });
   }
 
   /** Commits the listed parts of a multipart upload as the current version of its key. */

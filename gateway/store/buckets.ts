@@ -434,7 +434,7 @@ export const NEW_SHARD = {
 function toSettingStep(setting: BucketSetting, value: Uint8Array | undefined): ObjectStep {
   const key = utf8(setting);
   if (value === undefined) return { type: "removeOmapKeys", keys: [key] };
-  // These stop a user who is filling the cluster.
+  // Grants and quotas must be writable on a full cluster, to stop the user who is filling it.
   if (setting === "grants" || setting === "quota")
     return call(indexClass.setRowEvenIfFull, { key, value });
   return { type: "setOmapValues", entries: [{ key, value }] };

@@ -166,10 +166,8 @@ function resolveAcls(
   { gateway, principal: { project }, route: { owner } }: SwiftCall,
   changes: Settings,
 ): Settings {
-  const {
-    users,
-    swift: { tempAuth, keystone },
-  } = gateway;
+  const { users } = gateway;
+  const { tempAuth, keystone } = gateway.swift;
   const domain = project?.owner === owner ? project.domain : undefined;
   const resolved = new Map(changes);
   for (const name of [READ_ACL, WRITE_ACL]) {

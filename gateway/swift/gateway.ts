@@ -27,7 +27,7 @@ export interface SwiftOptions {
   /** Returns the current value of the `swift` setting. */
   isEnabled(): boolean;
   readonly index: RootedPool;
-  /** The key that signs TempAuth tokens. */
+  /** The first key signs TempAuth tokens, and any of them verifies one. */
   readonly secrets: Generations<Uint8Array>;
   readonly keystone?: Pick<KeystoneOptions, "config" | "fetch"> | undefined;
 }

@@ -127,12 +127,8 @@ export function encryptionOfCopy(source: FoundObject, target: Bucket): NewObject
 }
 
 /** Returns the parameters of the PutObject or CopyObject that would store the same object. */
-function describeWrite({
-  headers,
-  isExclusive,
-  encryption,
-  source,
-}: NewObject): OperationParameters {
+function describeWrite(object: NewObject): OperationParameters {
+  const { headers, isExclusive, encryption, source } = object;
   const keepsHeaders =
     source !== undefined && isDeepStrictEqual(headers, source.content.metadata.headers);
   return {

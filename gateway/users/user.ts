@@ -23,7 +23,7 @@ import {
 import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
 export const MAX_KEYS_PER_USER = 16;
-export const MAX_GROUPS_PER_USER = 256;
+const MAX_GROUPS_PER_USER = 256;
 export const MAX_USER_POLICY_BYTES = 6_144;
 /** Also limits session policies. */
 export const MAX_KEY_POLICY_BYTES = 2_048;
@@ -286,7 +286,7 @@ export function createKeyPair({ createdMs, randomBytes, ...fields }: KeyPairOpti
 }
 
 /** The secrets of API keys are always generated, so they need no salt and no slow hash. */
-export function hashSecret(secretKey: string): string {
+export function hashSecretKey(secretKey: string): string {
   return hash("sha256", secretKey);
 }
 

@@ -49,11 +49,8 @@ export function mustPause(state: ServerState, client: Client): boolean {
 export function chargeVisits(state: ServerState, client: Client, count: number): void {
   const { visits, limits } = state;
   const principal = principalOf(state, client);
-  visits.set(
-    principal,
-    principal,
-    Math.min(visits.usedBy(principal) + count, limits.visitsPerTick),
-  );
+  const total = Math.min(visits.usedBy(principal) + count, limits.visitsPerTick);
+  visits.set(principal, principal, total);
 }
 
 /** Whether this operation must wait for the next tick. */

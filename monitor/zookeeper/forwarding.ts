@@ -10,7 +10,7 @@ import { principalOf } from "./admission.ts";
 import { type PendingRequest, requestBytes } from "./request-queue.ts";
 import type { Client, ServerState } from "./server-state.ts";
 
-/** The write of a light principal skips the queue, and may exceed the limit by this factor. */
+/** A principal with below-average memory may exceed the in-flight write limit by this factor. */
 const OVERTAKING_SHARE = 1.04;
 
 /** Forwards a newly received write, unless it must wait. */

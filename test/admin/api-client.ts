@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { request as httpRequest, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
 import { withCluster } from "../../cli/connect/coordinator.ts";
-import { hashSecret } from "../../gateway/users/user.ts";
+import { hashSecretKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { sendHttp } from "../gateway/http/http-fixture.ts";
@@ -30,7 +30,7 @@ export async function createUser(cluster: LocalCluster, name: string, ...options
   const keys = ["--access-key", name, "--secret-key", keyPairOf(name).secretKey];
   await cluster.kelp("user", "create", name, ...keys, ...options);
   const { accessKey, secretKey } = apiKeyOf(name);
-  const apiKeys = [{ accessKey, secretHash: hashSecret(secretKey), createdMs: 0 }];
+  const apiKeys = [{ accessKey, secretHash: hashSecretKey(secretKey), createdMs: 0 }];
   await withCluster({ dir: cluster.directory }, ({ client, keyring }) => {
     const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
     return users.update(name, (user) => ({ ...user, apiKeys }));

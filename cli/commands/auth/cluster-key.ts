@@ -115,9 +115,8 @@ async function openRotation(file: string, flags: Flags): Promise<Keyring> {
   const isNew = !existsSync(file);
   if (!isNew && (await realpath(file)) === (await realpath(keyFile)))
     throw usageError(`${file} is the key file in use; name a separate file`);
-  const text = (
-    await (isNew ? withCluster(flags, chooseKeys) : Keyring.open(file))
-  ).exportClusterKeys();
+  const keys = isNew ? await withCluster(flags, chooseKeys) : await Keyring.open(file);
+  const text = keys.exportClusterKeys();
   const keyring = Keyring.parse(file, text, tls);
   if (flags.retire && keyring.next !== undefined) {
     throw refusalError("the cluster has not switched to a new key yet", "Omit --retire first.");

@@ -53,9 +53,8 @@ async function issue(name: string, flags: Flags): Promise<void> {
   const paths = FILE_NAMES.map((file) => join(out, file));
   checkArguments(name, flags, paths);
   const save: SaveKey = async (credential, keyId) => {
-    const authorities = await (
-      await openKeyring(resolveCluster(flags).keyFile)
-    ).exportAuthorities();
+    const keyring = await openKeyring(resolveCluster(flags).keyFile);
+    const authorities = await keyring.exportAuthorities();
     await createDirectory(out);
     for (const [index, text] of splitCredential(credential, authorities).entries())
       await writeOutputFile(paths[index] as string, [utf8(text)]);

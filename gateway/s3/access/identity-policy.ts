@@ -48,7 +48,7 @@ const READ_ALL_BUCKETS = parseIdentityPolicy(
   '{"Statement":{"Effect":"Allow","Action":["s3:Get*","s3:List*"],"Resource":"*"}}',
 );
 
-/** Whether the credentials need no permission from a bucket for what their policies allow. */
+/** Whether the credentials come from a key that reads all buckets, and so need no grant. */
 export function readsAllBuckets({
   identityPolicies,
 }: Pick<IdentityRequest, "identityPolicies">): boolean {

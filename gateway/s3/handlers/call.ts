@@ -346,18 +346,15 @@ export class ApiCall implements CommitGuard {
 
   #requestContext(parameters = this.parameters): RequestContext {
     const { request, identity: signature, nowMs } = this.options;
-    const { isSecure } = this;
-    const { remoteAddress, tlsVersion } = request;
     const { referer, "user-agent": userAgent } = request.headers;
-    const { region } = this.gateway;
     return {
       parameters,
       referer,
       userAgent,
-      region,
-      tlsVersion,
-      remoteAddress,
-      isSecure,
+      region: this.gateway.region,
+      tlsVersion: request.tlsVersion,
+      remoteAddress: request.remoteAddress,
+      isSecure: this.isSecure,
       nowMs,
       signature,
     };
