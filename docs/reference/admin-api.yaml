@@ -103,6 +103,8 @@ components:
               policy:
                 type: string
                 description: An identity policy, as JSON text. It can only restrict access.
+              readsAllBuckets:
+                type: boolean
         apiKeys:
           type: array
           items:
@@ -123,9 +125,9 @@ components:
         quota:
           type: object
           additionalProperties: false
-          description: Limits on the total of all the user's buckets. In a request, 0
-            removes a limit and an omitted limit is unchanged. A response has
-            only the limits that apply.
+          description: Limits on a bucket, or on the total of a user's buckets. In a
+            request, 0 removes a limit and an omitted limit is unchanged. A
+            response has only the limits that apply.
           properties:
             bytesMax:
               type: integer
@@ -368,6 +370,167 @@ components:
         - unreportedCount
         - mayRebalance
       additionalProperties: false
+    Bucket:
+      type: object
+      required:
+        - tenant
+        - name
+        - owner
+        - createdMs
+        - versioning
+        - isPublic
+        - callerGrants
+      properties:
+        tenant:
+          type: string
+        name:
+          type: string
+        owner:
+          type: string
+        createdMs:
+          type: integer
+          description: Milliseconds since 1970-01-01 UTC.
+        versioning:
+          type: string
+        isPublic:
+          type: boolean
+          description: Whether the bucket's policy or ACL is public.
+        callerGrants:
+          type: array
+          items:
+            type: object
+            required:
+              - access
+              - prefix
+            properties:
+              access:
+                enum:
+                  - read
+                  - write
+                description: Write access includes read access.
+              prefix:
+                type: string
+        usage:
+          type: object
+          required:
+            - objects
+            - bytes
+          description: Omitted if the index is unavailable, or the caller may list only a
+            prefix.
+          properties:
+            objects:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+            bytes:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+        settings:
+          type: object
+          required:
+            - grants
+            - quota
+            - cors
+            - tags
+          description: Omitted for a caller who only has a grant.
+          properties:
+            grants:
+              type: array
+              items:
+                type: object
+                required:
+                  - type
+                  - name
+                  - access
+                  - prefix
+                  - isOrphaned
+                properties:
+                  type:
+                    enum:
+                      - user
+                      - group
+                  name:
+                    type: string
+                    minLength: 1
+                    maxLength: 128
+                  access:
+                    enum:
+                      - read
+                      - write
+                    description: Write access includes read access.
+                  prefix:
+                    type: string
+                  isOrphaned:
+                    type: boolean
+                    description: The user was removed, so the grant has no effect.
+            quota:
+              type: object
+              additionalProperties: false
+              description: Limits on a bucket, or on the total of a user's buckets. In a
+                request, 0 removes a limit and an omitted limit is unchanged. A
+                response has only the limits that apply.
+              properties:
+                bytesMax:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+                objectsMax:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+            cors:
+              type: array
+              items:
+                type: object
+                required:
+                  - origins
+                  - methods
+                  - headers
+                  - exposedHeaders
+                additionalProperties: false
+                properties:
+                  id:
+                    type: string
+                  origins:
+                    type: array
+                    items:
+                      type: string
+                      minLength: 1
+                  methods:
+                    type: array
+                    items:
+                      enum:
+                        - GET
+                        - PUT
+                        - HEAD
+                        - POST
+                        - DELETE
+                  headers:
+                    type: array
+                    items:
+                      type: string
+                  exposedHeaders:
+                    type: array
+                    items:
+                      type: string
+                  maxAgeSeconds:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+            tags:
+              type: array
+              items:
+                type: object
+                required:
+                  - key
+                  - value
+                additionalProperties: false
+                properties:
+                  key:
+                    type: string
+                  value:
+                    type: string
     FileSystem:
       type: object
       required:
@@ -379,6 +542,8 @@ components:
         - clients
         - isReadOnly
         - squashesRoot
+        - requiresPrivilegedPort
+        - trustsLoopback
         - maxBytes
         - maxFiles
         - state
@@ -407,6 +572,13 @@ components:
         squashesRoot:
           type: boolean
           description: Whether user and group 0 are treated as 65534.
+        requiresPrivilegedPort:
+          type: boolean
+          description: Whether source ports must be below 1024.
+        trustsLoopback:
+          type: boolean
+          description: Exempts connections over loopback from root squashing and the port
+            check.
         maxBytes:
           type: integer
           minimum: 0
@@ -731,9 +903,9 @@ paths:
                 quota:
                   type: object
                   additionalProperties: false
-                  description: Limits on the total of all the user's buckets. In a request, 0
-                    removes a limit and an omitted limit is unchanged. A
-                    response has only the limits that apply.
+                  description: Limits on a bucket, or on the total of a user's buckets. In a
+                    request, 0 removes a limit and an omitted limit is
+                    unchanged. A response has only the limits that apply.
                   properties:
                     bytesMax:
                       type: integer
@@ -842,6 +1014,8 @@ paths:
                         policy:
                           type: string
                           description: An identity policy, as JSON text. It can only restrict access.
+                        readsAllBuckets:
+                          type: boolean
                   apiKeys:
                     type: array
                     items:
@@ -862,9 +1036,9 @@ paths:
                   quota:
                     type: object
                     additionalProperties: false
-                    description: Limits on the total of all the user's buckets. In a request, 0
-                      removes a limit and an omitted limit is unchanged. A
-                      response has only the limits that apply.
+                    description: Limits on a bucket, or on the total of a user's buckets. In a
+                      request, 0 removes a limit and an omitted limit is
+                      unchanged. A response has only the limits that apply.
                     properties:
                       bytesMax:
                         type: integer
@@ -964,9 +1138,9 @@ paths:
                 quota:
                   type: object
                   additionalProperties: false
-                  description: Limits on the total of all the user's buckets. In a request, 0
-                    removes a limit and an omitted limit is unchanged. A
-                    response has only the limits that apply.
+                  description: Limits on a bucket, or on the total of a user's buckets. In a
+                    request, 0 removes a limit and an omitted limit is
+                    unchanged. A response has only the limits that apply.
                   properties:
                     bytesMax:
                       type: integer
@@ -1052,6 +1226,29 @@ paths:
                 policy:
                   type: string
                   description: An identity policy, as JSON text. It can only restrict access.
+                scope:
+                  type: object
+                  required:
+                    - bucket
+                    - access
+                  additionalProperties: false
+                  description: Generates a policy that restricts the key to one bucket.
+                  properties:
+                    bucket:
+                      type: string
+                      pattern: ^[^/]{1,400}$
+                      description: NAME, or TENANT:NAME for the bucket of a tenant.
+                    access:
+                      enum:
+                        - read
+                        - write
+                      description: Write access includes read access.
+                    prefix:
+                      type: string
+                      description: Covers only the keys that start with this literal text.
+                readsAllBuckets:
+                  type: boolean
+                  description: The key can read every owner's buckets, and write nothing.
       parameters:
         - schema:
             type: string
@@ -1246,8 +1443,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/users/{user}/api-keys:
     post:
-      summary: Add a key pair that has the user's role in the admin API, and no access
-        to S3
+      summary: Add a key pair that has the user's role in the admin API
       parameters:
         - schema:
             type: string
@@ -1923,7 +2119,8 @@ paths:
           in: path
           name: who
           required: true
-          description: global, a daemon type (controller, osd, gateway) or a daemon (osd.3).
+          description: global, a daemon type (controller, osd, gateway, monitor) or a
+            daemon (osd.3).
         - schema:
             type: string
           in: path
@@ -1948,7 +2145,8 @@ paths:
           in: path
           name: who
           required: true
-          description: global, a daemon type (controller, osd, gateway) or a daemon (osd.3).
+          description: global, a daemon type (controller, osd, gateway, monitor) or a
+            daemon (osd.3).
         - schema:
             type: string
           in: path
@@ -2028,6 +2226,101 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/account:
+    get:
+      summary: Get your own user
+      x-operation: account.get
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/User"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/account/keys:
+    post:
+      summary: Add a key pair to your own user
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                scope:
+                  type: object
+                  required:
+                    - bucket
+                    - access
+                  additionalProperties: false
+                  description: Generates a policy that restricts the key to one bucket.
+                  properties:
+                    bucket:
+                      type: string
+                      pattern: ^[^/]{1,400}$
+                      description: NAME, or TENANT:NAME for the bucket of a tenant.
+                    access:
+                      enum:
+                        - read
+                        - write
+                      description: Write access includes read access.
+                    prefix:
+                      type: string
+                      description: Covers only the keys that start with this literal text.
+                policy:
+                  type: string
+                  description: An identity policy, as JSON text. It can only restrict access.
+      x-operation: account.key.create
+      x-audience: user
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - accessKey
+                  - secretKey
+                properties:
+                  accessKey:
+                    type: string
+                  secretKey:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/account/keys/{accessKey}:
+    delete:
+      summary: Revoke one of your own access keys
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: accessKey
+          required: true
+      x-operation: account.key.remove
+      x-audience: user
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/hosts:
     get:
       summary: List the hosts, their daemons and usage
@@ -2047,6 +2340,11 @@ paths:
                     - state
                     - addresses
                     - osds
+                    - monitors
+                    - servers
+                    - failedDaemons
+                    - upOsdCount
+                    - dataBytes
                   description: A host, with all the fields of kelp host ls --json.
                   properties:
                     name:
@@ -2063,6 +2361,25 @@ paths:
                         type: integer
                         minimum: 0
                         maximum: 9007199254740991
+                    monitors:
+                      type: array
+                      items:
+                        type: object
+                        properties: {}
+                    servers:
+                      type: array
+                      items:
+                        type: string
+                    failedDaemons:
+                      type: array
+                      items:
+                        type: string
+                    upOsdCount:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    dataBytes:
+                      type: number
         default:
           description: Default Response
           content:
@@ -2839,6 +3156,13 @@ paths:
                 squashesRoot:
                   type: boolean
                   description: Whether user and group 0 are treated as 65534.
+                requiresPrivilegedPort:
+                  type: boolean
+                  description: Whether source ports must be below 1024.
+                trustsLoopback:
+                  type: boolean
+                  description: Exempts connections over loopback from root squashing and the port
+                    check.
                 maxBytes:
                   type: integer
                   minimum: 0
@@ -2930,6 +3254,13 @@ paths:
                 squashesRoot:
                   type: boolean
                   description: Whether user and group 0 are treated as 65534.
+                requiresPrivilegedPort:
+                  type: boolean
+                  description: Whether source ports must be below 1024.
+                trustsLoopback:
+                  type: boolean
+                  description: Exempts connections over loopback from root squashing and the port
+                    check.
                 maxBytes:
                   type: integer
                   minimum: 0
@@ -2988,17 +3319,23 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/buckets:
     get:
-      summary: List all buckets, in unspecified order
-      description: A page can be empty even if more pages follow.
+      summary: List all buckets, or those that a user owns or has a grant on
       parameters:
         - schema:
             type: string
-            pattern: ^(\d{1,10})\.((?:[0-9a-f]{2})*)$
+          in: query
+          name: user
+          required: false
+          description: Ignored for ordinary users, who get their own list.
+        - schema:
+            type: string
+            maxLength: 400
           in: query
           name: after
           required: false
           description: The `next` value of the previous page.
-      x-audience: admin
+      x-operation: bucket.list
+      x-audience: user
       responses:
         "200":
           description: Default Response
@@ -3016,11 +3353,18 @@ paths:
                       required:
                         - tenant
                         - name
+                        - owner
+                        - createdMs
                       properties:
                         tenant:
                           type: string
                         name:
                           type: string
+                        owner:
+                          type: string
+                        createdMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
                   next:
                     type: string
                     description: Pass as `after` to get the next page.
@@ -3032,19 +3376,239 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/buckets/{bucket}:
     get:
-      summary: Get a bucket and its usage
+      summary: Get a bucket with its usage, grants and settings
       parameters:
         - schema:
             type: string
-          in: query
-          name: tenant
-          required: false
-        - schema:
-            type: string
+            pattern: ^[^/]{1,400}$
           in: path
           name: bucket
           required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.get
       x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Bucket"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    patch:
+      summary: Set a bucket's versioning, quota, CORS rules or tags
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                isVersioned:
+                  type: boolean
+                quota:
+                  type: object
+                  additionalProperties: false
+                  description: Limits on a bucket, or on the total of a user's buckets. In a
+                    request, 0 removes a limit and an omitted limit is
+                    unchanged. A response has only the limits that apply.
+                  properties:
+                    bytesMax:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    objectsMax:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                cors:
+                  type: array
+                  items:
+                    type: object
+                    required:
+                      - origins
+                      - methods
+                      - headers
+                      - exposedHeaders
+                    additionalProperties: false
+                    properties:
+                      id:
+                        type: string
+                      origins:
+                        type: array
+                        items:
+                          type: string
+                          minLength: 1
+                      methods:
+                        type: array
+                        items:
+                          enum:
+                            - GET
+                            - PUT
+                            - HEAD
+                            - POST
+                            - DELETE
+                      headers:
+                        type: array
+                        items:
+                          type: string
+                      exposedHeaders:
+                        type: array
+                        items:
+                          type: string
+                      maxAgeSeconds:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                tags:
+                  type: array
+                  items:
+                    type: object
+                    required:
+                      - key
+                      - value
+                    additionalProperties: false
+                    properties:
+                      key:
+                        type: string
+                      value:
+                        type: string
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.update
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Bucket"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/buckets/{bucket}/grants:
+    post:
+      summary: Share a bucket or a prefix with a user or a group
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - type
+                - name
+                - access
+              additionalProperties: false
+              properties:
+                type:
+                  enum:
+                    - user
+                    - group
+                name:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                access:
+                  enum:
+                    - read
+                    - write
+                  description: Write access includes read access.
+                prefix:
+                  type: string
+                  description: Covers only the keys that start with this literal text.
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.grant
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Bucket"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/buckets/{bucket}/revocations:
+    post:
+      summary: Revoke the grants of a user or a group
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - type
+                - name
+              additionalProperties: false
+              properties:
+                type:
+                  enum:
+                    - user
+                    - group
+                name:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                prefix:
+                  type: string
+                  description: If omitted, all grants of the user or group.
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.revoke
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Bucket"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/s3/usage:
+    get:
+      summary: Count the objects and bytes in all buckets
+      x-operation: bucket.usage.get
+      x-audience: admin
       responses:
         "200":
           description: Default Response
@@ -3053,38 +3617,53 @@ paths:
               schema:
                 type: object
                 required:
-                  - tenant
-                  - name
-                  - owner
-                  - createdMs
-                  - versioning
-                  - usage
+                  - objects
+                  - bytes
+                  - buckets
+                  - isComplete
                 properties:
-                  tenant:
-                    type: string
-                  name:
-                    type: string
-                  owner:
-                    type: string
-                  createdMs:
+                  objects:
                     type: integer
-                    description: Milliseconds since 1970-01-01 UTC.
-                  versioning:
-                    type: string
-                  usage:
-                    type: object
-                    required:
-                      - objects
-                      - bytes
-                    properties:
-                      objects:
-                        type: integer
-                        minimum: 0
-                        maximum: 9007199254740991
-                      bytes:
-                        type: integer
-                        minimum: 0
-                        maximum: 9007199254740991
+                    minimum: 0
+                    maximum: 9007199254740991
+                  bytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  buckets:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  isComplete:
+                    type: boolean
+                    description: False if there are more buckets than were counted.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/s3/gateways:
+    get:
+      summary: List the running gateways
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - url
+                  properties:
+                    name:
+                      type: string
+                    url:
+                      type: string
         default:
           description: Default Response
           content:
@@ -3095,11 +3674,6 @@ paths:
     get:
       summary: Get the stripes, PGs and OSDs of an object
       parameters:
-        - schema:
-            type: string
-          in: query
-          name: tenant
-          required: false
         - schema:
             type: string
             minLength: 1
@@ -3114,9 +3688,11 @@ paths:
           required: false
         - schema:
             type: string
+            pattern: ^[^/]{1,400}$
           in: path
           name: bucket
           required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
       x-audience: user
       responses:
         "200":
@@ -3196,14 +3772,11 @@ paths:
       parameters:
         - schema:
             type: string
-          in: query
-          name: tenant
-          required: false
-        - schema:
-            type: string
+            pattern: ^[^/]{1,400}$
           in: path
           name: bucket
           required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
       x-audience: user
       responses:
         "200":
