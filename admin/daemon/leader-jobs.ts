@@ -2,6 +2,7 @@
 
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { formatSubject } from "../../client/damage.ts";
+import { isRotatedKey } from "../../cluster/auth/secrets.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
@@ -58,17 +59,27 @@ export class LeaderJobs {
   }
 
   async #reportKeyRotation(): Promise<void> {
-    const { client, keyring, name } = this.#context;
+    const { name } = this.#context;
     const alert = new AlertReporter({ ...this.#context, name: `${name}.key-rotation` });
-    const details = ["the old cluster key has not been retired"];
     while (!this.#isStopped) {
       // A failed read means that the session is ending, which also removes the alert.
-      const isUnfinished = keyring.isRotating || (await readRotation(client).catch(() => false));
-      if (isUnfinished) alert.raise({ code: "KEY_ROTATION_UNFINISHED", count: 1, details });
+      const detail = await this.#describeKeyRotation().catch(() => undefined);
+      if (detail) alert.raise({ code: "KEY_ROTATION_UNFINISHED", count: 1, details: [detail] });
       else alert.clear();
-      await this.#pause(MIN_PAUSE_MS);
+      await this.#pause(detail ? MIN_PAUSE_MS : MAX_PAUSE_MS);
     }
     alert.clear();
+  }
+
+  async #describeKeyRotation(): Promise<string | undefined> {
+    const { client, keyring } = this.#context;
+    if (keyring.isRotating || (await readRotation(client)))
+      return "the old cluster key has not been retired";
+    if (!isRotatedKey(keyring.clusterKey)) return undefined;
+    // A host that has missed only the last stage returns with both keys.
+    const { listOutdatedDaemons } = await import("../operations/key-distribution.ts");
+    const [name] = await listOutdatedDaemons(this.#context);
+    return name && `${name} still accepts the old cluster key`;
   }
 
   async #runCopier(copier: CatalogCopier, title: string, alert: AlertReporter): Promise<void> {

@@ -12,7 +12,11 @@
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { EMPTY_BYTES, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
-import { isOperationError, refusalError } from "../../cluster/base/operation-error.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  refusalError,
+} from "../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { loadRevocations } from "../../cluster/coordination/credential-renewal.ts";
 import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
@@ -20,8 +24,10 @@ import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { loginOf, resetAcls } from "../../cluster/coordination/identity.ts";
 import { generationIdOf, readRotation } from "../../cluster/coordination/key-rotation.ts";
 import { KEY_ROTATION_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { KeyNeeds } from "../../cluster/message/agent.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { readRecordedPools } from "../../gateway/store/pools.ts";
 import {
   KEY_STORE_OBJECT,
   ROOT_TITLES,
@@ -41,6 +47,7 @@ import {
   listOutdatedDaemons,
   queryHosts,
   requireConfirmedHosts,
+  requireEntitledHosts,
   updateHostKeys,
 } from "./key-distribution.ts";
 import { defineOperation } from "./operation.ts";
@@ -79,8 +86,11 @@ export const rotateClusterKey = defineOperation({
     const { session, caller } = context;
     const { client, keyring } = session;
     const stage = stageOf(keyring);
+    if (stage === "retire") await requireLatestKey(session);
     await distributeKeys(context, input, files);
     if (stage === "accept") return { stage, oldCredentials: [], hasSnapshot: false };
+    if (stage === "switch") await recordRotation(session);
+    await requirePoolRecord(context);
     // Until the last restart, a command with the old key could still create znodes and secrets.
     const { bothKeys } = files;
     if (bothKeys !== undefined) {
@@ -123,22 +133,44 @@ export const rekeyHost = defineOperation({
   audit: ({ host }) => `issued new key files for host ${host}`,
 });
 
+async function recordRotation({ client, keyring }: Session): Promise<void> {
+  await withRetries(client, async () => {
+    await ignoreError("NODEEXISTS", client.create(KEY_ROTATION_PATH));
+    await client.setData(KEY_ROTATION_PATH, utf8(generationIdOf(keyring.newest)));
+  });
+}
+
+/** A backup of the old key looks like the file of the last stage, and would retire the new key. */
+async function requireLatestKey({ client, keyring }: Session): Promise<void> {
+  if ([undefined, generationIdOf(keyring)].includes(await readRotation(client))) return;
+  throw refusalError("a rotation to another key is unfinished", "Name the file of that rotation.");
+}
+
+/** Without the record, the master keys and webhooks would appear not to exist (invariant S21). */
+async function requirePoolRecord(context: OperationContext): Promise<void> {
+  const { poolSettings } = await context.map();
+  const recorded = await readRecordedPools(context.session.client);
+  if (recorded !== undefined && poolSettings.has(recorded.index)) return;
+  for (const { name, application } of poolSettings.values()) {
+    if (name !== GATEWAY_POOL_NAMES.index || application !== GATEWAY_APPLICATION) continue;
+    const hint = "Start or restart a gateway, and then repeat this command.";
+    throw errorWithHint("FAILED", `pool ${name} is not recorded as the index pool`, hint);
+  }
+}
+
 async function distributeKeys(
   context: OperationContext,
   input: RotationInput,
   files: RotationFiles,
 ) {
   const { session, caller } = context;
-  const { client, keyring } = session;
+  const { keyring } = session;
   const hosts = await queryHosts(context, input.skip);
   if (hosts.length > 0) await requireRestartable(context, input);
   if (keyring.next !== undefined) {
+    await requireEntitledHosts(context, hosts);
     requireConfirmedHosts(context, hosts, [...input.confirm, await files.readLocalFingerprint()]);
-    const id = utf8(generationIdOf(keyring.next));
-    await withRetries(client, async () => {
-      await ignoreError("NODEEXISTS", client.create(KEY_ROTATION_PATH));
-      await client.setData(KEY_ROTATION_PATH, id);
-    });
+    await recordRotation(session);
     await context.audit("started distributing a new cluster key");
   }
   const outdated = new Set<string>();
@@ -214,6 +246,8 @@ async function findStaleBackup(context: OperationContext): Promise<string | unde
       if (!equalBytes(value, copies.next().value?.value ?? EMPTY_BYTES))
         return `the backup of ${ROOT_TITLES[object]} is not up to date`;
     }
+    // A repair would restore these entries as the old key encrypted them.
+    if (!copies.next().done) return `${ROOT_TITLES[object]} lacks entries that its backup has`;
   }
   return undefined;
 }

@@ -86,7 +86,7 @@ export const setHostServers = defineOperation({
   input: serverChanges,
   async run(context, input) {
     const { session } = context;
-    requireNoRotation(session.keyring, "change the servers of a host");
+    await requireNoRotation(session, "change the servers of a host");
     const { address, send, changes } = await planServers(context, input);
     for (const { role, name, isWanted, listen } of changes) {
       const record = () =>

@@ -8,6 +8,7 @@ import {
   requireDone,
 } from "../../cluster/coordination/agent-requests.ts";
 import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { coordinatorNetwork, digestOf } from "../../cluster/coordination/identity.ts";
 import {
   fingerprintOf,
@@ -68,6 +69,35 @@ async function queryHost({ caller }: OperationContext, agent: AgentEndpoint, sta
   const hint = `Start it, or continue without it by adding --skip ${agent.uuid}.`;
   await waitUntil(whyNot, { ...caller, timeoutMs: AGENT_WAIT_MS, hint });
   return host as HostKeys;
+}
+
+/**
+ * A compromised host without the cluster key chooses its own request and fingerprint, so the
+ * operator's confirmation does not limit what it gets. Its record does (invariant S20).
+ */
+export async function requireEntitledHosts(context: OperationContext, hosts: readonly HostKeys[]) {
+  const records = await readJoinedHosts(context.session.client);
+  const { osds } = await context.map();
+  const osdHosts = new Map([...osds].map(([id, { host }]) => [`osd.${id}`, host]));
+  for (const {
+    agent: { uuid: host },
+    request,
+  } of hosts) {
+    const record = records.get(host);
+    if (record === undefined || record.roles.includes("monitor")) continue;
+    const foreign = request.credentials.find(({ name, role }) => {
+      if (role === "client") return name !== `agent.${host}`;
+      if (role !== "osd") return name !== `${role}.${host}` || !record.roles.includes(role);
+      // An OSD that was purged, or has never booted, has no host.
+      return osdHosts.get(name) ? osdHosts.get(name) !== host : !record.roles.includes(role);
+    });
+    const file = request.hasClusterKey ? CLUSTER_KEY_FILE : foreign?.name;
+    if (file === undefined && request.address === record.address) continue;
+    throw refusalError(
+      sanitize(`${host} is not entitled to ${file ?? `the address ${request.address}`}`),
+      `The host may be compromised. Stop it, and add --skip ${host}.`,
+    );
+  }
 }
 
 /** Host records and certificates prove nothing, because the old key can forge them (invariant S20). */
@@ -145,7 +175,10 @@ export async function updateHostKeys(
  * Returns the running daemons that are at another stage, including those without an agent. The ACL
  * that a daemon gives its registration lists the owner account of each of its generations, in order.
  */
-export async function listOutdatedDaemons({ client, keyring }: Session): Promise<string[]> {
+export async function listOutdatedDaemons({
+  client,
+  keyring,
+}: Pick<Session, "client" | "keyring">): Promise<string[]> {
   const expected = keyring.generations.map((each) => digestOf(each, "owner")).join();
   const outdated: string[] = [];
   for (const [kind, path] of Object.entries({ controller: PATHS.controller, ...DAEMON_PATHS })) {

@@ -47,13 +47,18 @@ export function isClusterKeySize(size: number): boolean {
   return [0, INHERITED_SECRETS.length * SECRET_SIZE].includes(size - CLUSTER_KEY_SIZE);
 }
 
+/** False for the key that a cluster was created with. */
+export function isRotatedKey(clusterKey: Uint8Array): boolean {
+  return clusterKey.byteLength > CLUSTER_KEY_SIZE;
+}
+
 export function generateNextKey(clusterKey: Uint8Array): Uint8Array {
   const inherited = INHERITED_SECRETS.map((name) => deriveSecret(clusterKey, name));
   return concatBytes(randomBytes(CLUSTER_KEY_SIZE), ...inherited);
 }
 
 export function deriveSecret(clusterKey: Uint8Array, name: SecretName): Uint8Array {
-  if (clusterKey.byteLength > CLUSTER_KEY_SIZE && INHERITED_SECRETS.includes(name)) {
+  if (isRotatedKey(clusterKey) && INHERITED_SECRETS.includes(name)) {
     const start = CLUSTER_KEY_SIZE + INHERITED_SECRETS.indexOf(name) * SECRET_SIZE;
     return new Uint8Array(clusterKey.subarray(start, start + SECRET_SIZE));
   }

@@ -335,6 +335,10 @@ export class CredentialStore {
     const record = { ...stored.record, hosts: hosts ?? stored.record.hosts };
     const key = Buffer.from(record.publicKey);
     const publicKey = createPublicKey({ key, type: "spki", format: "der" });
+    if (keyIdOf(publicKey) !== keyId) {
+      const problem = `the record of ${describePrincipal(principal)} has another public key`;
+      throw new ClusterError("FORBIDDEN", `${problem}; replace it with kelp auth rotate`);
+    }
     // The role and pools come from the old certificate, so an altered record cannot widen them.
     const request = {
       ...record,

@@ -46,7 +46,7 @@ export async function enrollOsd(
   host: string,
   uuid: string,
 ): Promise<EnrolledOsd> {
-  requireNoRotation(access.keyring, "add an OSD");
+  await requireNoRotation(access, "add an OSD");
   const json = await executeCommand(access, host, { type: "osdNew", uuid });
   const osd = osdId(JSON.parse(json ?? "{}").osd);
   return { osd, uuid, credential: await issueDaemonCredential(access, "osd", `${osd}`) };

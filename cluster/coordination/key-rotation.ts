@@ -43,8 +43,12 @@ export async function readRotation(client: ZooKeeperClient): Promise<string | un
 }
 
 /** Guards the other ways in which keys reach a host, which trust the old key (invariant S20). */
-export function requireNoRotation(keyring: Keyring, action: string): void {
-  if (!keyring.isRotating) return;
+export async function requireNoRotation(
+  { client, keyring }: { readonly client: ZooKeeperClient; readonly keyring: Keyring },
+  action: string,
+): Promise<void> {
+  // An admin credential has one generation, even during a rotation.
+  if (!keyring.isRotating && !(keyring.credential && (await readRotation(client)))) return;
   const hint = "Finish it with kelp auth rotate-cluster-key.";
   throw refusalError(`cannot ${action} during a rotation of the cluster key`, hint);
 }

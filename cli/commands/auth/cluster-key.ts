@@ -9,7 +9,7 @@ import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { isDirectoryLocked } from "../../../agent/layout/lock.ts";
 import { writeNewKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
-import { generateNextKey } from "../../../cluster/auth/secrets.ts";
+import { generateNextKey, isRotatedKey } from "../../../cluster/auth/secrets.ts";
 import { refusalError, usageError } from "../../../cluster/base/operation-error.ts";
 import {
   generationIdOf,
@@ -118,6 +118,9 @@ async function openRotation(file: string, flags: Flags): Promise<Keyring> {
   const keys = isNew ? await withCluster(flags, chooseKeys) : await Keyring.open(file);
   const text = keys.exportClusterKeys();
   const keyring = Keyring.parse(file, text, tls);
+  if (!isRotatedKey(keyring.newest.clusterKey)) {
+    throw refusalError(`${file} is not from a rotation`, "Name a new file to start one.");
+  }
   if (flags.retire && keyring.next !== undefined) {
     throw refusalError("the cluster has not switched to a new key yet", "Omit --retire first.");
   }
@@ -137,7 +140,8 @@ async function chooseKeys({ client, keyring }: ClusterSession): Promise<Keyring>
   if (rotation !== undefined && keyring.credential !== undefined) {
     throw refusalError("a rotation is unfinished", "Name its file, or use a monitor's key file.");
   }
-  if (keyring.isRotating || rotation === generationIdOf(keyring)) return keyring;
+  if (keyring.isRotating || (isRotatedKey(clusterKey) && rotation === generationIdOf(keyring)))
+    return keyring;
   return new Keyring(clusterKey, tls, { next: new Keyring(generateNextKey(clusterKey)) });
 }
 

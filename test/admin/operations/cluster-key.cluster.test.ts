@@ -1,18 +1,28 @@
 /** Key rotation with daemons in this process, and a thief of the old key (invariants S20 and S21). */
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
+import { loadBackup, storeBackup } from "../../../admin/backup/catalog-backup.ts";
+import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
 import { writeLayout } from "../../../agent/layout/data-directory.ts";
-import { credentialPath, keyPath } from "../../../agent/layout/layout.ts";
+import { credentialPath, keyPath, type Layout } from "../../../agent/layout/layout.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { peerName } from "../../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { loadConfig } from "../../../cluster/config/config.ts";
 import { readAgents, requestAgent } from "../../../cluster/coordination/agent-requests.ts";
 import { readCluster } from "../../../cluster/coordination/cluster-node.ts";
-import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
+import {
+  CredentialStore,
+  credentialRecord,
+} from "../../../cluster/coordination/credential-store.ts";
 import { enrollOsd } from "../../../cluster/coordination/host-osds.ts";
+import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
 import { storeToken } from "../../../cluster/coordination/join-tokens.ts";
 import {
   fingerprintOf,
@@ -20,9 +30,19 @@ import {
   sealKeyFiles,
   stageIdOf,
 } from "../../../cluster/coordination/key-rotation.ts";
-import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import {
+  CREDENTIALS_PATH,
+  GATEWAY_POOLS_PATH,
+  HOSTS_PATH,
+  KEY_ROTATION_PATH,
+} from "../../../cluster/coordination/paths.ts";
+import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { type AgentMessage, CLUSTER_KEY_FILE } from "../../../cluster/message/agent.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { poolsRecord } from "../../../gateway/store/pools.ts";
+import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
+import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
 import { rotationStages } from "../../cluster/auth/credential-fixture.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
@@ -64,16 +84,21 @@ async function restartWith(keyring: Keyring): Promise<void> {
   await cluster.restart();
 }
 
-async function startAgent(keyring: Keyring) {
+async function startAgent(keyring: Keyring, joined?: Partial<Layout>) {
   const directory = cluster.pathOf("agent");
   mkdirSync(directory);
   const [port = 0] = await freePorts(1);
-  const layout = { ...newLayout("one", { ...NO_DAEMONS, osds: 1 }), ports: { agent: port } };
+  const layout = {
+    ...newLayout("one", { ...NO_DAEMONS, osds: 1 }),
+    ports: { agent: port },
+    ...joined,
+  };
   const agent = await startStubAgent({ directory, layout, keyring });
   onCleanup(() => agent.close());
-  agent.register(cluster.owner.client);
+  if (joined === undefined) agent.register(cluster.owner.client);
   await expect.poll(async () => (await readAgents(cluster.owner.client)).size).toBe(1);
-  const endpoint = { uuid: "one", address: `127.0.0.1:${port}`, keyring: cluster.owner.keyring };
+  const [location] = (await readAgents(cluster.owner.client)).values();
+  const endpoint = { ...assertDefined(location, "the agent"), keyring: cluster.owner.keyring };
   const send = (message: AgentMessage) => requestAgent(endpoint, message);
   const status = await send({ type: "queryKeys" });
   assert(status?.type === "keyStatus", "the agent must describe its keys");
@@ -167,9 +192,11 @@ test("nothing renews, joins or gets an OSD's credential during a rotation", asyn
   await expect(new CredentialStore(cluster.owner).renew(principal, true)).rejects.toMatchObject({
     code: "FORBIDDEN",
   });
-  await expect(enrollOsd(cluster.owner, "host9", crypto.randomUUID())).rejects.toMatchObject({
-    code: "REJECTED",
-  });
+  const enroll = async (keyName: string) =>
+    await enrollOsd(await cluster.connect(keyName), "host9", crypto.randomUUID());
+  await expect(enroll("key")).rejects.toMatchObject({ code: "REJECTED" });
+  await kelp(ROTATE);
+  await expect(enroll("thief")).rejects.toMatchObject({ code: "REJECTED" });
   const request = { ...APPLICANT, roles: ["monitor"], token: randomBytes(16) } as const;
   await storeToken(cluster.owner, request.token, { ...request, expiresAtMs: Date.now() + 600_000 });
   expect(await handleJoin(admission(), request, request.address)).toMatchObject({
@@ -219,4 +246,94 @@ test("a rotation that starts again with another key keeps running daemons valid"
     await new CredentialStore({ ...cluster.owner, keyring }).reissue("osd.0", "osd", []);
   }
   await kelp("auth ls", 0, "osd.0");
+});
+
+test.each([
+  { claim: "the cluster key", hasClusterKey: true, daemons: [] },
+  { claim: "a role that it lacks", hasClusterKey: false, daemons: [{ name: "gateway.host9" }] },
+  { claim: "another host's server", hasClusterKey: false, daemons: [{ name: "nfs.host1" }] },
+  {
+    claim: "another host's OSD",
+    hasClusterKey: false,
+    daemons: [{ name: "osd.0", host: "host9" }],
+  },
+])("a confirmed host cannot claim $claim", async ({ hasClusterKey, daemons }) => {
+  await cluster.startOsd("key");
+  await expect.poll(() => [...cluster.map.osds.values()].some(({ up }) => up)).toBe(true);
+  const address = `127.9.${randomInt(256)}.${randomInt(1, 255)}`;
+  await admitHost(admission(), { ...APPLICANT, address, roles: ["osd", "nfs"] });
+  const member = { id: 1, name: "host9", hasClusterKey, coordinator: cluster.coordinator };
+  const joined = { address, member, daemons, tls: true, ports: { agent: AGENT_PORT } };
+  const { request } = await startAgent(await cluster.open("key"), joined);
+  await kelp(`${ROTATE} --confirm ${fingerprintOf(request)}`, REJECTED);
+  expect(await readRotation(cluster.owner.client)).toBeUndefined();
+});
+
+test("--retire refuses a copy of the key that is being replaced, or of the first key", async () => {
+  await kelp("auth rotate-cluster-key ~stolen --retire", REJECTED);
+  const { switched, retire } = rotationStages(cluster.owner.keyring);
+  await restartWith(switched);
+  await kelp(ROTATE);
+  await restartWith(retire);
+  copyFileSync(cluster.pathOf("key"), cluster.pathOf("new"));
+  await cluster.owner.client.setData(KEY_ROTATION_PATH, utf8("a later key"));
+  await kelp(`${ROTATE} --retire`, REJECTED);
+  expect(await readRotation(cluster.owner.client)).toBeDefined();
+});
+
+test("the old key is kept while the pool record or a master key is missing", async () => {
+  await restartWith(rotationStages(cluster.owner.keyring).switched);
+  const { client } = cluster.owner;
+  await cluster.startOsd("key");
+  const pool = await cluster.createPool(GATEWAY_POOL_NAMES.index, 1, GATEWAY_APPLICATION);
+  const keepsOldKey = async () => {
+    const args = ["rotate-cluster-key", cluster.pathOf("new"), "--retire", "--yes"];
+    await cluster.kelp("key", "auth", ...args, "--timeout", "1s");
+    return (await cluster.open("new")).isRotating;
+  };
+  expect(await keepsOldKey()).toBe(true);
+
+  await client.create(GATEWAY_POOLS_PATH, encode(poolsRecord, { index: pool, data: pool }));
+  const empty = await loadBackup(client, { pool, object: KEY_STORE_OBJECT });
+  const backup = await storeBackup(client, empty, [{ key: utf8("lost"), value: utf8("key") }]);
+  expect(await keepsOldKey()).toBe(true);
+
+  await storeBackup(client, backup, []);
+  expect(await keepsOldKey()).toBe(false);
+});
+
+test("health reports a daemon that has missed the retirement", async () => {
+  const { switched, retire } = rotationStages(cluster.owner.keyring);
+  await restartWith(switched);
+  await kelp(ROTATE);
+  await kelp(`${ROTATE} --retire --yes`, REJECTED);
+  await restartWith(retire);
+  await kelp(`${ROTATE} --retire`);
+  await cluster.startOsd("new.old");
+  const jobs = new LeaderJobs({
+    ...admission(),
+    name: peerName("controller.a"),
+    settings: () => loadConfig(controllerConfig, {}).values,
+    map: () => undefined,
+    log: SILENT_LOG,
+    fail: (error) => cluster.failures.push(error),
+  });
+  onCleanup(() => jobs.stop());
+  await expect
+    .poll(async () => (await cluster.kelp("key", "health", "--json")).out, {
+      interval: 500,
+      timeout: 20_000,
+    })
+    .toContain("KEY_ROTATION_UNFINISHED");
+});
+
+test("renewal does not certify a public key that was planted in a record", async () => {
+  for (const name of ["alice", "thief"]) await cluster.issue(name, "admin");
+  const store = new CredentialStore(cluster.owner);
+  const [alice, thief] = (await store.list()).values();
+  assert(alice !== undefined && thief !== undefined, "both credentials must be recorded");
+  const planted = encode(credentialRecord, { ...alice, publicKey: thief.publicKey });
+  await cluster.owner.client.setData(`${CREDENTIALS_PATH}/alice`, planted);
+  const { principal } = assertDefined((await cluster.open("alice")).credential, "a credential");
+  await expect(store.renew(principal, true)).rejects.toMatchObject({ code: "FORBIDDEN" });
 });

@@ -77,4 +77,20 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
     replace: "material ?? expected",
     killedBy: { test: KEY_STORE, title: "other key material" },
   },
+  {
+    name: "key-rotation/host-claims-key",
+    invariant: "S20: a host gets only the keys of its recorded roles.",
+    file: "admin/operations/key-distribution.ts",
+    find: 'record.roles.includes("monitor")',
+    replace: "request.hasClusterKey",
+    killedBy: { test: STAGES, title: "a confirmed host cannot claim" },
+  },
+  {
+    name: "key-rotation/lost-master-key",
+    invariant: "S21: the old key is kept while a master key exists only in its backup.",
+    file: "admin/operations/cluster-key.ts",
+    find: "if (!copies.next().done) return",
+    replace: "if (copies.next() === undefined) return",
+    killedBy: { test: STAGES, title: "the old key is kept while" },
+  },
 ];
