@@ -92,7 +92,7 @@ describe("troubleshooting.md", () => {
 
 describe("s3-compatibility.md", () => {
   const text = readFileSync("docs/reference/s3-compatibility.md", "utf8");
-  const [, works = "", fails = "", suite = ""] = text.split(/^## .*$/m);
+  const [, works = "", fails = "", ...later] = text.split(/^## .*$/m);
 
   test("lists every implemented operation", () => {
     const named = [...works.matchAll(/`([A-Z][A-Za-z0-9]+)`/g)].map(([, name]) => name);
@@ -116,20 +116,22 @@ describe("s3-compatibility.md", () => {
   test("matches the recorded ceph/s3-tests results", () => {
     const outcomes = readTable("outcomes.tsv");
     const notRun = readTable("not-run.tsv");
-    const skipped = [...outcomes.keys()].flatMap((name) => skipReason(notRun, name) ?? []);
-    const reasons = [...new Set(skipped)].map(
-      (reason) => [skipped.filter((one) => one === reason).length, reason] as const,
-    );
-    const passed = [...outcomes.values()].filter((outcome) => outcome === "passed").length;
-    const rows = [
-      `| passed | ${passed} | |`,
-      `| failed | ${outcomes.size - skipped.length - passed} | See below. |`,
-      ...reasons
-        .sort(([left], [right]) => right - left)
-        .map(([count, reason]) => `| not run | ${count} | ${reason} |`),
-      `| **total** | **${outcomes.size}** | |`,
-    ];
-    expect(parseTableRows(suite)).toEqual(rows);
+    const all = [...outcomes.keys()];
+    const skippedFor = (reason?: string) =>
+      all.filter((name) => skipReason(notRun, name) === reason);
+    const reasons = new Set(all.flatMap((name) => skipReason(notRun, name) ?? []));
+    const hasPassed = (name: string) => outcomes.get(name) === "passed";
+    const countFunctions = (names: string[]) =>
+      new Set(names.map((name) => name.split("[")[0])).size;
+    const count = (names: string[]) => `${countFunctions(names)} | ${names.length}`;
+    expect(parseTableRows(later.at(-1) ?? "")).toEqual([
+      `| passed | ${count(all.filter(hasPassed))} | |`,
+      `| failed | ${count(skippedFor().filter((name) => !hasPassed(name)))} | See below. |`,
+      ...Array.from(reasons, (reason) => ({ reason, names: skippedFor(reason) }))
+        .sort((left, right) => right.names.length - left.names.length)
+        .map(({ reason, names }) => `| not run | ${count(names)} | ${reason} |`),
+      `| **total** | **${countFunctions(all)}** | **${all.length}** | |`,
+    ]);
   });
 });
 
