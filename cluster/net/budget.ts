@@ -13,7 +13,7 @@
  * that it retains counts against a second budget of the same size.
  */
 import type { Clock, Timer } from "../base/clock.ts";
-import { type AdmissionObserver, Ledger } from "./ledger.ts";
+import { type AdmissionObserver, isUserPrincipal, Ledger } from "./ledger.ts";
 
 /** Time for which a client may stall while a principal with a smaller share is waiting. */
 export const MAX_STALL_MS = 5_000;
@@ -25,6 +25,11 @@ export interface BudgetLimits {
   readonly capacity: number;
   /** The fraction that a principal may use of the capacity that the others leave. */
   readonly share: number;
+  /**
+   * The capacity for all anonymous principals together. Addresses are cheap, and a few that each
+   * take their share would leave nothing for users.
+   */
+  readonly anonymousCapacity?: number;
   readonly maxPerAccount?: number;
   /** An account that holds nothing may acquire this much at once, whatever others hold. */
   readonly allowance?: number;
@@ -69,6 +74,7 @@ export class Budget {
   readonly #limited = new Set<string>();
   /** A request within its share does not fit. Smaller ones must not overtake it. */
   #isFull = false;
+  #anonymousUsed = 0;
   #timer: Timer | undefined;
 
   constructor(clock: Clock, limits: BudgetLimits, observe?: AdmissionObserver) {
@@ -96,7 +102,8 @@ export class Budget {
   /** Returns how much more the principal could use if its fraction were `share`. May be negative. */
   roomFor(principal: string, share: number): number {
     const own = this.#held.usedBy(principal);
-    return share * (this.limits.capacity - this.used + own) - own;
+    const free = Math.min(this.limits.capacity - this.used, this.#anonymousRoomFor(principal));
+    return share * (free + own) - own;
   }
 
   /**
@@ -136,6 +143,7 @@ export class Budget {
   /** Acquires without checking any limit. Consult `roomFor` first. */
   charge(account: BudgetAccount, cost: number): void {
     this.#held.set(account, account.principal, this.heldBy(account) + cost);
+    if (this.#isAnonymous(account.principal)) this.#anonymousUsed += cost;
   }
 
   release(account: BudgetAccount, cost: number): void {
@@ -167,6 +175,15 @@ export class Budget {
     this.#parked.delete(request);
   }
 
+  #isAnonymous(principal: string): boolean {
+    return this.limits.anonymousCapacity !== undefined && !isUserPrincipal(principal);
+  }
+
+  #anonymousRoomFor(principal: string): number {
+    const { anonymousCapacity = Infinity } = this.limits;
+    return this.#isAnonymous(principal) ? anonymousCapacity - this.#anonymousUsed : Infinity;
+  }
+
   #isWithinAllowance(account: BudgetAccount, cost: number): boolean {
     return cost <= (this.limits.allowance ?? 0) && this.heldBy(account) === 0;
   }
@@ -178,6 +195,7 @@ export class Budget {
     if (exceeds(this.heldBy(account), cost, maxPerAccount)) return "account";
     if (exceeds(own, cost, share * capacity)) return "share";
     if (own > 0 && this.roomFor(account.principal, share) <= 0) return "share";
+    if (this.#anonymousUsed > 0 && cost > this.#anonymousRoomFor(account.principal)) return "share";
     return exceeds(this.used, cost, capacity) ? "capacity" : undefined;
   }
 
@@ -221,11 +239,13 @@ export class Budget {
     this.#timer = undefined;
     this.#admit();
     const { resource, maxOwnStallMs = MAX_STALL_MS } = this.limits;
-    const smallestWaiting = this.#isFull
-      ? 0
-      : Math.min(...[...this.#limited].map((principal) => this.#held.usedBy(principal)));
+    const smallestOf = (principals: string[]) =>
+      this.#isFull ? 0 : Math.min(...principals.map((each) => this.#held.usedBy(each)));
+    const smallestWaiting = smallestOf([...this.#limited]);
+    // An anonymous client that has reached a limit does not evict users.
+    const smallestUser = smallestOf([...this.#limited].filter((each) => !this.#isAnonymous(each)));
     const stalled = [...this.#held.shares].flatMap(({ principal, used, holders }) => {
-      const delaysOthers = used > smallestWaiting;
+      const delaysOthers = used > (this.#isAnonymous(principal) ? smallestWaiting : smallestUser);
       if (!delaysOthers && !this.#limited.has(principal)) return [];
       const cutoffMs = this.#clock.nowMs() - (delaysOthers ? MAX_STALL_MS : maxOwnStallMs);
       return [...holders.keys()].filter((account) => account.stalledSinceMs() <= cutoffMs);

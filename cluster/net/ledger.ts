@@ -16,6 +16,10 @@ export function userPrincipal(id: string): string {
   return `user ${id}`;
 }
 
+export function isUserPrincipal(principal: string): boolean {
+  return principal.startsWith(userPrincipal(""));
+}
+
 /** An IPv6 host can use any address of its /64 network, so that network is one principal. */
 export function addressPrincipal(host = ""): string {
   return host.includes(":") ? networkOf(host) : host;

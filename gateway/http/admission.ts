@@ -32,6 +32,7 @@ const DEFAULT_MEMORY_BYTES = 96 << 20;
 const CONNECTIONS = { capacity: 4_096, anonymousReserve: 512 };
 /** Kernels and proxies buffer megabytes, so a slow client can appear to stall for many seconds. */
 const MEMORY = { resource: "memory", share: 0.8, maxOwnStallMs: 30_000 };
+const ANONYMOUS_SHARE = 0.75;
 const BORROW_SHARE = 0.6;
 const GROWTH_SHARE = 0.9;
 /** Memory that a connection may use without a charge. It covers an inline object and its headers. */
@@ -82,7 +83,8 @@ export class Admission {
       close: ({ socket }) => socket.destroy(),
       idleSinceMs: ({ ticket, idleSinceMs }) => (ticket === undefined ? idleSinceMs : Infinity),
     });
-    this.memory = new Budget(clock, { capacity: memoryBytes, ...MEMORY }, observe);
+    const capacities = { capacity: memoryBytes, anonymousCapacity: ANONYMOUS_SHARE * memoryBytes };
+    this.memory = new Budget(clock, { ...capacities, ...MEMORY }, observe);
     this.slots = {
       bulk: slots("bulk", 8),
       read: slots("read", 8),
@@ -240,7 +242,13 @@ export class RequestTicket implements Ticket {
   pace(bytes: number): Promise<void> | undefined {
     const rate = this.#bytesPerSecond;
     if (rate === undefined || bytes === 0) return undefined;
-    return this.#sleep(this.#admission.rates.spend(this.#bucket("bytes", rate), bytes, rate));
+    const { rates } = this.#admission;
+    const bucket = this.#bucket("bytes", rate);
+    return this.#sleep(rates.spend(bucket, bytes, rate))?.catch((error: unknown) => {
+      // Without a refund, a burst of aborted transfers would lock their user out for minutes.
+      rates.spend(bucket, -bytes, rate);
+      throw error;
+    });
   }
 
   async run<T>(kind: WorkKind, work: () => Promise<T>, userId?: string): Promise<T> {

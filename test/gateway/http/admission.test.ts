@@ -4,6 +4,7 @@ import { connect, type Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { parseIpRange } from "../../../cluster/net/ip-range.ts";
+import { userPrincipal } from "../../../cluster/net/ledger.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { Admission, MAX_WAIT_MS } from "../../../gateway/http/admission.ts";
 import { RateLimiter, type RateUsage } from "../../../gateway/http/rate-limiter.ts";
@@ -63,7 +64,19 @@ async function start(memoryMiB: number) {
   await owner.put("/box", "", { "x-amz-acl": "public-read-write" });
   await owner.put("/box/large", LARGE, { "x-amz-acl": "public-read" });
   const waits = vi.spyOn(admission.memory, "wait");
-  return { fixture, gateway, keystone, clock, events, admission, waits, as, stall, stalledAs };
+  return {
+    fixture,
+    gateway,
+    keystone,
+    clock,
+    events,
+    admission,
+    waits,
+    as,
+    stall,
+    stalledAs,
+    sockets,
+  };
 }
 
 test("idle downloads leave memory for users and other clients of the same proxy", async () => {
@@ -81,6 +94,18 @@ test("idle downloads leave memory for users and other clients of the same proxy"
   clock.advance(MAX_WAIT_MS);
   clock.advance(60_000);
   expect(new Set(events)).toEqual(new Set(["refused memory"]));
+});
+
+test("anonymous clients from many addresses neither block nor evict a user", async () => {
+  const { admission, clock, waits, as, stalledAs } = await start(8);
+  const slowUser = { principal: userPrincipal("slow"), stalledSinceMs: () => 0, close: vi.fn() };
+  admission.memory.charge(slowUser, 1);
+  times(40, (host) => stalledAs("").get("/box/large", { "x-forwarded-for": `203.0.113.${host}` }));
+  await until(() => expect(waits.mock.calls.length).toBeGreaterThanOrEqual(8));
+  expect(await statusOf(as("bob").put("/box/small", Buffer.alloc(100_000)))).toBe(200);
+  times(8, () => clock.advance(1_000));
+  expect(slowUser.close).not.toHaveBeenCalled();
+  admission.memory.release(slowUser, 1);
 });
 
 test.each(["GET", "PUT"])(
@@ -233,6 +258,17 @@ test.each([60_000, MIB])("the bandwidth limit delays both transfers of %i bytes"
   expect((await as("alice").get("/box/key")).bytes).toHaveLength(size);
   // Each transfer costs 4 s, and the burst is 1 s.
   expect(clock.nowMs() - startMs).toBe(7_000);
+});
+
+test("an aborted download does not leave its user in debt for unsent bytes", async () => {
+  const { fixture, admission, sockets, as, stalledAs } = await start(16);
+  fixture.changeUser("alice", { rateLimit: { bytesPerSecond: 1_000 } });
+  const spend = vi.spyOn(admission.rates, "spend");
+  void stalledAs("alice").get("/box/large");
+  await until(() => expect(spend).toHaveBeenCalled());
+  sockets[0]?.resetAndDestroy();
+  await until(() => expect(admission.memory.used).toBe(0));
+  expect(await statusOf(as("alice").put("/box/empty", ""))).toBe(200);
 });
 
 test("the workers of a gateway share a limit", () => {

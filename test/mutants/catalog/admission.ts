@@ -29,6 +29,14 @@ export const ADMISSION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: GATEWAY, title: "idle downloads" },
   },
   {
+    name: "admission/addresses-take-all",
+    invariant: "R11: anonymous clients together leave memory for users.",
+    file: "gateway/http/admission.ts",
+    find: "ANONYMOUS_SHARE = 0.75",
+    replace: "ANONYMOUS_SHARE = 75",
+    killedBy: { test: GATEWAY, title: "from many addresses" },
+  },
+  {
     name: "admission/manifests-are-free",
     invariant: "R11: parsed manifests are charged.",
     file: "gateway/swift/large-objects.ts",
