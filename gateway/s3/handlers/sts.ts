@@ -15,6 +15,7 @@ import { formatExtended } from "../../../client/s3/protocol/timestamp.ts";
 import { fieldsXml, writeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { isOperationError } from "../../../cluster/base/operation-error.ts";
+import type { Ticket } from "../../ticket.ts";
 import { formatIdentity, MAX_KEY_POLICY_BYTES, type User } from "../../users/user.ts";
 import { arnOf } from "../access/condition-keys.ts";
 import { compactIdentityPolicy } from "../access/identity-policy.ts";
@@ -97,15 +98,17 @@ export async function runSts(
   incoming: {
     readonly request: HttpRequest;
     readonly ids: { readonly requestId: string };
+    readonly ticket: Ticket;
     readonly trace?: RequestTrace | undefined;
   },
 ): Promise<S3Response> {
-  const { request, ids, trace } = incoming;
+  const { request, ids, ticket, trace } = incoming;
   const signer =
     action === "AssumeRoleWithWebIdentity"
-      ? await authenticateToken(gateway, parameters.get("WebIdentityToken") ?? "")
+      ? await authenticateToken(gateway, ticket, parameters.get("WebIdentityToken") ?? "")
       : authenticateSignature(gateway, request, bodySha256);
   if (trace !== undefined) [trace.user, trace.signer] = [signer.holder.user, signer];
+  await ticket.admit(signer.holder.user.id);
   const supported = ["Action", "Version", ...ACTIONS[action].parameters];
   const unknown = [...parameters.keys()].find((name) => !supported.includes(name));
   if (unknown !== undefined) throw invalid(`${action} does not support the parameter ${unknown}.`);
@@ -131,7 +134,9 @@ function authenticateSignature(
   return assertDefined(signer, "the authenticated signer");
 }
 
-async function authenticateToken({ issuers, users }: Gateway, token: string) {
+async function authenticateToken({ issuers, users }: Gateway, ticket: Ticket, token: string) {
+  // Verifying a token is expensive, so it is charged to the client's address.
+  await ticket.admit(undefined);
   // SDKs send the contents of the token file, including a final newline.
   const identity = await issuers.identify(token.trim()).catch((cause: unknown) => {
     if (!isOperationError(cause)) throw cause;

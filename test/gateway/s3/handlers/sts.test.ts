@@ -1,7 +1,7 @@
 /** STS, and the temporary credentials that it issues (invariant G16). */
 import { createHmac, randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import {
@@ -10,6 +10,7 @@ import {
   sealSession,
 } from "../../../../gateway/s3/auth/session-token.ts";
 import type { HttpRequest } from "../../../../gateway/s3/protocol/request.ts";
+import { ServiceError } from "../../../../gateway/service-error.ts";
 import { MAX_KEY_POLICY_BYTES } from "../../../../gateway/users/user.ts";
 import { REQUEST_IDS } from "../../http/assembled-gateway.ts";
 import { identityPolicyJson } from "../access/fixture.ts";
@@ -326,4 +327,16 @@ describe("a session token", () => {
     expect([...altered, `${token}=`].filter((text) => openSession(secret, text))).toEqual([]);
     expect(openSession(randomBytes(32), token)).toBeUndefined();
   });
+});
+
+test.each([
+  ["its user", ASSUME, "alice"],
+  ["its address before its token is verified", { Action: "AssumeRoleWithWebIdentity" }, undefined],
+])("a request is charged to %s", async (_, fields, userId) => {
+  const fixture = await startBucket();
+  const admit = vi.spyOn(REQUEST_IDS.ticket, "admit");
+  onTestFinished(() => admit.mockRestore());
+  admit.mockRejectedValue(new ServiceError("THROTTLED", "over the limit"));
+  expect((await callSts(fixture, fields)).outcome).toBe("503 SlowDown");
+  expect(admit.mock.calls).toEqual([[userId]]);
 });
