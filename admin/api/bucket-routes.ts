@@ -7,6 +7,7 @@
  */
 import type { FastifyRequest } from "fastify";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
+import { PromiseCache } from "../../cluster/base/cache.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { httpUrlOf } from "../../cluster/coordination/registration.ts";
@@ -38,6 +39,7 @@ import {
 import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
 import { runOperation } from "../operations/operation.ts";
 import { getUser } from "../operations/users.ts";
+import type { TotalUsage } from "../view/bucket-schemas.ts";
 import { json } from "../view/json-schema.ts";
 import { locateObject } from "../view/object-location.ts";
 import {
@@ -56,6 +58,7 @@ import type { RouteContext } from "./routing.ts";
 import { addRoute, describeOperation, limitChanges } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
 
+const TOTAL_USAGE_TTL_MS = 30_000;
 const MAX_LOCATED_STRIPES = 1_000;
 const USER_ROUTE = { audience: "user" } as const;
 
@@ -68,7 +71,9 @@ export function addBucketRoutes(routes: RouteContext): void {
   addRoute(routes, "PATCH /v1/buckets/:bucket", updateBucket);
   addRoute(routes, "POST /v1/buckets/:bucket/grants", grantAccess);
   addRoute(routes, "POST /v1/buckets/:bucket/revocations", revokeAccess);
-  addRoute(routes, "GET /v1/s3/usage", sumBucketUsage);
+  // Every open overview page polls this route, which reads the index of each bucket.
+  const totals = new PromiseCache<TotalUsage>(realClock, { ttlMs: TOTAL_USAGE_TTL_MS, maxSize: 1 });
+  addRoute(routes, "GET /v1/s3/usage", sumBucketUsage, { respond: (run) => totals.get("", run) });
   app.get(
     "/v1/s3/gateways",
     {
