@@ -62,7 +62,12 @@ export async function resealSecrets(session: Session): Promise<void> {
 async function resealUsers(session: Session): Promise<void> {
   const users = openUsers({ session });
   for (const { name } of await users.list(({ message }) => session.log.warn(message))) {
-    await users.update(name, (user) => user);
+    await users
+      .update(name, (user) => user)
+      .catch((error: unknown) => {
+        // The user may have been removed since the listing.
+        if (!isOperationError(error, "NOT_FOUND")) throw error;
+      });
   }
 }
 

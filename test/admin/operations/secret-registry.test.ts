@@ -1,8 +1,15 @@
 /** The compiler checks that the registry lists every derived secret. These tests check the rest. */
-import { expect, test } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import type { Session } from "../../../admin/operations/context.ts";
 import { SECRET_REGISTRY } from "../../../admin/operations/secret-registry.ts";
+import { openUsers } from "../../../admin/operations/users.ts";
+import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { deriveRoleSecrets, type SecretName } from "../../../cluster/auth/secrets.ts";
+import { assert } from "../../../cluster/base/assert.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
+import { newUser } from "../../../gateway/users/user.ts";
+import { UserStore } from "../../../gateway/users/user-store.ts";
+import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { rotationStages } from "../../cluster/auth/credential-fixture.ts";
 import { readTree } from "../../support/structure.ts";
 
@@ -28,4 +35,23 @@ test("no feature bypasses the registry by using the cluster key as a secret", ()
     "cluster/coordination/credential-store.ts",
     "cluster/wire/handshake.ts",
   ]);
+});
+
+describe("resealing users", () => {
+  const cluster = KelpCluster.use(beforeEach, { withController: false });
+
+  test("continues after a user that was removed since the listing", async () => {
+    const { before, switched, retire } = rotationStages();
+    const sessionOf = (keyring: Keyring) => ({ client: cluster.client, keyring }) as Session;
+    const bob = await openUsers({ session: sessionOf(before) }).create(
+      newUser({ name: "bob", createdMs: 0 }),
+    );
+    const list = vi
+      .spyOn(UserStore.prototype, "list")
+      .mockResolvedValue([newUser({ name: "ann", createdMs: 0 }), bob]);
+    onTestFinished(() => list.mockRestore());
+    assert(typeof SECRET_REGISTRY.userRecords === "function", "users must be resealed");
+    await SECRET_REGISTRY.userRecords(sessionOf(switched));
+    expect(await openUsers({ session: sessionOf(retire) }).get("bob")).toEqual(bob);
+  });
 });
