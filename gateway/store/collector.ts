@@ -37,6 +37,8 @@ const GRACE_PERIOD_MS = 10 * 60_000;
 /** Maximum time that a split may block writes before it is aborted. Allows for clock skew. */
 const MAX_FROZEN_MS = 2 * 60_000;
 const PAGE_SIZE = 100;
+/** `abandon` returns up to 2 KiB for each intent, and a write's result is limited to 64 KiB. */
+const INTENT_PAGE_SIZE = 25;
 const IMMEDIATE_CONCURRENCY = 16;
 
 export interface CollectorOptions {
@@ -212,7 +214,7 @@ async function abandonIntents(options: CollectorOptions, { object, bucket }: Sha
   const address = { pool, object };
   let from: Uint8Array | undefined;
   do {
-    const query = { bucket, from, limit: PAGE_SIZE, ageMs: intentExpiryMs };
+    const query = { bucket, from, limit: INTENT_PAGE_SIZE, ageMs: intentExpiryMs };
     const { intents, postdated, cursor } = await callIndex(
       client,
       address,

@@ -19,10 +19,10 @@ const LARGE = Buffer.alloc(100_000);
 const MINUTE_MS = 60_000;
 
 /** Leaves a stripe and its intent behind. */
-async function timeOutUpload(fixture: GatewayFixture): Promise<void> {
+async function timeOutUpload(fixture: GatewayFixture, key = "uncommitted"): Promise<void> {
   const timeout = new ClusterError("TIMEOUT", "the PG is not active");
   vi.spyOn(fixture.gateway.buckets, "mutate").mockRejectedValueOnce(timeout);
-  await fixture.caller().put("/bucket/uncommitted", LARGE);
+  await fixture.caller().put(`/bucket/${key}`, LARGE);
 }
 
 test("deletes only the stripes of overwritten, deleted and abandoned data", async () => {
@@ -52,6 +52,16 @@ test("deletes only the stripes of overwritten, deleted and abandoned data", asyn
   expect(stripes()).toBe(2);
   for (const key of liveKeys)
     expect(LARGE.equals((await alice.get(`/bucket/${key}`)).bytes)).toBe(true);
+});
+
+// An OSD limits the size of a write's result, and that of `abandon` repeats the keys.
+test.each(["k", "%00"])("abandons many uploads whose key is 1,024 times %s", async (byte) => {
+  const fixture = await startBucket();
+  for (let count = 0; count < 100; count++) await timeOutUpload(fixture, byte.repeat(1_024));
+  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(100);
+  await fixture.collectAfter(21 * MINUTE_MS);
+  await fixture.collectAfter(11 * MINUTE_MS);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(0);
 });
 
 test("a second pass deletes stripes that were written after their intent was abandoned", async () => {
