@@ -105,7 +105,10 @@ const KEYS: Readonly<Record<string, KeyValues>> = {
   "s3:tlsversion": ({ request }) => toValueList(request.tlsVersion),
   "s3:versionid": parameter(({ versionId }) => versionId),
   "s3:x-amz-content-sha256": ({ request }) => [formatPayloadMode(request.signature.body)],
-  "s3:x-amz-copy-source": parameter(formatCopySource),
+  "s3:x-amz-copy-source": parameter(
+    ({ copySource: source }) =>
+      source && `${source.bucket.tenant}:${source.bucket.name}/${source.key}`,
+  ),
   "s3:x-amz-metadata-directive": parameter(({ metadataDirective }) => metadataDirective),
   "s3:x-amz-object-ownership": parameter(({ ownership }) => ownership),
   "s3:x-amz-server-side-encryption": parameter(({ encryption }) => encryption?.algorithm),
@@ -180,14 +183,4 @@ function parameter(
 function resourceAccount({ bucket, requester }: ConditionContext): readonly string[] {
   if (bucket?.acl !== undefined) return [bucket.tenant || bucket.acl.owner];
   return toValueList(requester?.tenant || requester?.id);
-}
-
-/** Returns `bucket/key`, or `tenant:bucket/key` if the source is outside the target's tenant. */
-function formatCopySource(
-  { copySource }: OperationParameters,
-  { bucket: target }: ConditionContext,
-) {
-  if (copySource === undefined) return undefined;
-  const { bucket, key } = copySource;
-  return `${bucket.tenant === target?.tenant ? "" : `${bucket.tenant}:`}${bucket.name}/${key}`;
 }

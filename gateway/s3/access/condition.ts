@@ -23,6 +23,8 @@ interface ValueMatcher {
 
 interface PolicySyntax {
   readonly hasVariables: boolean;
+  /** Undefined for an identity policy. */
+  readonly bucket?: { readonly tenant: string } | undefined;
 }
 
 /** Compiles one policy value. Returns undefined if it is not valid for the operator. */
@@ -203,14 +205,38 @@ function parseMatchers(
   const parse = OPERATORS.get(name);
   if (parse === undefined) throw malformedPolicy(`Invalid Condition type: ${operator}`);
   return values.map((value) => {
-    // The request value is normalized to have no leading slash.
-    const expected =
-      key.toLowerCase() === "s3:x-amz-copy-source" ? value.replace(/^\//, "") : value;
-    const matcher = parse(expected, syntax);
+    const matcher =
+      key.toLowerCase() === "s3:x-amz-copy-source"
+        ? parseCopySource(parse, value, syntax)
+        : parse(value, syntax);
     if (matcher === undefined)
       throw malformedPolicy(`"${value}" is not a valid value for ${operator}.`);
     return matcher;
   });
+}
+
+/**
+ * A request's copy source is always `tenant:bucket/key`. As in a Resource, a bucket policy may omit
+ * its bucket's tenant, and an identity policy the requester's.
+ */
+function parseCopySource(
+  parse: Operator,
+  value: string,
+  syntax: PolicySyntax,
+): ValueMatcher | undefined {
+  const pattern = value.replace(/^\//, "");
+  const matcher = parse(pattern, syntax);
+  if (matcher === undefined || /^\w*:/.test(pattern)) return matcher;
+  return {
+    ...matcher,
+    holds(actual, context) {
+      const implied = `${(syntax.bucket ?? context.requester)?.tenant ?? ""}:`;
+      return matcher.holds(
+        actual.startsWith(implied) ? actual.slice(implied.length) : actual,
+        context,
+      );
+    },
+  };
 }
 
 function nullCondition(

@@ -190,7 +190,7 @@ test.each([
   ["s3:signatureAge", ["1000"]],
   ["s3:signatureversion", ["AWS4-HMAC-SHA256"]],
   ["s3:x-amz-acl", ["private"]],
-  ["s3:x-amz-copy-source", ["photos/a b.jpg"]],
+  ["s3:x-amz-copy-source", [":photos/a b.jpg"]],
   ["s3:RequestObjectTag/project", ["x"]],
   ["s3:RequestObjectTag/Project", []],
   ["s3:RequestObjectTagKeys", ["project", "empty"]],

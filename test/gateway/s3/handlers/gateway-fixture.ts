@@ -93,7 +93,8 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   }
 
   changeUser(name: keyof typeof USERS, changes: Partial<User>): void {
-    const user = assertDefined(this.#users.byId(name), `user ${name}`);
+    const id = USERS[name] === "" ? name : `${USERS[name]}$${name}`;
+    const user = assertDefined(this.#users.byId(id), `user ${name}`);
     this.#users.update(new Map([[name, { ...user, ...changes }]]));
   }
 

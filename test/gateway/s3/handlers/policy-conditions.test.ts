@@ -89,6 +89,25 @@ test.each<[string, string, string, string, Record<string, string>]>([
   expect((await alice.get("/bucket/key")).outcome).toBe("200");
 });
 
+test.each([
+  ["bucket", "acme:bucket/*", "/bucket/new"],
+  ["user", "acme:bucket/*", "/bucket/new"],
+  ["user", "bucket/*", "/%3Abucket/new"],
+])("a %s policy denies a tenant's copy from %s to %s", async (holder, pattern, target) => {
+  const fixture = await startBucket("key");
+  await fixture.caller().put("/bucket?policy", policyJson({}));
+  const carol = fixture.caller("carol");
+  for (const path of ["/bucket", "/bucket/key"]) await carol.put(path);
+  const deny = { Effect: "Deny", Condition: { StringLike: { "s3:x-amz-copy-source": pattern } } };
+  if (holder === "bucket") await carol.put("/bucket?policy", policyJson(deny));
+  else fixture.changeUser("carol", { policy: identityPolicyJson({}, deny) });
+  const copy = async (source: string) =>
+    (await carol.put(target, "", { "x-amz-copy-source": source })).outcome;
+  expect(await copy("bucket/key")).toBe(DENIED);
+  expect(await copy("acme:bucket/key")).toBe(DENIED);
+  expect(await copy(":bucket/key")).toBe("200");
+});
+
 test("conditions on ACL headers apply to an ACL in the body", async () => {
   const { alice } = await startDenying("s3:*", { StringLike: { "s3:x-amz-grant-read": "*bob*" } });
   await alice.put("/other", "", { "x-amz-grant-read": "id=bob" });
