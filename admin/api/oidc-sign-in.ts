@@ -7,10 +7,11 @@
  * redirect URI, which prevents mix-up attacks (RFC 9700, section 4.4).
  */
 import { createHmac } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 import { messageOf } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { checkEndpoint, fetchFromProvider, type Issuers } from "../../gateway/oidc/issuers.ts";
-import { openClientSecret } from "../../gateway/oidc/provider.ts";
+import { openClientSecret, readProviders } from "../../gateway/oidc/provider.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { randomToken, type SignIn } from "../operations/sign-ins.ts";
 import { CALLBACK_PATH, type OidcResponse, type OidcStart } from "../view/oidc-schemas.ts";
@@ -57,8 +58,18 @@ export async function finishOidcSignIn(
       : await oidc
           .fetchUserInfo(configuration, tokens.access_token, claims.sub)
           .catch(rejectSignIn);
+  // A provider can delay its responses until after an admin has stopped trusting it.
+  const revalidate = async (): Promise<void> => {
+    const current = await readProviders(context.session.client);
+    if (current.some((each) => isDeepStrictEqual(each, provider))) return;
+    throw new OperationError(
+      "DENIED",
+      `OIDC provider ${name} has just been changed. Sign in again.`,
+    );
+  };
+  await revalidate();
   const user = await admitPerson(context, provider, { ...userInfo, ...claims });
-  return { user, method: "oidc", source: name };
+  return { user, method: "oidc", source: name, revalidate };
 }
 
 function deriveAttempt(seed: string, name: string, origin: string) {

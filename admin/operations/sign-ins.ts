@@ -62,6 +62,8 @@ export interface SignIn {
   readonly method: (typeof METHODS)[number];
   /** The access key or the name of the OIDC provider. Empty for a link. */
   readonly source: string;
+  /** Throws if the OIDC provider has been removed or replaced since the sign-in began. */
+  readonly revalidate?: () => Promise<void>;
 }
 
 /** Gateways know every S3 secret key, so such a key never has its user's role (invariant A3). */
@@ -115,6 +117,8 @@ export class SignIns {
       await this.#makeRoom(created);
       await ignoreError("NODEEXISTS", client.create(this.#pathOf(kind, token), data));
     });
+    // A concurrent `removeAll` may have missed the new znode. Its token is then never disclosed.
+    await signIn.revalidate?.();
     return token;
   }
 

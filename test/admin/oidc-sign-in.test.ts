@@ -1,5 +1,5 @@
 /** Configuring a provider, and signing in through one that may misbehave (invariant A6). */
-import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { finishOidcSignIn, startOidcSignIn } from "../../admin/api/oidc-sign-in.ts";
 import { OperationContext } from "../../admin/operations/context.ts";
 import { putProvider } from "../../admin/operations/oidc.ts";
@@ -65,6 +65,7 @@ async function start(settings: object = ROLES, name = "corp", keyring = cluster.
   };
   return {
     session,
+    issuers: context.issuers,
     issuer,
     put,
     signIn,
@@ -134,6 +135,28 @@ test("removing a provider ends its sessions", async () => {
   expect(await verify()).toBeDefined();
   await cluster.out("oidc", "rm", "corp", "--yes");
   expect(await verify()).toBeUndefined();
+});
+
+test.each(["removed", "replaced"])(
+  "a sign-in in flight fails if its provider is %s",
+  async (change) => {
+    const { issuers, put, signIn } = await start();
+    const verify = issuers.verify.bind(issuers);
+    vi.spyOn(issuers, "verify").mockImplementation(async (...args) => {
+      if (change === "removed") await cluster.out("oidc", "rm", "corp", "--yes");
+      else await put({ ...ROLES, adminGroups: [], replace: true });
+      return await verify(...args);
+    });
+    await expect(signIn()).rejects.toMatchObject(DENIED);
+    expect(await cluster.json("user", "ls")).toEqual([]);
+  },
+);
+
+test("no session is created after its provider's sessions have been ended", async () => {
+  const signIn = await (await start()).signIn();
+  await cluster.out("oidc", "rm", "corp", "--yes");
+  const signIns = new SignIns(cluster.client, cluster.keyring);
+  await expect(signIns.create("session", signIn)).rejects.toMatchObject(DENIED);
 });
 
 test("the client secret is neither listed nor readable by a gateway", async () => {

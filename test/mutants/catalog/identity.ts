@@ -51,6 +51,14 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/gateway/oidc/web-identity.test.ts", title: "at another issuer" },
   },
   {
+    name: "identity/session-outlives-provider",
+    invariant: "A6: a sign-in fails if its provider changes meanwhile.",
+    file: "admin/operations/sign-ins.ts",
+    find: "await signIn.revalidate?.();",
+    replace: "",
+    killedBy: { test: "test/admin/oidc-sign-in.test.ts", title: "no session is created" },
+  },
+  {
     name: "identity/any-state",
     invariant: "A6: only the tab that started a sign-in can finish it.",
     file: "admin/api/oidc-sign-in.ts",
