@@ -84,7 +84,7 @@ export function addBucketRoutes(routes: RouteContext): void {
   app.get(
     "/v1/buckets/:bucket/location",
     {
-      config: USER_ROUTE,
+      config: { ...USER_ROUTE, allowsReadOnly: false },
       schema: {
         summary: "Get the stripes, PGs and OSDs of an object",
         params,

@@ -188,15 +188,18 @@ export function ignoreUnavailable(error: unknown): undefined {
   return undefined;
 }
 
+function ignoreNotFound(error: unknown): undefined {
+  if (!isOperationError(error, "NOT_FOUND")) throw error;
+  return undefined;
+}
+
 async function describeSettings(
   context: OperationContext,
   bucket: Bucket,
 ): Promise<BucketSettingsView> {
   const grants = [];
   for (const { granteeId, ...grant } of readGrants(bucket)) {
-    const current = await findGrantee(context, grant).catch((error: unknown) => {
-      if (!isOperationError(error, "NOT_FOUND")) throw error;
-    });
+    const current = await findGrantee(context, grant).catch(ignoreNotFound);
     grants.push({ ...grant, isOrphaned: current?.granteeId !== granteeId });
   }
   const tags = readSetting(bucket, "tags", storedTags) ?? [];
@@ -307,7 +310,14 @@ export const revokeAccess = defineOperation({
   output: bucketView,
   async run(context, { bucket: name, ...selector }) {
     await editBucket(context, name, async (buckets, bucket) => {
-      const kept = withoutGrants(bucket, selector);
+      // A user can be given by its ID, and a removed one by the name in its grant.
+      const isNamed = readGrants(bucket).some(
+        ({ type, name }) => type === selector.type && name === selector.name,
+      );
+      const grantee = isNamed
+        ? undefined
+        : await findGrantee(context, selector).catch(ignoreNotFound);
+      const kept = withoutGrants(bucket, { ...selector, ...grantee });
       // Write even if nothing matches: an earlier attempt may not have reached all index shards.
       await buckets.set(
         bucket,

@@ -4,7 +4,7 @@ info:
   version: "1"
   description: Inspect and change the cluster, its users and its configuration. An
     operation whose x-audience is admin requires the API key of an admin. The
-    role read-only may use the GET operations, except for znodes.
+    role read-only may use the GET operations, except for znodes and objects.
 components:
   securitySchemes:
     apiKey:

@@ -181,6 +181,10 @@ test("only its owner and admins share a bucket, and only admins set its quota", 
     expect(await statusOf("PATCH", path, { tags: [] })).toBe(status);
     expect(await statusOf("PATCH", path, { quota: { bytesMax: 0 } })).toBe(403);
   }
+  await admin.send("POST", "/v1/users", { name: "guest", tenant: "partner" });
+  const byId = { type: "user", name: "partner$guest" };
+  expect(await statusOf("POST", "/v1/buckets/bobs/grants", { ...grant, ...byId })).toBe(200);
+  expect(await statusOf("POST", "/v1/buckets/bobs/revocations", byId)).toBe(200);
   const invalid = { isVersioned: true, tags: [{ key: "", value: "" }] };
   expect(await statusOf("PATCH", "/v1/buckets/bobs", invalid)).toBe(400);
   expect(await statusOf("POST", "/v1/buckets/bobs/grants", { ...grant, prefix: "\udc00" })).toBe(
