@@ -7,6 +7,8 @@ import {
   requestAgent,
   requireDone,
 } from "../../cluster/coordination/agent-requests.ts";
+import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
+import { loadRevocations } from "../../cluster/coordination/credential-renewal.ts";
 import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { coordinatorNetwork, digestOf } from "../../cluster/coordination/identity.ts";
@@ -130,7 +132,10 @@ export function requireConfirmedHosts(
   );
 }
 
-export async function issueHostFiles(session: Session, needs: KeyNeeds): Promise<HostKeyFiles> {
+export async function issueHostFiles(
+  session: ControllerAccess,
+  needs: KeyNeeds,
+): Promise<HostKeyFiles> {
   const files = new Map<string, string>();
   for (const { name, role } of needs.credentials) {
     // The operator confirms only names, so a name must imply its role.
@@ -144,6 +149,8 @@ export async function issueHostFiles(session: Session, needs: KeyNeeds): Promise
     const hosts = role === "gateway" || role === "nbd" ? [needs.address] : [];
     files.set(name, await new CredentialStore(session).reissue(name, role, hosts));
   }
+  // A command does not watch the revocation list, and its copy would reject the agent's new key.
+  await withRetries(session.client, () => loadRevocations(session));
   if (needs.hasClusterKey) files.set(CLUSTER_KEY_FILE, session.keyring.exportClusterKeys());
   return files;
 }
@@ -178,7 +185,7 @@ export async function updateHostKeys(
 export async function listOutdatedDaemons({
   client,
   keyring,
-}: Pick<Session, "client" | "keyring">): Promise<string[]> {
+}: ControllerAccess): Promise<string[]> {
   const expected = keyring.generations.map((each) => digestOf(each, "owner")).join();
   const outdated: string[] = [];
   for (const [kind, path] of Object.entries({ controller: PATHS.controller, ...DAEMON_PATHS })) {

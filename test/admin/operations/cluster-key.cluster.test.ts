@@ -5,11 +5,13 @@ import fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
 import { loadBackup, storeBackup } from "../../../admin/backup/catalog-backup.ts";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
+import { issueHostFiles } from "../../../admin/operations/key-distribution.ts";
 import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
 import { writeLayout } from "../../../agent/layout/data-directory.ts";
 import { credentialPath, keyPath, type Layout } from "../../../agent/layout/layout.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
-import type { Keyring } from "../../../cluster/auth/keyring.ts";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { checkRevocation } from "../../../cluster/auth/revocations.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
@@ -17,6 +19,7 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { readAgents, requestAgent } from "../../../cluster/coordination/agent-requests.ts";
 import { readCluster } from "../../../cluster/coordination/cluster-node.ts";
+import { loadRevocations } from "../../../cluster/coordination/credential-renewal.ts";
 import {
   CredentialStore,
   credentialRecord,
@@ -336,4 +339,19 @@ test("renewal does not certify a public key that was planted in a record", async
   await cluster.owner.client.setData(`${CREDENTIALS_PATH}/alice`, planted);
   const { principal } = assertDefined((await cluster.open("alice")).credential, "a credential");
   await expect(store.renew(principal, true)).rejects.toMatchObject({ code: "FORBIDDEN" });
+});
+
+test("the command accepts the new key of an agent whose key was replaced before", async () => {
+  const name = "agent.host9";
+  for (const _ of ["joined", "rotated"])
+    await new CredentialStore(cluster.owner).issue(name, "client");
+  const session = { ...cluster.owner, keyring: rotationStages(cluster.owner.keyring).accept };
+  await loadRevocations(session);
+  const needs = { host: "host9", address: APPLICANT.address, hasClusterKey: false };
+  const files = await issueHostFiles(session, {
+    ...needs,
+    credentials: [{ name, role: "client" }],
+  });
+  const { principal } = assertDefined(Keyring.parse(name, files.get(name) ?? "").credential, name);
+  expect(checkRevocation(session.keyring.revocations(), principal, Date.now())).toBeUndefined();
 });
