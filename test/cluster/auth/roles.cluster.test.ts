@@ -91,6 +91,7 @@ describe("znodes", () => {
     host: [OWNERS, OWNERS],
     janitor: [GATEWAYS, GATEWAYS],
     job: [GATEWAYS, GATEWAYS],
+    "key-rotation": [OWNERS, OWNERS],
     map: [EVERYONE, OWNERS],
     "metrics-gateway": [GATEWAYS, GATEWAYS],
     "metrics-monitor": [OWNERS, OWNERS],
@@ -108,7 +109,6 @@ describe("znodes", () => {
     repair: [OWNERS, OWNERS],
     "sign-in": [OWNERS, OWNERS],
     token: [OWNERS, OWNERS],
-    "key-rotation": [OWNERS, OWNERS],
     user: [GATEWAYS, OWNERS],
     "volume-wakeup": [NBD_SERVERS, NBD_SERVERS, OWNERS],
   };
