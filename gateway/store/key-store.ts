@@ -197,9 +197,9 @@ export class KeyStore {
   }
 
   /**
-   * Wraps each version under the current cluster key. If that changes the key, it also gets a new
-   * version, which the previous cluster key has never protected, unless it is at MAX_KEY_VERSIONS.
-   * A corrupt version is left for `kelp check --repair`.
+   * Wraps each version under the current cluster key, and adds one unless the key is at
+   * MAX_KEY_VERSIONS. Each call adds one, because a thief of the previous cluster key can make a
+   * version that it has read the newest. A corrupt version is left for `kelp check --repair`.
    */
   rewrap(name: string): Promise<KeySummary> {
     return this.#change(name, (key) => {
@@ -207,10 +207,9 @@ export class KeyStore {
         const material = unwrapVersion(this.#secrets, name, version);
         if (material === undefined) return version;
         const wrapped = wrapKey(wrappingKey(this.#secrets[0], name, version.id), material);
-        return equalBytes(wrapped, version.wrapped) ? version : { ...version, wrapped };
+        return { ...version, wrapped };
       });
-      const isChanged = versions.some((version, index) => version !== key.versions[index]);
-      if (isChanged && versions.length < MAX_KEY_VERSIONS) versions.push(this.#newVersion(name));
+      if (versions.length < MAX_KEY_VERSIONS) versions.push(this.#newVersion(name));
       return { ...key, versions };
     });
   }

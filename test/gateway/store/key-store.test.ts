@@ -127,7 +127,6 @@ test("rewrapping keeps old versions, and adds one that the old cluster key canno
   const { open } = start();
   const { before, switched, retire } = rotationStages();
   const old = await open(before).getNewest(DEFAULT_KEY);
-  await open(switched).rewrap(DEFAULT_KEY);
   expect(await open(switched).rewrap(DEFAULT_KEY)).toMatchObject({ versionCount: 2 });
   expect(await open(retire).getVersion(DEFAULT_KEY, old.version)).toEqual(old);
   await expect(open(before).getNewest(DEFAULT_KEY)).rejects.toMatchObject(
@@ -144,6 +143,18 @@ test("a backup from before a rewrap neither counts as damage nor replaces a vers
   expect(await open(switched).includes(backup)).toBe(true);
   await open(retire).merge(backup);
   expect(await open(retire).getVersion(DEFAULT_KEY, old.version)).toEqual(old);
+});
+
+test("rewrapping again supersedes a stolen version that was made the newest", async () => {
+  const { open, readEntry, writeEntry } = start();
+  const { before, switched, retire } = rotationStages();
+  const stolen = await open(before).getNewest(DEFAULT_KEY);
+  await open(switched).rewrap(DEFAULT_KEY);
+  const key = decode(masterKeyRecord, await readEntry(DEFAULT_KEY));
+  const reordered = { ...key, versions: key.versions.toReversed() };
+  await writeEntry(DEFAULT_KEY, encode(masterKeyRecord, reordered));
+  await open(switched).rewrap(DEFAULT_KEY);
+  expect((await open(retire).getNewest(DEFAULT_KEY)).material).not.toEqual(stolen.material);
 });
 
 test("a version with other key material does not count as rewrapped", async () => {

@@ -65,8 +65,8 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
     name: "key-rotation/no-new-version",
     invariant: "S21: new data gets a master key version that the old key never protected.",
     file: "gateway/store/key-store.ts",
-    find: "isChanged && versions.length <",
-    replace: "isChanged && versions.length >",
+    find: "if (versions.length <",
+    replace: "if (versions.length >",
     killedBy: { test: KEY_STORE, title: "rewrapping keeps old versions" },
   },
   {

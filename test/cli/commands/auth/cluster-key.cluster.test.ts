@@ -49,9 +49,10 @@ test.each(KELP_LONG ? ["--tls", "--no-tls"] : ["--tls"])(
     await kelp("cluster recover --key-file new.key");
     await expectEncryptedObjects(await up(tls));
     expect(await kelp("webhook ls")).toContain("audit");
+    // The switch adds a version, and --retire repeats the switch before it adds its own.
     expect(JSON.parse(await kelp("kms ls --json"))).toMatchObject([
-      { versionCount: 2 },
-      { versionCount: 2 },
+      { versionCount: 4 },
+      { versionCount: 4 },
     ]);
     if (!KELP_LONG) return;
 
