@@ -100,7 +100,10 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   });
   // Errors after binding come from accept(), such as EMFILE. Ignore them; the client retries.
   server.on("error", () => {});
-  await once(server.listen(parseAddress(listen)), "listening").catch((cause: Error) => {
+  // Under --systemd, the supervisor passes on a socket that outlives this process (invariant S12).
+  const { KELP_DASHBOARD_FD } = process.env;
+  const endpoint = KELP_DASHBOARD_FD ? { fd: Number(KELP_DASHBOARD_FD) } : parseAddress(listen);
+  await once(server.listen(endpoint), "listening").catch((cause: Error) => {
     const message = `cannot listen on ${listen} for the admin API: ${cause.message}`;
     throw new ClusterError("CANNOT_LISTEN", message, { cause });
   });

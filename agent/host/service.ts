@@ -23,6 +23,8 @@ import { launchIsolated } from "./isolated-server.ts";
 /** The agent, gateway, OSDs and monitor stop in turn, and each may use its full timeout. */
 export const SERVICE_STOP_TIMEOUT_MS = 50_000;
 const AGENT = "agent";
+/** The descriptor on which systemd passes kelp.socket. See sd_listen_fds(3). */
+const SYSTEMD_SOCKET_FD = 3;
 
 type Call =
   | { readonly method: "run"; readonly daemon: Daemon }
@@ -43,7 +45,7 @@ const pidPath = (directory: string): string => join(directory, "agent.pid");
 
 export function createSupervisor(
   directory: string,
-  options: Pick<SupervisorOptions, "notify" | "onSpawn" | "launch">,
+  options: Pick<SupervisorOptions, "notify" | "onSpawn" | "launch" | "dashboardFd">,
 ): Supervisor {
   const logDirectory = join(directory, "log");
   return new Supervisor({ ...options, program: kelpProgram(), logDirectory, clock: realClock });
@@ -78,9 +80,11 @@ export async function runService(directory: string, isolatesServers = false): Pr
       if (child.connected) child.send(reply, () => {});
     });
   };
+  const { LISTEN_PID } = process.env;
   const supervisor = createSupervisor(directory, {
     notify,
     onSpawn,
+    dashboardFd: LISTEN_PID === `${process.pid}` ? SYSTEMD_SOCKET_FD : undefined,
     launch: (daemon, events) =>
       isolatesServers && daemon.layer === LAYER.server
         ? launchIsolated(directory, daemon, events)

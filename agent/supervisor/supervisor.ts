@@ -1,5 +1,5 @@
 /** Spawns and signals the daemon processes of an agent, following the policy in supervision.ts. */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
 import {
   appendFileSync,
   closeSync,
@@ -15,7 +15,7 @@ import type { Readable } from "node:stream";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
-import type { Daemon } from "../layout/daemons.ts";
+import { type Daemon, LAYER } from "../layout/daemons.ts";
 import {
   createSupervision,
   isAnyRunning,
@@ -47,6 +47,8 @@ export interface SupervisorOptions {
   readonly logDirectory: string;
   readonly clock: Clock;
   readonly notify: (text: string) => void;
+  /** A listening socket, which the monitor or controller inherits for its dashboard. */
+  readonly dashboardFd?: number | undefined;
   /** Called for each process that is started. */
   readonly onSpawn?: (name: string, child: ChildProcess) => void;
   /** Starts a daemon by other means, or returns undefined to have it spawned as a child. */
@@ -172,8 +174,13 @@ export class Supervisor {
     this.#children.set(name, child);
   }
 
-  #spawn({ name, args }: Daemon, log: number | "ignore", events: ProcessEvents): DaemonProcess {
-    const child = spawnDaemon([...this.#options.program, ...args], log, events);
+  #spawn(
+    { name, layer, args }: Daemon,
+    log: number | "ignore",
+    events: ProcessEvents,
+  ): DaemonProcess {
+    const dashboardFd = layer === LAYER.monitor ? this.#options.dashboardFd : undefined;
+    const child = spawnDaemon([...this.#options.program, ...args], log, events, dashboardFd);
     this.#options.onSpawn?.(name, child);
     return child;
   }
@@ -208,10 +215,17 @@ export function spawnDaemon(
   [command, ...args]: readonly [string, ...string[]],
   log: number | "ignore" | "pipe",
   { onReady, onLog, onExit }: ProcessEvents,
+  dashboardFd?: number,
 ): ChildProcess {
+  const stdio: StdioOptions = ["ignore", "pipe", log, "ipc"];
+  let { env } = process;
+  if (dashboardFd !== undefined) {
+    env = { ...env, KELP_DASHBOARD_FD: `${stdio.length}` };
+    stdio.push(dashboardFd);
+  }
   // Use a separate process group, so that Ctrl-C reaches only the supervisor, which stops the
   // daemons in order. A daemon exits when its IPC channel closes (see foreground.ts).
-  const child = spawn(command, args, { detached: true, stdio: ["ignore", "pipe", log, "ipc"] });
+  const child = spawn(command, args, { detached: true, stdio, env });
   const linesOf = (input: Readable) => createInterface({ input }).on("error", () => child.kill());
   // A spawn that fails for lack of file descriptors leaves stdout undefined.
   if (child.stdout) linesOf(child.stdout).once("line", onReady);

@@ -31,6 +31,15 @@ async function run(script: string): Promise<string> {
 
 const pidOf = (role: string) => run(`pgrep -u kelp-${role} -f 'main.js ${role} run'`);
 
+const bindDashboardPort = () =>
+  run(`setpriv --reuid kelp-gateway python3 -c 'import socket
+socket.create_server(("${ADDRESS}", 9080), reuse_port=True)'`);
+
+async function waitForService(): Promise<void> {
+  const getDashboard = `curl -fsS --cacert /var/lib/kelp/tls/ca.pem https://${ADDRESS}:9080/`;
+  await vi.waitFor(() => run(`${getDashboard}; kelp s3 ls s3://photos`), WAIT);
+}
+
 function useContainer(): void {
   const root = useTemporaryDirectory(beforeAll);
   let exited: Promise<unknown>;
@@ -116,6 +125,34 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       await expect.poll(() => run("kelp s3 ls s3://photos"), WAIT).toContain("passwd");
     });
 
+    test("S12: a server cannot take the dashboard's port from a stopped monitor", async () => {
+      const main = await run("cat /var/lib/kelp/agent.pid");
+      const children = "pgrep -u kelp -f 'main.js monitor|--supervised'";
+      await run(
+        `kill -STOP ${main}; kill -9 $(${children}); while ${children}; do sleep 0.1; done`,
+      );
+      await expect(bindDashboardPort()).rejects.toThrow(/already in use/);
+      await run(`kill -CONT ${main}`);
+      await waitForService();
+    });
+
+    test.each(KELP_LONG ? ["KILL", "TERM"] : ["KILL"])(
+      "S12: the port stays taken while a server outlives SIG%s of the service",
+      async (signal) => {
+        const dropIns = "/run/systemd/system/kelp-gateway@.service.d";
+        await run(`mkdir -p ${dropIns}; printf '[Service]\\nTimeoutStopSec=1d\\nExecStopPost=sleep 1d' > ${dropIns}/linger.conf
+        systemctl daemon-reload; kill -${signal} $(cat /var/lib/kelp/agent.pid)
+        while pgrep -u kelp || ! pgrep -u kelp-gateway sleep; do sleep 0.1; done`);
+        await expect(bindDashboardPort()).rejects.toThrow(/already in use/);
+        await run(`rm -r ${dropIns}; systemctl daemon-reload`);
+        if (signal === "TERM") {
+          await vi.waitFor(bindDashboardPort, WAIT);
+          await run("systemctl start kelp");
+        }
+        await waitForService();
+      },
+    );
+
     test("a replaced credential reaches the server, and the agent renews it", async () => {
       const copy = `/proc/${await pidOf("gateway")}/root${CREDENTIAL}`;
       await run(`kelp auth create brief --role gateway --host ${ADDRESS} --lifetime 30s --out /mnt/brief.pem
@@ -132,11 +169,12 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       await expect.poll(() => run("kelp s3 ls s3://photos"), WAIT).toContain("passwd");
       expect(await run("cat /var/lib/kelp/log/gateway.host1.log")).toContain("SIGKILL");
       await run("systemctl restart kelp");
-      await vi.waitFor(() => run("kelp s3 ls s3://photos"), WAIT);
+      await waitForService();
       // A compromised runner can ignore the supervisor.
       await run("kill -STOP $(pgrep -u kelp-nfs -f -- --runner); systemctl stop kelp");
       await expect.poll(() => run("pgrep -f '^/opt/bin/node' || true"), WAIT).toBe("");
       expect(await run("tail -n 1 /var/lib/kelp/log/nbd.host1.log")).toContain("exit code 0");
+      await vi.waitFor(bindDashboardPort, WAIT);
     });
   });
 });

@@ -1,6 +1,11 @@
 /** Root installs the unit from a host.json that the unprivileged service can write. */
 import { expect, test } from "vitest";
-import { formatServerUnits, formatUnit, listOsdDisks } from "../../../agent/host/systemd.ts";
+import {
+  formatDashboardUnits,
+  formatServerUnits,
+  formatUnit,
+  listOsdDisks,
+} from "../../../agent/host/systemd.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
@@ -21,8 +26,13 @@ test("only directories that hold an OSD change their owner", async () => {
   expect(listOsdDisks(layoutOf("/etc", `${disk}/missing`, disk))).toEqual([disk]);
 });
 
-test("a server's unit denies it the monitor's ports, but not its own", () => {
-  const ports = { "mon.1 dashboard": 8443, "gateway.a": 9080 };
-  const units = formatServerUnits("gateway", "/var/lib/kelp", { ports }).join();
-  expect(units.match(/(?<=^SocketBindDeny=)\d+/gm)).toEqual(["2181", "2888", "6789", "8443"]);
+test("S12: a host that may get a monitor later holds the dashboard's port for it", () => {
+  const unitsOf = (hasClusterKey: boolean) => {
+    const member = { id: 4, name: "host4", coordinator: "10.0.0.1:2181", hasClusterKey };
+    const layout = { ...layoutOf(), address: "fd00::4", member };
+    return [formatDashboardUnits(layout), formatServerUnits("gateway", "/kelp", layout)].join();
+  };
+  expect(unitsOf(true)).toContain("ListenStream=[fd00::4]:9080\n");
+  expect(unitsOf(true)).toContain("BindsTo=kelp.socket\nAfter=kelp.socket\n");
+  expect(unitsOf(false)).not.toContain("kelp.socket");
 });

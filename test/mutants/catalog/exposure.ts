@@ -35,4 +35,12 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: { test: "test/agent/host/isolated-server.test.ts", title: "only its own files" },
   },
+  {
+    name: "exposure/dashboard-port-of-future-monitor",
+    invariant: "S12: a server cannot take the dashboard's port.",
+    file: "agent/host/systemd.ts",
+    find: "if (!member?.hasClusterKey) return [];",
+    replace: "if (!member?.serverLines) return [];",
+    killedBy: { test: "test/agent/host/systemd.test.ts", title: "may get a monitor later" },
+  },
 ];
