@@ -100,7 +100,7 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
   });
   // Errors after binding come from accept(), such as EMFILE. Ignore them; the client retries.
   server.on("error", () => {});
-  // Under --systemd, the supervisor passes on a socket that outlives this process (invariant S12).
+  // Under --systemd, the supervisor passes on a socket that outlives this process (invariant S8).
   const { KELP_DASHBOARD_FD } = process.env;
   const endpoint = KELP_DASHBOARD_FD ? { fd: Number(KELP_DASHBOARD_FD) } : parseAddress(listen);
   await once(server.listen(endpoint), "listening").catch((cause: Error) => {

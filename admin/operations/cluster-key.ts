@@ -1,5 +1,5 @@
 /**
- * Rotation of the cluster key (invariants S20 and S21).
+ * Rotation of the cluster key (invariants S9 and S10).
  *
  *   stage    key files         once every daemon has restarted with them
  *   accept   old, next new
@@ -146,7 +146,7 @@ async function requireLatestKey({ client, keyring }: Session): Promise<void> {
   throw refusalError("a rotation to another key is unfinished", "Name the file of that rotation.");
 }
 
-/** Without the record, the master keys and webhooks would appear not to exist (invariant S21). */
+/** Without the record, the master keys and webhooks would appear not to exist (invariant S10). */
 async function requirePoolRecord(context: OperationContext): Promise<void> {
   const { poolSettings } = await context.map();
   const recorded = await readRecordedPools(context.session.client);

@@ -75,7 +75,7 @@ async function queryHost({ caller }: OperationContext, agent: AgentEndpoint, sta
 
 /**
  * A compromised host without the cluster key chooses its own request and fingerprint, so the
- * operator's confirmation does not limit what it gets. Its record does (invariant S20).
+ * operator's confirmation does not limit what it gets. Its record does (invariant S9).
  */
 export async function requireEntitledHosts(context: OperationContext, hosts: readonly HostKeys[]) {
   const records = await readJoinedHosts(context.session.client);
@@ -102,7 +102,7 @@ export async function requireEntitledHosts(context: OperationContext, hosts: rea
   }
 }
 
-/** Host records and certificates prove nothing, because the old key can forge them (invariant S20). */
+/** Host records and certificates prove nothing, because the old key can forge them (invariant S9). */
 export function requireConfirmedHosts(
   { session, caller }: OperationContext,
   hosts: readonly HostKeys[],

@@ -1,5 +1,5 @@
 /**
- * What a rotation of the cluster key does with each derived secret (invariant S21).
+ * What a rotation of the cluster key does with each derived secret (invariant S10).
  *
  * A new secret does not compile until it is listed here. If it protects stored data, its readers
  * must try each of `Keyring.secrets`, and its entry must encrypt that data again.

@@ -52,7 +52,7 @@ export async function handleJoin(
   request: JoinRequest,
   source: string,
 ): Promise<JoinResult> {
-  // A thief of the old key must not obtain the new one (invariant S20).
+  // A thief of the old key must not obtain the new one (invariant S9).
   if (context.keyring.isRotating) {
     return { type: "refused", message: "the cluster key is being rotated; join afterwards" };
   }

@@ -103,7 +103,7 @@ WantedBy=multi-user.target
 
 /**
  * systemd holds the dashboard's port for as long as the service or any server runs, so that a server
- * cannot take it (invariant S12). Any host with the cluster key may get a monitor later.
+ * cannot take it (invariant S8). Any host with the cluster key may get a monitor later.
  */
 export function formatDashboardUnits(layout: Layout): [name: string, text: string][] {
   const { member } = layout;

@@ -212,7 +212,7 @@ export abstract class DaemonAgent<L extends Layout> {
   async #changeKeys(message: Extract<AgentMessage, { type: "installKeys" | "advanceKeys" }>) {
     const { directory, keyring, restart } = this.options;
     if (this.#hasChangedKeys) return done("the agent is restarting");
-    // Otherwise the old key could add a key of its own just before it is retired (invariant S20).
+    // Otherwise the old key could add a key of its own just before it is retired (invariant S9).
     if (message.type === "installKeys" && keyring.isRotating) {
       return refuse(`${this.layout.address} is in another key rotation; finish that one first`);
     }

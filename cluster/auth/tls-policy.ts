@@ -138,7 +138,7 @@ export class CoordinatorTlsPolicy extends ClusterTlsPolicy {
       if (error === undefined) return { certificate, principal: undefined };
       return `the certificate ${describeVerifyError(error)}; check KELP_COORDINATOR_TLS`;
     }
-    // A thief of the previous key must not receive the current passwords (invariant S20).
+    // A thief of the previous key must not receive the current passwords (invariant S9).
     if (certificate !== undefined && this.findGeneration(certificate) > 0) {
       return "the server does not have the current cluster key";
     }

@@ -316,7 +316,7 @@ export class CredentialStore {
    */
   async renew(principal: Principal, willSave: boolean): Promise<X509Certificate> {
     if (!this.#keyring.isRotating) return await this.#renew(principal, willSave);
-    // The old key can forge both the principal and its record (invariant S20).
+    // The old key can forge both the principal and its record (invariant S9).
     throw new ClusterError("FORBIDDEN", "cannot renew a certificate during a cluster key rotation");
   }
 

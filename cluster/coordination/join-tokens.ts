@@ -48,7 +48,7 @@ export function hashSecret(secret: Uint8Array): Uint8Array {
   return createHash("sha256").update(secret).digest();
 }
 
-/** Keyed, so that a token which an earlier cluster key has stored is invalid (invariant S20). */
+/** Keyed, so that a token which an earlier cluster key has stored is invalid (invariant S9). */
 function signSecret(keyring: Keyring, secret: Uint8Array): Uint8Array {
   return createHmac("sha256", keyring.secret("joinTokens")).update(secret).digest();
 }

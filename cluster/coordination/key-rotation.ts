@@ -42,7 +42,7 @@ export async function readRotation(client: ZooKeeperClient): Promise<string | un
   return node && decodeUtf8Lossy(node.data);
 }
 
-/** Guards the other ways in which keys reach a host, which trust the old key (invariant S20). */
+/** Guards the other ways in which keys reach a host, which trust the old key (invariant S9). */
 export async function requireNoRotation(
   { client, keyring }: { readonly client: ZooKeeperClient; readonly keyring: Keyring },
   action: string,

@@ -1,5 +1,5 @@
 /**
- * Finds the client of a request that may have passed through reverse proxies (invariant S10).
+ * Finds the client of a request that may have passed through reverse proxies (invariant S6).
  *
  * Each proxy appends its peer's address to X-Forwarded-For, so the list is read from the right. The
  * first address that is not a trusted proxy is the client, which may have forged all earlier ones.

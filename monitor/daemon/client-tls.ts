@@ -50,7 +50,7 @@ export function isExemptHost(host: string, { znodes }: Tree, chroot: string, id:
 
 /**
  * Refuses a client that lacks a required certificate before any of its packets is read, so it gets
- * neither a session nor a four-letter command (invariant S11).
+ * neither a session nor a four-letter command (invariant S7).
  */
 export class ClientPortTlsPolicy extends ClusterTlsPolicy {
   readonly #requiresTls: boolean;

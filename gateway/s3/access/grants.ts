@@ -1,5 +1,5 @@
 /**
- * Read or write access to a bucket or a prefix, expressed as a policy (invariant G30). A bucket's
+ * Read or write access to a bucket or a prefix, expressed as a policy (invariant G22). A bucket's
  * grants allow what this policy allows, and a key that is scoped to a bucket is restricted to it.
  */
 import { type BucketGrant, selectGrants } from "../../store/bucket-grants.ts";

@@ -43,7 +43,7 @@ function loadIdentityPolicy(text: string): Policy {
   }
 }
 
-/** The implicit policy of a key that reads all buckets (invariant G31). */
+/** The implicit policy of a key that reads all buckets (invariant G23). */
 const READ_ALL_BUCKETS = parseIdentityPolicy(
   '{"Statement":{"Effect":"Allow","Action":["s3:Get*","s3:List*"],"Resource":"*"}}',
 );

@@ -89,7 +89,7 @@ export function findPublicUrl(urls: readonly PublicUrl[], sentHost: string): Pub
 
 /**
  * Whether the client uses HTTPS, to this gateway or to a proxy. Any client can send the Host header
- * of an https URL, so that counts only from a trusted proxy or over loopback (invariant S10).
+ * of an https URL, so that counts only from a trusted proxy or over loopback (invariant S6).
  */
 export function isSecureRequest(
   { remoteAddress, proxy, isEncrypted = false }: HttpRequest,

@@ -84,7 +84,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
       );
     });
 
-    test.each(SERVICE_ROLES)("S12: the %s user reaches only its own credential", async (role) => {
+    test.each(SERVICE_ROLES)("S8: the %s user reaches only its own credential", async (role) => {
       const pid = await pidOf(role);
       const visible = await run(
         `cd /proc/${pid}/root/var/lib/kelp; find * -type f ! -name '*.log' | sort`,
@@ -106,7 +106,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
         await expect(run(`${asUser} ${attempt}`), attempt).rejects.toThrow(/denied|not permitted/);
     });
 
-    test("S11: kazoo needs a credential until the operator opens the port", async () => {
+    test("S7: kazoo needs a credential until the operator opens the port", async () => {
       const connect = (options = "") =>
         run(`python3 -c 'import kazoo.client
 client = kazoo.client.KazooClient("${ADDRESS}:2181", use_ssl=True, ca="/var/lib/kelp/tls/ca.pem", ${options})
@@ -125,7 +125,7 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       await expect.poll(() => run("kelp s3 ls s3://photos"), WAIT).toContain("passwd");
     });
 
-    test("S12: a server cannot take the dashboard's port from a stopped monitor", async () => {
+    test("S8: a server cannot take the dashboard's port from a stopped monitor", async () => {
       const main = await run("cat /var/lib/kelp/agent.pid");
       const children = "pgrep -u kelp -f 'main.js monitor|--supervised'";
       await run(
@@ -137,7 +137,7 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
     });
 
     test.each(KELP_LONG ? ["KILL", "TERM"] : ["KILL"])(
-      "S12: the port stays taken while a server outlives SIG%s of the service",
+      "S8: the port stays taken while a server outlives SIG%s of the service",
       async (signal) => {
         const dropIns = "/run/systemd/system/kelp-gateway@.service.d";
         await run(`mkdir -p ${dropIns}; printf '[Service]\\nTimeoutStopSec=1d\\nExecStopPost=sleep 1d' > ${dropIns}/linger.conf

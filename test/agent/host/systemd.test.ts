@@ -26,7 +26,7 @@ test("only directories that hold an OSD change their owner", async () => {
   expect(listOsdDisks(layoutOf("/etc", `${disk}/missing`, disk))).toEqual([disk]);
 });
 
-test("S12: a host that may get a monitor later holds the dashboard's port for it", () => {
+test("S8: a host that may get a monitor later holds the dashboard's port for it", () => {
   const unitsOf = (hasClusterKey: boolean) => {
     const member = { id: 4, name: "host4", coordinator: "10.0.0.1:2181", hasClusterKey };
     const layout = { ...layoutOf(), address: "fd00::4", member };

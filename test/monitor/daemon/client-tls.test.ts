@@ -4,7 +4,7 @@ import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { ClientPortTlsPolicy, isExemptHost } from "../../../monitor/daemon/client-tls.ts";
 import { TreeFixture } from "../tree/tree-fixture.ts";
 
-test("S11: only loopback and anonymous-clients connect without a certificate", () => {
+test("S7: only loopback and anonymous-clients connect without a certificate", () => {
   const fixture = new TreeFixture();
   const client = fixture.connect();
   const policy = new ClientPortTlsPolicy(new Keyring(randomBytes(32)), (host) =>

@@ -5,7 +5,7 @@ const PROXIES = "test/gateway/http/client-address.test.ts";
 export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   {
     name: "exposure/every-peer-is-a-proxy",
-    invariant: "S10: only a trusted proxy can name a client.",
+    invariant: "S6: only a trusted proxy can name a client.",
     file: "gateway/http/client-address.ts",
     find: "if (!isInRanges(remoteAddress, trustedProxies)) return { remoteAddress };",
     replace: "",
@@ -13,7 +13,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/prepended-address",
-    invariant: "S10: a client cannot prepend an address.",
+    invariant: "S6: a client cannot prepend an address.",
     file: "gateway/http/client-address.ts",
     find: ".reverse()",
     replace: "",
@@ -21,7 +21,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/anonymous-tls",
-    invariant: "S11: TLS without a certificate is not a credential.",
+    invariant: "S7: TLS without a certificate is not a credential.",
     file: "monitor/daemon/client-tls.ts",
     find: ' && this.#allowsAnonymous(peer.host ?? "")',
     replace: "",
@@ -29,7 +29,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/files-of-another-server",
-    invariant: "S12: a server gets only its own secrets.",
+    invariant: "S8: a server gets only its own secrets.",
     file: "agent/host/isolated-server.ts",
     find: 'if (kindOf(name) !== "gateway") return files;',
     replace: "",
@@ -37,7 +37,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exposure/dashboard-port-of-future-monitor",
-    invariant: "S12: a server cannot take the dashboard's port.",
+    invariant: "S8: a server cannot take the dashboard's port.",
     file: "agent/host/systemd.ts",
     find: "if (!member?.hasClusterKey) return [];",
     replace: "if (!member?.serverLines) return [];",

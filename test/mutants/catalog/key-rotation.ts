@@ -7,7 +7,7 @@ const KEY_STORE = "test/gateway/store/key-store.test.ts";
 export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   {
     name: "key-rotation/unconfirmed-host",
-    invariant: "S20: only confirmed hosts receive new keys.",
+    invariant: "S9: only confirmed hosts receive new keys.",
     file: "admin/operations/key-distribution.ts",
     find: "if (unconfirmed.length === 0) return;",
     replace: "if (unconfirmed.length >= 0) return;",
@@ -15,7 +15,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/second-key",
-    invariant: "S20: an agent in a rotation accepts no further key.",
+    invariant: "S9: an agent in a rotation accepts no further key.",
     file: "agent/supervisor/daemon-agent.ts",
     find: '"installKeys" && keyring.isRotating',
     replace: '"installKeys" && keyring.next !== undefined',
@@ -23,7 +23,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/join-during-rotation",
-    invariant: "S20: no host joins during a rotation.",
+    invariant: "S9: no host joins during a rotation.",
     file: "agent/host/admission.ts",
     find: "if (context.keyring.isRotating) {",
     replace: "if (context.keyring.next) {",
@@ -31,7 +31,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/renewal-during-rotation",
-    invariant: "S20: renewal does not yield a certificate from the new CA.",
+    invariant: "S9: renewal does not yield a certificate from the new CA.",
     file: "cluster/coordination/credential-store.ts",
     find: "if (!this.#keyring.isRotating) return",
     replace: "if (!this.#keyring.next) return",
@@ -39,7 +39,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/planted-token",
-    invariant: "S20: join tokens end with their cluster key.",
+    invariant: "S9: join tokens end with their cluster key.",
     file: "cluster/coordination/join-tokens.ts",
     find: 'keyring.secret("joinTokens")',
     replace: 'keyring.secret("userClaims")',
@@ -47,7 +47,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/password-sent-early",
-    invariant: "S20: new passwords go only to servers with the new key.",
+    invariant: "S9: new passwords go only to servers with the new key.",
     file: "cluster/coordination/identity.ts",
     find: "new Set([keyring, keyring.oldest])",
     replace: "keyring.generations",
@@ -55,7 +55,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/stage-does-not-wait",
-    invariant: "S21: a stage ends only when every running daemon has reached it.",
+    invariant: "S10: a stage ends only when every running daemon has reached it.",
     file: "admin/operations/key-distribution.ts",
     find: "owners.join() === expected",
     replace: "owners.length > 0",
@@ -63,7 +63,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/no-new-version",
-    invariant: "S21: new data gets a master key version that the old key never protected.",
+    invariant: "S10: new data gets a master key version that the old key never protected.",
     file: "gateway/store/key-store.ts",
     find: "if (versions.length <",
     replace: "if (versions.length >",
@@ -79,7 +79,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/host-claims-key",
-    invariant: "S20: a host gets only the keys of its recorded roles.",
+    invariant: "S9: a host gets only the keys of its recorded roles.",
     file: "admin/operations/key-distribution.ts",
     find: 'record.roles.includes("monitor")',
     replace: "request.hasClusterKey",
@@ -87,7 +87,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/lost-master-key",
-    invariant: "S21: the old key is kept while a master key exists only in its backup.",
+    invariant: "S10: the old key is kept while a master key exists only in its backup.",
     file: "admin/operations/cluster-key.ts",
     find: "if (!copies.next().done) return",
     replace: "if (copies.next() === undefined) return",

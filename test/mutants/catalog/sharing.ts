@@ -6,7 +6,7 @@ const quotas = "test/gateway/store/quotas.test.ts";
 export const SHARING_MUTANTS: readonly Mutant[] = [
   {
     name: "sharing/wildcard-prefix",
-    invariant: "G30: a grant's prefix is literal.",
+    invariant: "G22: a grant's prefix is literal.",
     file: "gateway/s3/access/grants.ts",
     find: "escapePattern(prefix)",
     replace: "prefix",
@@ -14,7 +14,7 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sharing/writer-owns-upload",
-    invariant: "G30: an upload under a grant belongs to the bucket's owner.",
+    invariant: "G22: an upload under a grant belongs to the bucket's owner.",
     file: "gateway/s3/handlers/put-object.ts",
     find: "isUnderGrant ? bucket.owner : ",
     replace: "",
@@ -22,7 +22,7 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sharing/writer-sets-acl",
-    invariant: "G30: a write grant cannot publish an object.",
+    invariant: "G22: a write grant cannot publish an object.",
     file: "gateway/s3/handlers/put-object.ts",
     find: "if (isUnderGrant) call.authorize(",
     replace: "if (isUnderGrant) call.checkNotDenied(",
@@ -30,7 +30,7 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sharing/inherited-grant",
-    invariant: "G30: a later user with the same ID inherits no grant.",
+    invariant: "G22: a later user with the same ID inherits no grant.",
     file: "gateway/store/bucket-grants.ts",
     find: "{createdMs}",
     replace: "{0 * createdMs}",
@@ -46,7 +46,7 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sharing/backup-key-writes",
-    invariant: "G31: a key that reads all buckets writes nothing.",
+    invariant: "G23: a key that reads all buckets writes nothing.",
     file: "gateway/s3/access/identity-policy.ts",
     find: '"s3:List*"',
     replace: '"s3:*"',

@@ -127,7 +127,7 @@ export const SWIFT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "parity/backup-key-writes",
-    invariant: "G31: The Swift token of a key that reads all buckets writes nothing.",
+    invariant: "G23: The Swift token of a key that reads all buckets writes nothing.",
     file: "gateway/swift/temp-auth.ts",
     find: "identityPoliciesOf(current)",
     replace: "identityPoliciesOf({ ...current, readsAllBuckets: false })",

@@ -1,4 +1,4 @@
-/** Bucket grants and the key that reads all buckets, through S3 and Swift (invariants G30, G31). */
+/** Bucket grants and the key that reads all buckets, through S3 and Swift (invariants G22, G23). */
 import { describe, expect, test, vi } from "vitest";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
