@@ -45,10 +45,10 @@ export function apiClient(url: string, name: string, key = apiKeyOf(name)): S3Ca
 }
 
 /** With an empty name, requests are unsigned. */
-export function signingClient(url: string, name: string): S3Caller {
+export function signingClient(url: string, name: string, keys = keyPairOf(name)): S3Caller {
   const { host } = new URL(url);
   const send: Send = (request, body) => sendHttp(host, request, body);
-  const credentials = name === "" ? undefined : keyPairOf(name);
+  const credentials = name === "" ? undefined : keys;
   return new S3Caller({ host, credentials, wallMs: Date.now, send });
 }
 

@@ -71,16 +71,18 @@ async function expectVotingMember(
   { paths, cluster = ensemble }: { paths: readonly string[]; cluster?: Ensemble },
 ): Promise<void> {
   const local = cluster.client([member]);
-  await local.sync();
+  await withRetries(local, () => local.sync());
   for (const path of paths) expect(await local.exists(path), path).toBeDefined();
   const [partner, third] = cluster.members.filter((other) => other !== member);
   await assertDefined(third, "a third member").kill("SIGKILL");
+  // If that member was the leader, a slow election closes the connections of the others.
+  await withRetries(local, () => local.sync());
   await assertDefined(partner, "a second member").untilServing();
   const pathWrittenByTwo = await write(
     cluster.client([assertDefined(partner, "a second member")]),
     1,
   );
-  await local.sync();
+  await withRetries(local, () => local.sync());
   expect(await local.exists(pathWrittenByTwo)).toBeDefined();
 }
 

@@ -17,6 +17,7 @@ import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter-word.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
+import { signingClient } from "../../../admin/api-client.ts";
 import { spawnKelp } from "../../../support/cluster/daemon.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
@@ -63,8 +64,7 @@ async function pidIn(log: string): Promise<number> {
   return assertDefined(pids.at(-1), `a process in ${log}`);
 }
 
-/** Also works for the admin API, which uses the same signatures. */
-function clientOf({ accessKey, secretKey }: ConnectionInfo["s3"], endpoint: string): S3Client {
+function clientOf({ accessKey, secretKey, endpoint }: ConnectionInfo["s3"]): S3Client {
   const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
   return new S3Client({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
 }
@@ -98,7 +98,7 @@ test("starts a cluster, restarts crashed daemons and leaves no processes behind"
       const options = { ...DEFAULT_MACHINE, timeoutMs: 10_000 };
       expect(await sendFourLetterWord(monitor, "ruok", options)).toEqual({ text: "imok" });
     }
-    const client = clientOf(s3, s3.endpoint);
+    const client = clientOf(s3);
     await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
     await client.send(new PutObjectCommand({ ...OBJECT, Body: "a picture" }));
     const login = { "x-auth-user": swift.user, "x-auth-key": swift.key };
@@ -107,10 +107,10 @@ test("starts a cluster, restarts crashed daemons and leaves no processes behind"
       headers: { "x-auth-token": headers.get("x-auth-token") ?? "" },
     });
     expect(await download.text()).toBe("a picture");
-    const operator = clientOf(s3, admin);
-    const health = await textOf(operator, { Bucket: "v1", Key: "health" });
-    expect(JSON.parse(health)).toMatchObject({ status: expect.stringMatching(/^HEALTH_/) });
-    operator.destroy();
+    // The printed key is not an admin.
+    const api = signingClient(admin, "admin", s3);
+    expect(await api.send("GET", "/v1/buckets")).toMatchObject({ status: 200 });
+    expect(await api.send("GET", "/v1/health")).toMatchObject({ status: 403 });
     expect(await readGreeting(nbd)).toBe("NBDMAGIC");
     const nbdPid = await pidIn("nbd.1.log");
     process.kill(nbdPid, "SIGKILL");
@@ -141,7 +141,7 @@ test("data survives kelp down and kelp up", async () => {
     JSON.parse(await kelp("up", "--detach", "--json", ...args));
   try {
     const { s3, nbd, nfs } = await up("--port", "0", "--monitors", "1", "--osds", "1");
-    const client = clientOf(s3, s3.endpoint);
+    const client = clientOf(s3);
     await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
     await client.send(new PutObjectCommand({ ...OBJECT, Body: "a picture" }));
     await kelp("down");
