@@ -102,6 +102,7 @@ test("anonymous clients from many addresses neither block nor evict a user", asy
   admission.memory.charge(slowUser, 1);
   times(40, (host) => stalledAs("").get("/box/large", { "x-forwarded-for": `203.0.113.${host}` }));
   await until(() => expect(waits.mock.calls.length).toBeGreaterThanOrEqual(8));
+  expect(admission.memory.used).toBeLessThan(7.5 * MIB);
   expect(await statusOf(as("bob").put("/box/small", Buffer.alloc(100_000)))).toBe(200);
   times(8, () => clock.advance(1_000));
   expect(slowUser.close).not.toHaveBeenCalled();
