@@ -49,11 +49,14 @@ export function useBrowser(cluster: LocalCluster) {
       expect(seen, "console errors").toEqual([]);
     });
     const page = await profile.newPage();
+    const { origin } = new URL(cluster.info.dashboard);
     if (user !== null) {
-      await page.goto((await cluster.kelp("dashboard", "--user", user)).trim());
+      // The link may name another monitor, and a session belongs to the origin that started it.
+      const { hash } = new URL(await cluster.kelp("dashboard", "--user", user));
+      await page.goto(`${origin}/${hash}`);
       await page.getByRole("button", { name: "Sign out" }).waitFor();
     }
-    await page.goto(`${new URL(cluster.info.dashboard).origin}/${route}`);
+    await page.goto(`${origin}/${route}`);
     return page;
   };
 }

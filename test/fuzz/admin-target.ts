@@ -55,7 +55,6 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminUnbind: createDraft(`DELETE ${user}/oidc`),
     AdminCreateApiKey: createDraft(`POST ${user}/api-keys`),
     AdminListProviders: createDraft("GET /v1/oidc/providers"),
-    OidcCallback: createDraft("GET /oidc/fuzz?code=a&state=b", "", { host: "localhost" }),
     AdminGetUser: createDraft(`GET ${user}`),
     AdminUpdateUser: json(`PATCH ${user}`, { isSuspended: true, ...settings }),
     AdminGetUsage: createDraft(`GET ${user}/usage`),
@@ -160,6 +159,8 @@ function optionalRequests(name: string): Record<string, Draft> {
   return {
     AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
     AdminStartOidc: createDraft("POST /v1/session/oidc/fuzz"),
+    // Answers with a redirect, which does not count as a success.
+    OidcCallback: createDraft("GET /oidc/fuzz?code=a&state=b", "", { host: "localhost" }),
     AdminFinishOidc: json("POST /v1/session", {
       oidc: { provider: "fuzz", seed: "a".repeat(32), query: "code=a&state=b" },
     }),
