@@ -33,9 +33,11 @@ const WORKFLOWS: readonly (readonly Operation[])[] = [
   [
     "PutBucketVersioning",
     "PutObjectLockConfiguration",
-    "PutObject",
-    "PutObjectRetention",
-    "GetObjectRetention",
+    ...(["PutObject", "PutObjectRetention", "GetObjectRetention"] as const).flatMap((operation) => [
+      operation,
+      operation,
+      operation,
+    ]),
     "PutObjectLegalHold",
     "GetObjectLegalHold",
     // Each request picks its own key, so one pair rarely finds a legal hold.
