@@ -12,7 +12,7 @@ export const MIN_TRANSFER_BYTES = 256 << 10;
 /** Covers a typical request or response document with 1,000 entries. */
 const BULK_BYTES = 1 << 20;
 
-export type WorkKind = "bulk" | "read" | "xml" | "keystone";
+export type WorkKind = "bulk" | "read" | "manifest" | "xml" | "keystone";
 
 export interface Ticket {
   /** The memory that the request has reserved or borrowed. */

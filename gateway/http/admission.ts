@@ -44,7 +44,7 @@ export const MAX_WAIT_MS = 10_000;
 /** Maximum uploads that wait for memory, per principal. Node buffers up to 80 KiB for each. */
 const MAX_WAITING_BODIES = 256;
 /** Work that takes longer loses its slot, because it may be waiting for a client or a PG. */
-const LEASES_MS: Partial<Record<WorkKind, number>> = { bulk: 250, read: 250 };
+const LEASES_MS: Partial<Record<WorkKind, number>> = { bulk: 250, read: 250, manifest: 250 };
 
 export interface AdmissionOptions {
   readonly clock: Clock;
@@ -88,6 +88,8 @@ export class Admission {
     this.slots = {
       bulk: slots("bulk", 8),
       read: slots("read", 8),
+      // A manifest of megabytes is read whole and parsed at once, so each principal gets one slot.
+      manifest: slots("manifest", 2),
       // An element tree can take 80 times the memory of its text, so only one is built at a time.
       xml: slots("xml", 1),
       keystone: slots("keystone", 64),

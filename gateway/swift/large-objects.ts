@@ -123,7 +123,7 @@ export async function readManifest(call: SwiftCall, object: FoundObject): Promis
   if (object.version.extras?.largeObject === undefined) return [];
   await call.ticket.reserve(manifestBytes(object), MIN_TRANSFER_BYTES);
   const read = async () => JSON.parse((await buffer(readStored(call, object))).toString());
-  return await (object.content.data.type === "inline" ? read() : call.ticket.run("bulk", read));
+  return await (object.content.data.type === "inline" ? read() : call.ticket.run("manifest", read));
 }
 
 /** Returns the size and ETag of the concatenation. */
