@@ -147,13 +147,17 @@ async function measurePort(run: Run, port: string, target: Target): Promise<Meas
   const load = new TenantLoad(target);
   const sessions = await readSessions(run);
   await load.measure(delay(run.durationMs / 4));
-  const normalMs = await load.measure(delay(run.durationMs / 2));
-  const results: Measurement[] = [{ what: "normal p99", value: normalMs, unit: "ms" }];
+  const beforeMs = await load.measure(delay(run.durationMs / 2));
+  const attacked = new Map<string, number>();
   for (const [name, scripts] of Object.entries(attacks)) {
     run.progress(`${port}, ${name}`);
-    const p99Ms = await measureAttack(run, load, address, scripts);
-    results.push({ what: `p99, ${name}`, value: p99Ms / normalMs, unit: "x", atMost: 3 });
+    attacked.set(name, await measureAttack(run, load, address, scripts));
   }
+  // A daemon that has just started is slow, which would understate the ratios.
+  const normalMs = Math.min(beforeMs, await load.measure(delay(run.durationMs / 2)));
+  const results: Measurement[] = [{ what: "normal p99", value: normalMs, unit: "ms" }];
+  for (const [name, p99Ms] of attacked)
+    results.push({ what: `p99, ${name}`, value: p99Ms / normalMs, unit: "x", atMost: 3 });
   await load.close();
   const kept = (await readSessions(run)).filter((session) => sessions.includes(session));
   results.push(
