@@ -325,7 +325,9 @@ test("reports buckets, usage, object locations, health and a gateway's metrics",
   const usage = { objects: 1, bytes: 5 };
   expect(json(await request("GET", "/v1/buckets/one"))).toMatchObject({ owner: "bob", usage });
   expect(json(await request("GET", "/v1/users/bob/usage"))).toEqual(usage);
-  expect(json(await request("GET", "/v1/s3/usage"))).toMatchObject({ buckets: 21, ...usage });
+  // An earlier request may have cached the total.
+  const readTotal = async () => json(await request("GET", "/v1/s3/usage"));
+  await expect.poll(readTotal, { interval: 1_000 }).toMatchObject({ buckets: 21, ...usage });
   const { pieces } = json(await request("GET", "/v1/buckets/one/location?key=key"));
   expect(pieces).toMatchObject([{ role: "index", length: 5, acting: [0] }]);
   const { status } = JSON.parse(await cluster.kelp("health", "--json"));
