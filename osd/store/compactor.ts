@@ -9,20 +9,15 @@
  * Segment files need no scan, because the segment index tracks the live bytes of each file.
  */
 
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import {
-  END_KEY,
-  type LevelStore,
-  TABLE_RECORD_OVERHEAD_BYTES,
-} from "../../cluster/kv/level-store.ts";
+import type { LevelStore } from "../../cluster/kv/level-store.ts";
 import type { CompactableBlobStore } from "../blob/blob-store.ts";
 import type { SegmentBlobStore, SegmentUsage } from "../blob/segment-blob-store.ts";
 import { type GarbageLedger, SEGMENT_EXTENTS } from "./garbage-ledger.ts";
 import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
+import { MetaCompactor } from "./meta-compactor.ts";
 import type { ReclaimOptions } from "./object-store.ts";
-import { MAX_INLINE_VALUE_BYTES } from "./omap-values.ts";
 
 const MIB = 1 << 20;
 const WINDOW_BYTES = 32 * MIB;
@@ -34,16 +29,6 @@ const URGENT_GARBAGE_SHARE = 0.015;
 const SCAN_HYSTERESIS = 4 / 3;
 /** Free space that a compaction needs in addition to its expected output. */
 const SPARE_BYTES = 16 * MIB;
-/** Worst-case output of a metadata compaction: one 32 MiB table and the ten that it overlaps. */
-const MAX_META_OUTPUT_BYTES = 384 * MIB;
-
-/**
- * The metadata database is scanned again after this many writes per live record. This keeps the
- * cost of scans proportional to the writes, however large the database is.
- */
-const META_WRITES_PER_RECORD = 0.5;
-
-const ANCHORS_PER_WINDOW = 128;
 /**
  * Windows scanned per pass for garbage that the ledger does not list. The limit keeps this audit
  * from delaying the reclamation of recent deletes.
@@ -74,20 +59,11 @@ interface MeasuredWindow {
   readonly compact: () => Promise<void>;
 }
 
-interface MetaWindow {
-  readonly to: Uint8Array;
-  readonly liveBytes: number;
-  readonly recordCount: number;
-  readonly anchors: readonly Uint8Array[];
-}
-
 export class Compactor {
   readonly ledger: GarbageLedger;
   readonly #target: CompactionTarget;
   readonly #allocator: IdAllocator;
-  #recordsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
-  #metaBytes = 0;
-  #metaRecordCount = 0;
+  readonly #meta: MetaCompactor;
   #wasUrgent = false;
   /** Smallest amount of free space that a postponed compaction is waiting for. */
   #awaitedFreeBytes: number | undefined;
@@ -96,6 +72,10 @@ export class Compactor {
 
   constructor(target: CompactionTarget, ledger: GarbageLedger, allocator: IdAllocator) {
     this.#target = target;
+    this.#meta = new MetaCompactor({
+      ...target,
+      hasSpaceFor: (bytes, options) => this.#hasSpaceFor(bytes, options),
+    });
     this.ledger = ledger;
     this.#allocator = allocator;
   }
@@ -114,7 +94,7 @@ export class Compactor {
     const { ledger } = this;
     if ((options.isUrgent && !this.#wasUrgent) || (await this.#hasAwaitedSpace())) {
       ledger.markAllDue();
-      this.#recordsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
+      this.#meta.markDue();
       this.#awaitedFreeBytes = undefined;
     }
     this.#wasUrgent = options.isUrgent;
@@ -137,7 +117,7 @@ export class Compactor {
       await ledger.setAuditEnd(window.first);
     }
     // Metadata keys are written in random order, so under load LevelDB compacts them by itself.
-    if (options.isIdle()) await this.#reclaimMeta(options);
+    if (options.isIdle()) await this.#meta.run(options);
   }
 
   /** Manual compactions share LevelDB's one compaction thread, so they would worsen a backlog. */
@@ -215,39 +195,6 @@ export class Compactor {
     }
   }
 
-  async #reclaimMeta(options: ReclaimOptions): Promise<void> {
-    const { meta, witness } = this.#target;
-    const writeCount = meta.recordsWritten - this.#recordsWrittenAtLastScan;
-    if (!options.isUrgent && writeCount < META_WRITES_PER_RECORD * this.#metaRecordCount) return;
-    // Each write makes at most one record obsolete, and large values are not in this database.
-    const estimate = writeCount * MAX_INLINE_VALUE_BYTES;
-    if (estimate < garbageThreshold(Math.max(this.#metaBytes, WINDOW_BYTES), options)) return;
-    this.#recordsWrittenAtLastScan = meta.recordsWritten;
-    this.#metaRecordCount = 0;
-    await meta.flush();
-    const totalBytes = await meta.tableBytes();
-    for (let from: Uint8Array = EMPTY_BYTES; from !== END_KEY; ) {
-      const start = from;
-      const window = await skipIfUnreadable(measureMetaWindow(meta, start), options.log);
-      if (window === undefined) break;
-      const { to, liveBytes, anchors } = window;
-      this.#metaRecordCount += window.recordCount;
-      await options.throttle(liveBytes);
-      const isOnlyWindow = start === EMPTY_BYTES && to === END_KEY;
-      const outputBytes = isOnlyWindow ? liveBytes : Math.min(totalBytes, MAX_META_OUTPUT_BYTES);
-      const diskBytes = () => meta.approximateSize(start, to);
-      const compact = async () => {
-        for (const database of [meta, witness]) {
-          await database.compact(start, to, anchors);
-          await database.flush();
-        }
-      };
-      await this.#compact({ liveBytes, outputBytes, diskBytes, compact }, options);
-      from = to;
-    }
-    this.#metaBytes = await meta.tableBytes();
-  }
-
   /** Compacts a window if that is worthwhile and fits on the disk. Returns the garbage left. */
   async #compact(window: MeasuredWindow, options: ReclaimOptions): Promise<number> {
     const { liveBytes, outputBytes } = window;
@@ -278,20 +225,6 @@ function garbageThreshold(windowBytes: number, { isUrgent }: ReclaimOptions): nu
     MIN_GARBAGE_BYTES,
     windowBytes * (isUrgent ? URGENT_GARBAGE_SHARE : GARBAGE_SHARE),
   );
-}
-
-/** Scans the metadata database from `from` until it has seen `WINDOW_BYTES` of live records. */
-async function measureMetaWindow(meta: LevelStore, from: Uint8Array): Promise<MetaWindow> {
-  let liveBytes = 0;
-  let recordCount = 0;
-  const anchors: Uint8Array[] = [];
-  for await (const [key, value] of meta.iterate({ gte: from, lt: END_KEY })) {
-    if (liveBytes >= WINDOW_BYTES) return { to: key, liveBytes, recordCount, anchors };
-    if (liveBytes >= anchors.length * (WINDOW_BYTES / ANCHORS_PER_WINDOW)) anchors.push(key);
-    liveBytes += key.byteLength + value.byteLength + TABLE_RECORD_OVERHEAD_BYTES;
-    recordCount += 1;
-  }
-  return { to: END_KEY, liveBytes, recordCount, anchors };
 }
 
 /**
