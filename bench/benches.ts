@@ -1,3 +1,4 @@
+import { agingBench } from "./aging/aging.ts";
 import { bucketsBench } from "./cluster/buckets.ts";
 import { budgetBench } from "./cluster/budget.ts";
 import { clusterBench } from "./cluster/cluster.ts";
@@ -57,6 +58,7 @@ export const BENCHES: readonly Bench[] = [
   encryptionBench,
   budgetBench,
   growthBench,
+  agingBench,
   bucketsBench,
   healingBench,
   expansionBench,

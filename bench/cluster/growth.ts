@@ -1,24 +1,21 @@
-/** How S3 throughput, memory use, balance and recovery hold up as a bucket grows. */
+/** How memory use, balance and recovery hold up as a bucket grows. */
 
 import { storeUsage } from "../../admin/operations/osds.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import { anonymousMiB, sampleDuring } from "../load/processes.ts";
-import { addGateway, type S3Cluster, startS3Cluster } from "../load/s3-cluster.ts";
-import { WORKLOADS } from "../s3/workloads.ts";
-import { LoadGenerator, type LoadOptions, workloadName } from "../s3-load/load-generator.ts";
-import { type Bench, type Measurement, type Progress, selectCases } from "../support/bench.ts";
-import { compareRounds, toRatioMeasurement } from "../support/comparison.ts";
+import { addGateway, type S3Cluster } from "../load/s3-cluster.ts";
+import { LoadGenerator, workloadName } from "../s3-load/load-generator.ts";
+import type { Bench, Measurement, Progress } from "../support/bench.ts";
 
-const { BENCH_OBJECTS = "1000000", BENCH_PARTS } = process.env;
+const { BENCH_OBJECTS = "100000" } = process.env;
 
 const SIZES = {
-  full: { objectCount: Number(BENCH_OBJECTS), roundCount: 5, roundMs: 3_000, pgNum: 32 },
-  tiny: { objectCount: 100, roundCount: 1, roundMs: 50, pgNum: 4 },
+  full: { objectCount: Number(BENCH_OBJECTS), normalMs: 15_000, pgNum: 32 },
+  tiny: { objectCount: 10, normalMs: 50, pgNum: 4 },
 };
 type Sizes = (typeof SIZES)["full"];
-type KeyOrder = NonNullable<LoadOptions["keyOrder"]>;
 
 /** With more OSDs than replicas, usage can be uneven and an OSD's data has somewhere to go. */
 const RECOVERY_OSDS = 5;
@@ -27,71 +24,23 @@ const RECOVERY_TIMEOUT_MS = 1_800_000;
 const PROGRESS_INTERVAL_MS = 1_000;
 const FILL_CONCURRENCY = 128;
 
-const CASES: Record<string, (sizes: Sizes, progress: Progress) => Promise<Measurement[]>> = {
-  sequential: (sizes, progress) => measureGrowth("sequential", sizes, progress),
-  random: (sizes, progress) => measureGrowth("random", sizes, progress),
-  recovery: measureRecovery,
-};
-
 export const growthBench: Bench = {
   name: "growth",
-  about: "S3 throughput, memory, balance and recovery with many objects in one bucket",
+  about: "memory, balance and recovery with many objects in one bucket",
   async run(scale, progress) {
     if (!/^[1-9]\d+$/.test(BENCH_OBJECTS)) {
       throw new Error(`BENCH_OBJECTS must be an integer of at least 10, got "${BENCH_OBJECTS}"`);
     }
-    const measurements: Measurement[] = [];
-    for (const measure of selectCases(CASES, BENCH_PARTS)) {
-      measurements.push(...(await measure(SIZES[scale], progress)));
-    }
-    return measurements;
+    return await measureRecovery(SIZES[scale], progress);
   },
 };
-
-/** Compares a filled cluster with a new one, in alternating rounds. */
-async function measureGrowth(keyOrder: KeyOrder, sizes: Sizes, progress: Progress) {
-  const { objectCount, roundCount, roundMs, pgNum } = sizes;
-  const compare = async (filled: S3Cluster, fresh: S3Cluster): Promise<Measurement[]> => {
-    const large = new LoadGenerator(filled.endpoint, { keyOrder, objectCount });
-    const small = new LoadGenerator(fresh.endpoint, {
-      keyOrder,
-      objectCount: Math.min(objectCount, 2_000),
-    });
-    await Promise.all([large.createBucket(), small.createBucket()]);
-    await fill(large, WORKLOADS["get-4k"].size, progress);
-    const measurements: Measurement[] = [];
-    for (const workload of [WORKLOADS["put-4k"], WORKLOADS["get-4k"]]) {
-      const what = `${workloadName(workload)}, ${keyOrder} keys`;
-      progress(what);
-      for (const load of [small, large]) await load.run(workload, roundCount * roundMs);
-      const rateOf = async (load: LoadGenerator) => (await load.run(workload, roundMs)).perSecond;
-      const rounds: [number, number][] = [];
-      while (rounds.length < roundCount) rounds.push([await rateOf(large), await rateOf(small)]);
-      const comparison = compareRounds({ what, unit: "/s", rounds, atLeast: 0.8 });
-      measurements.push(toRatioMeasurement(comparison, "a new cluster"));
-    }
-    return measurements;
-  };
-  return await withCluster(startS3Cluster(3, pgNum), (filled) =>
-    withCluster(startS3Cluster(3, pgNum), (fresh) =>
-      withPeakMemory(filled, `${keyOrder} keys`, async () => {
-        const measurements = await compare(filled, fresh);
-        progress("running every workload to measure memory");
-        const load = new LoadGenerator(filled.endpoint, { keyOrder, objectCount: 32 });
-        await load.createBucket();
-        for (const workload of Object.values(WORKLOADS)) await load.run(workload, roundMs);
-        return measurements;
-      }),
-    ),
-  );
-}
 
 async function measureRecovery(sizes: Sizes, progress: Progress): Promise<Measurement[]> {
   const cluster = await TestCluster.start({ osds: RECOVERY_OSDS });
   return await withCluster(addGateway(cluster, sizes.pgNum), (s3) =>
-    withPeakMemory(s3, "recovery", async () => {
+    withPeakMemory(s3, async () => {
       const recovered = new AbortController();
-      const objectCount = Math.floor(sizes.objectCount / 10);
+      const { objectCount } = sizes;
       const load = new LoadGenerator(s3.endpoint, { objectCount, signal: recovered.signal });
       await load.createBucket();
       await fill(load, RECOVERY_OBJECT_BYTES, progress);
@@ -102,7 +51,7 @@ async function measureRecovery(sizes: Sizes, progress: Progress): Promise<Measur
       }));
       const runBoth = (ms: number) => Promise.all(workloads.map((each) => load.run(each, ms)));
       progress("measuring normal latency");
-      const normal = await runBoth(sizes.roundCount * sizes.roundMs);
+      const normal = await runBoth(sizes.normalMs);
       const imbalance = measureImbalance(JSON.parse(await s3.kelp("osd", "df", "--json")));
 
       progress("measuring latency during recovery");
@@ -154,7 +103,6 @@ async function fill(load: LoadGenerator, size: number, progress: Progress): Prom
 /** Adds the peak anonymous memory of the gateway and the OSDs to the results of `work`. */
 async function withPeakMemory(
   { gatewayPid, osdPids }: S3Cluster,
-  label: string,
   work: () => Promise<Measurement[]>,
 ): Promise<Measurement[]> {
   const working = work();
@@ -164,7 +112,7 @@ async function withPeakMemory(
       () => working,
     );
     const value = samples.reduce((peak, sample) => Math.max(peak, sample));
-    return { what: `peak ${daemon} memory, ${label}`, value, unit: "MiB", atMost };
+    return { what: `peak ${daemon} memory`, value, unit: "MiB", atMost };
   };
   const peaks = await Promise.all([
     peakOf("gateway", [gatewayPid], 300),

@@ -28,6 +28,11 @@ export async function waitUntilIdle(pids: readonly number[], maxWaitMs: number):
   }
 }
 
+/** Bytes that the process has dirtied in files, including those deleted before writeback. */
+export function writtenBytes(pid: number): number {
+  return Number(/^write_bytes: (\d+)/m.exec(readProc(`/proc/${pid}/io`))?.[1]);
+}
+
 export const residentMiB = (pid: number) => readMiB(pid, "status", /^VmRSS:\s+(\d+)/m);
 
 export const peakResidentMiB = (pid: number) => readMiB(pid, "status", /^VmHWM:\s+(\d+)/m);

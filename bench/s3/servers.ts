@@ -10,6 +10,7 @@ import { freePorts } from "../../test/support/free-ports.ts";
 import { compiledPath } from "../../test/support/kelp-script.ts";
 import type { FloorStore } from "../floor/osd.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
+import type { LoadEndpoint } from "../s3-load/connection.ts";
 
 const HOST = "127.0.0.1";
 /** These are in the format that Garage requires. */
@@ -22,7 +23,7 @@ const POLL = { intervalMs: 250 };
 const NODES = [0, 1, 2];
 
 /** The processes and files of one server. */
-class Deployment {
+export class Deployment {
   readonly directory: string;
   readonly daemons: Daemon[] = [];
 
@@ -98,20 +99,23 @@ export function startFloor(store: FloorStore): Promise<S3Server> {
 }
 
 export function startMinio(): Promise<S3Server> {
-  return deploy(async (deployment) => {
-    const [port = 0] = await freePorts(1);
-    const flags = ["--quiet", "--certs-dir", deployment.path("certs"), `--address=${HOST}:${port}`];
-    const daemon = deployment.spawn(["minio", "server", ...flags, deployment.path("d{1...4}")], {
-      MINIO_ROOT_USER: KEYS.accessKey,
-      MINIO_ROOT_PASSWORD: KEYS.secretKey,
-      MINIO_UPDATE: "off",
-      MINIO_BROWSER: "off",
-      // Allows the drives to be on the root file system.
-      MINIO_CI_CD: "1",
-    });
-    await waitForHttp(daemon, `http://${HOST}:${port}/minio/health/cluster`);
-    return port;
+  return deploy(async (deployment) => (await spawnMinio(deployment, "d{1...4}")).port);
+}
+
+/** `drives` is relative to the deployment's directory, and may be a range such as `d{1...4}`. */
+export async function spawnMinio(deployment: Deployment, drives: string): Promise<LoadEndpoint> {
+  const [port = 0] = await freePorts(1);
+  const flags = ["--quiet", "--certs-dir", deployment.path("certs"), `--address=${HOST}:${port}`];
+  const daemon = deployment.spawn(["minio", "server", ...flags, deployment.path(drives)], {
+    MINIO_ROOT_USER: KEYS.accessKey,
+    MINIO_ROOT_PASSWORD: KEYS.secretKey,
+    MINIO_UPDATE: "off",
+    MINIO_BROWSER: "off",
+    // Allows the drives to be on the root file system.
+    MINIO_CI_CD: "1",
   });
+  await waitForHttp(daemon, `http://${HOST}:${port}/minio/health/cluster`);
+  return { host: HOST, port, ...KEYS };
 }
 
 /** Garage has no setting for TCP_NODELAY, and without it each hop on loopback can take 40 ms. */
