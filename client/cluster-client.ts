@@ -14,6 +14,7 @@ import { RECOVERY_AUTHOR } from "../cluster/coordination/recoveries.ts";
 import { isInLostPg } from "../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
 import type { PgId } from "../cluster/map/pg-id.ts";
+import type { Mark } from "../cluster/message/object-mark.ts";
 import type { ClientMessage, ObjectStep, PgCommand } from "../cluster/message/osd-op.ts";
 import {
   MESSAGE_OVERHEAD,
@@ -81,6 +82,10 @@ export interface ListOptions {
   readonly limit?: number;
   /** Timeout for each PG. */
   readonly timeoutMs?: number;
+  /** Lists only the objects with this mark. Objects that await recovery may be omitted. */
+  readonly mark?: Mark;
+  /** Wraps the request to each PG. A PG is skipped if this returns undefined. */
+  readonly withPg?: <Page>(pg: PgId, request: () => Promise<Page>) => Promise<Page | undefined>;
 }
 
 export class ClusterClient {
@@ -224,7 +229,7 @@ export class ClusterClient {
   /** Lists a pool's objects in unspecified order. A page can be short without being the last. */
   async list(
     pool: PoolId,
-    { cursor, limit, timeoutMs = OPERATION_TIMEOUT_MS }: ListOptions = {},
+    { cursor, limit, mark, withPg, timeoutMs = OPERATION_TIMEOUT_MS }: ListOptions = {},
   ): Promise<ListedPage<ListCursor>> {
     await this.ready();
     return await listPage({
@@ -236,14 +241,21 @@ export class ClusterClient {
         if (pgNum !== undefined) return pgNum;
         throw new ClusterError("REMOTE_FAILED", `pool ${pool} does not exist`);
       },
-      listPg: (pg, page) => this.listPg(pg, page, timeoutMs),
+      listPg: async (pg, page) => {
+        const request = () => this.listPg(pg, { mark, ...page }, timeoutMs);
+        return (await (withPg?.(pg, request) ?? request())) ?? { objects: [], cursor: undefined };
+      },
     });
   }
 
   /** Lists one page of a PG's objects. Call `ready` first. */
   async listPg(
     pg: PgId,
-    page: { readonly cursor?: Uint8Array | undefined; readonly limit: number },
+    page: {
+      readonly cursor?: Uint8Array | undefined;
+      readonly limit: number;
+      readonly mark?: Mark | undefined;
+    },
     timeoutMs = OPERATION_TIMEOUT_MS,
   ): Promise<ListedPage<Uint8Array>> {
     const buildRequest = ({ epoch }: OsdMap) =>

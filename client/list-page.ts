@@ -11,7 +11,7 @@ import { MAX_LIST_PAGE_SIZE } from "../cluster/message/osd-op.ts";
 /** Maximum PGs queried concurrently. */
 const MAX_CONCURRENT_PGS = 16;
 
-/** The position of a listing. Opaque outside this file. */
+/** The position of a listing. Callers may store it, but do not interpret it. */
 export interface ListCursor {
   /** The bit-reversed hash at which the next PG to query starts. */
   readonly start: number;
@@ -21,7 +21,10 @@ export interface ListCursor {
 
 export interface ListedObject {
   readonly name: string;
+  /** Zero in a listing by mark. */
   readonly size: number;
+  /** The value of the mark, in a listing by mark. */
+  readonly markMs?: number | undefined;
 }
 
 export interface ListedPage<Cursor> {

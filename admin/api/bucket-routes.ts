@@ -19,7 +19,6 @@ import { checkKey } from "../../gateway/s3/protocol/names.ts";
 import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";
 import { STANDARD } from "../../gateway/service/storage-classes.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
-import { Quotas } from "../../gateway/store/quotas.ts";
 import { allowsOwner } from "../../gateway/webhooks/webhook.ts";
 import {
   getBucket,
@@ -126,7 +125,8 @@ function addUsageRoute({ app, context, contextOf }: RouteContext): void {
   const schema = { summary, params: json.object(getUser.input), response: { 200: usageView } };
   app.get("/v1/users/:user/usage", { schema }, async (request) => {
     const { id } = await runOperation(contextOf(request), getUser, request.params);
-    return await new Quotas((await openIndex(context)).buckets, realClock).totalUsage(id);
+    const { objects, bytes } = await (await openIndex(context)).buckets.totalUsage(id);
+    return { objects, bytes };
   });
 }
 

@@ -37,7 +37,6 @@ import {
 import { getBucketQuota, storedQuota } from "../../gateway/store/bucket-quota.ts";
 import { type BucketSetting, bucketObjectName } from "../../gateway/store/bucket-record.ts";
 import { type Bucket, type Buckets, readSetting } from "../../gateway/store/buckets.ts";
-import { Quotas } from "../../gateway/store/quotas.ts";
 import { withPublicContainerGrant } from "../../gateway/swift/container-acl.ts";
 import { isGroupName } from "../../gateway/users/user.ts";
 import {
@@ -61,7 +60,6 @@ import { defineOperation } from "./operation.ts";
 import { checkPrefix, mergeQuota, openUsers } from "./users.ts";
 
 const PAGE_SIZE = 20;
-const MAX_SUMMED_BUCKETS = 1_000;
 
 const allow = ["apiAdmin", "apiUser"] as const;
 
@@ -112,17 +110,8 @@ export const sumBucketUsage = defineOperation({
   input: {},
   output: totalUsageView,
   async run(context) {
-    const { buckets, index } = await openIndex(context);
-    const quotas = new Quotas(buckets, index.clock);
-    const total = { objects: 0, bytes: 0, buckets: 0 };
-    for await (const name of buckets.listAll()) {
-      if (total.buckets === MAX_SUMMED_BUCKETS) return { ...total, isComplete: false };
-      const { objects, bytes } = await quotas.bucketUsage(name);
-      total.objects += objects;
-      total.bytes += bytes;
-      total.buckets += 1;
-    }
-    return { ...total, isComplete: true };
+    const { objects, bytes, buckets } = await (await openIndex(context)).buckets.totalUsage();
+    return { objects, bytes, buckets };
   },
   audit: "read-only",
 });
@@ -178,7 +167,11 @@ async function describeBucket(context: OperationContext, fullName: string): Prom
     versioning,
     isPublic: isPublicBucket({ ...access, acl: withPublicContainerGrant(bucket, access.acl) }),
     callerGrants: callerGrants.map(({ access, prefix }) => ({ access, prefix })),
-    usage: canListAll ? await buckets.usage(bucket).catch(ignoreUnavailable) : undefined,
+    usage: canListAll
+      ? await buckets
+          .usage(bucket)
+          .then(({ objects, bytes }) => ({ objects, bytes }), ignoreUnavailable)
+      : undefined,
     settings: isManager ? await describeSettings(context, bucket) : undefined,
   };
 }

@@ -10,17 +10,22 @@ import {
   OperationError,
   usageError,
 } from "../../cluster/base/operation-error.ts";
+import { loadConfig } from "../../cluster/config/config.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
+import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { GLOBAL } from "../../cluster/coordination/config-scopes.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import type { PoolDfRow } from "../../cluster/message/query.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { surveyReads } from "../../gateway/jobs/read-survey.ts";
+import { isServiceError } from "../../gateway/service-error.ts";
 import { Buckets } from "../../gateway/store/buckets.ts";
 import {
   type CollectorOptions,
   collectGarbage,
   collectUnpinned,
-  measureUsage,
+  measureGarbage,
 } from "../../gateway/store/collector.ts";
 import { JobAlerts } from "../../gateway/store/job-alerts.ts";
 import { KeyStore } from "../../gateway/store/key-store.ts";
@@ -229,7 +234,7 @@ export const runGarbageCollection = defineOperation({
       throw errorWithHint("REJECTED", problem, "Run kelp check.");
     }
     const alerts = new JobAlerts();
-    const measure = async () => (await measureUsage({ ...collector, alerts })).garbageBytes;
+    const measure = () => measureGarbage({ ...collector, alerts });
     let collectedBytes = 0;
     let silentGateways: readonly string[] = [];
     const findPinned = async () => {
@@ -245,7 +250,8 @@ export const runGarbageCollection = defineOperation({
       const label = `${formatBytes(collectedBytes)} of ${formatBytes(total)}`;
       progress?.showFraction("collecting", collectedBytes / total, label);
     };
-    const options = { ...collector, alerts, onDeleted };
+    const gracePeriodMs = await readGracePeriod(context);
+    const options = { ...collector, alerts, onDeleted, gracePeriodMs };
     // The regular pass comes first: it turns the uploads of deleted buckets into deferred deletes.
     await collectGarbage(options, signal);
     if (skipGracePeriod) await collectUnpinned(options, findPinned);
@@ -256,12 +262,23 @@ export const runGarbageCollection = defineOperation({
   audit: (_, { collectedBytes }) => `collected ${formatBytes(collectedBytes)} of deleted S3 data`,
 });
 
+async function readGracePeriod({ session }: OperationContext): Promise<number> {
+  const entries = await listCentralConfig(session.client);
+  const applicable = [GLOBAL, "gateway"].flatMap((target) =>
+    entries.filter(({ who }) => who === target),
+  );
+  const config = loadConfig(gatewayConfig, {});
+  config.updateCentral(Object.fromEntries(applicable.map(({ name, text }) => [name, text])));
+  return config.values.gcGracePeriod;
+}
+
 /** S3 data is summed from the indexes: pool statistics include garbage and metadata. */
 export async function measureStored(context: OperationContext, pools: readonly PoolDfRow[]) {
   const sum = (rows: typeof pools) => rows.reduce((bytes, row) => bytes + row.storedBytes, 0);
   try {
-    const { collector } = await openIndex(context);
-    const { storedBytes, garbageBytes } = await measureUsage(collector);
+    const { collector, buckets } = await openIndex(context);
+    const { bytes: storedBytes } = await buckets.totalUsage();
+    const garbageBytes = await measureGarbage(collector);
     const others = pools.filter(
       ({ pool }) => pool !== collector.pool && pool !== collector.stripes.pool,
     );
@@ -269,7 +286,7 @@ export async function measureStored(context: OperationContext, pools: readonly P
   } catch (error) {
     if (isOperationError(error, "NO_GATEWAY"))
       return { storedBytes: sum(pools), pendingGcBytes: 0 };
-    if (!isClusterError(error)) throw error;
+    if (!isClusterError(error) && !isServiceError(error, "DATA_DAMAGED")) throw error;
     return { storedBytes: sum(pools), pendingGcBytes: undefined };
   }
 }

@@ -73,6 +73,5 @@ export type BucketView = View<typeof bucketView>;
 export const totalUsageView = json.object({
   ...usageView.properties,
   buckets: count,
-  isComplete: json.boolean({ description: "False if there are more buckets than were counted." }),
 });
 export type TotalUsage = View<typeof totalUsageView>;

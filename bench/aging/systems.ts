@@ -46,6 +46,7 @@ async function createKelp(blobStore: BlobStoreKind, isRedundant: boolean): Promi
   const cluster = await TestCluster.start({ osds: size, blobStores: [blobStore] });
   try {
     await cluster.createGatewayPools({ size, minSize: Math.ceil(size / 2), pgNum: PG_NUM });
+    await cluster.set("gateway", "gc-grace-period", "30s");
     const keys = await cluster.createUser("bench");
     const osds = [...cluster.osds.values()];
     let gateway: Awaited<ReturnType<TestCluster["addGateway"]>> | undefined;

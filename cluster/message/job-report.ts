@@ -17,6 +17,7 @@ export const JOB_HEALTH_CODES = [
   "SERVER_DOWN",
   "FS_OFFLINE",
   "KEY_ROTATION_UNFINISHED",
+  "USAGE_UPDATE_FAILED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

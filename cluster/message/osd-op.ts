@@ -25,6 +25,7 @@ import {
 } from "../wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
+import { MARKS } from "./object-mark.ts";
 import { objectVersion } from "./object-version.ts";
 import { pgIdCodec } from "./osd-report.ts";
 
@@ -162,10 +163,16 @@ export const CLIENT_MESSAGES = {
       steps: list(objectStep, { max: MAX_OPERATION_STEPS }),
     }),
   },
-  /** Lists a PG's objects in storage order, starting after `cursor`. */
+  /** Lists a PG's objects in storage order, starting after `cursor`. `mark` is a filter. */
   listObjects: {
     id: 0x0401,
-    body: messageBody({ pg: pgIdCodec, epoch: epochCodec, cursor: optional(bytes), limit: u32 }),
+    body: messageBody({
+      pg: pgIdCodec,
+      epoch: epochCodec,
+      cursor: optional(bytes),
+      limit: u32,
+      mark: optional(oneOf(...MARKS)),
+    }),
   },
 
   /** Returns the primary's view of a PG as JSON (`kelp pg info`). */
@@ -201,7 +208,10 @@ export const CLIENT_MESSAGES = {
   objectList: {
     id: 0x0413,
     body: messageBody({
-      objects: list(record({ name: str, size: u53 }), { max: MAX_LIST_PAGE_SIZE }),
+      /** A listing by mark has the marks' values, and no sizes. */
+      objects: list(record({ name: str, size: u53, markMs: optional(u53) }), {
+        max: MAX_LIST_PAGE_SIZE,
+      }),
       /** Undefined on the last page. */
       cursor: optional(bytes),
     }),

@@ -102,12 +102,12 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     name: "notifications",
     intervalMs: SWEEP_INTERVAL_MS,
     failureCode: "NOTIFICATIONS_DELAYED",
-    async run(signal, alerts) {
-      // Like garbage collection, the sweep has no request timeout and waits for an unavailable PG.
+    async run(signal, alerts, share) {
+      // Like garbage collection, the sweep has no request timeout.
       const pool = { ...index, client };
       const store = new WebhookStore(pool, deriveGatewaySecrets(keyring, "webhooks"), randomBytes);
       await sweepNotifications(
-        { ...pool, clock, buckets, notifier, webhooks: store, alerts },
+        { ...pool, clock, buckets, notifier, webhooks: store, alerts, share },
         signal,
       );
     },

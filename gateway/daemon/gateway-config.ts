@@ -2,6 +2,7 @@
 import { type Config, defineConfig } from "../../cluster/config/config.ts";
 import {
   boolean,
+  duration,
   identifier,
   ipRanges,
   type SettingType,
@@ -34,6 +35,14 @@ export const gatewayConfig = defineConfig({
     about:
       "Whether to log every S3 request, to the gateway's --access-log-file or standard output.",
     default: false,
+    runtime: true,
+  }),
+  gcGracePeriod: duration({
+    about: "How long deleted and overwritten S3 data is kept. Reads in progress extend it.",
+    default: "10m",
+    // Leaves time for a long read to be recorded (invariant G7).
+    min: "30s",
+    max: "1d",
     runtime: true,
   }),
   storageClasses: setting(classPools, {

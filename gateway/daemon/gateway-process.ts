@@ -9,6 +9,7 @@ import { createDamageReporter } from "../../client/damage-reports.ts";
 import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { sleep } from "../../cluster/base/clock.ts";
 import { configError } from "../../cluster/base/error.ts";
 import { peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -36,15 +37,19 @@ import { Admission } from "../http/admission.ts";
 import { signOrigin } from "../http/dashboard-access.ts";
 import type { RatePeers } from "../http/rate-limiter.ts";
 import { S3Server } from "../http/server.ts";
-import { CATALOG_UPDATE_INTERVAL_MS, updateCatalog } from "../jobs/catalog-update.ts";
+import { updateCatalog } from "../jobs/catalog-update.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
+import { continueAudit } from "../jobs/index-audit.ts";
 import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
+import { UsageReporter } from "../jobs/usage-reporter.ts";
 import { openIssuers } from "../oidc/issuers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { formatPublicUrl } from "../s3/protocol/request.ts";
 import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
+import { WHOLE_POOL } from "../store/marks.ts";
+import { withRequestTimeout } from "../store/operation.ts";
 import { createRootMarker, openPools } from "../store/pools.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { UserDirectory } from "../users/user-directory.ts";
@@ -57,7 +62,13 @@ import { watchConfig } from "./watch-config.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
 const HEALTH_TIMEOUT_MS = 10_000;
-const GC_INTERVAL_MS = 60_000;
+const MAX_GC_INTERVAL_MS = 60_000;
+const GC_RUNS_PER_GRACE_PERIOD = 10;
+const CATALOG_UPDATE_INTERVAL_MS = 60_000;
+const USAGE_INTERVAL_MS = 5_000;
+const DRIFT_INTERVAL_MS = 30_000;
+/** Pause between the batches of the audit, and between those of small usage changes. */
+const BATCH_PAUSE_MS = 5_000;
 const EXPIRY_INTERVAL_MS = 60_000;
 const LIFECYCLE_INTERVAL_MS = 3_600_000;
 /** Minimum number of lifecycle runs per day. It matters only when tests shorten the day. */
@@ -113,7 +124,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const { gateway, stripes, readers, sweepJob } = assembleGateway(options, parts);
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
-    ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health),
+    ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health, config),
+    ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }),
     sweepJob,
     clockCheck(zookeeper, realClock, host),
   ];
@@ -177,6 +189,7 @@ function createJobs(
   gateway: Gateway,
   index: RootedPool & Pick<CollectorOptions, "client" | "stripes">,
   health: () => Promise<HealthReport>,
+  config: GatewayConfig,
 ): readonly Job[] {
   const hasClockSkew = async () =>
     (await health()).checks.some(({ code }) => code === "CLOCK_SKEW");
@@ -187,37 +200,83 @@ function createJobs(
       name: "bucket catalog update",
       intervalMs: CATALOG_UPDATE_INTERVAL_MS,
       failureCode: "CATALOG_UPDATE_FAILED",
-      run: (signal, alerts) => updateCatalog({ ...index, newId, alerts }, signal),
+      run: (signal, alerts, share) => updateCatalog({ ...index, newId, alerts, share }, signal),
     },
     {
       name: "garbage collection",
-      intervalMs: GC_INTERVAL_MS,
+      intervalMs: () =>
+        Math.min(config.values.gcGracePeriod / GC_RUNS_PER_GRACE_PERIOD, MAX_GC_INTERVAL_MS),
+      runsOnEveryGateway: true,
       failureCode: "GC_FAILED",
-      run: (signal, alerts) => collectGarbage({ client, clock, pool, stripes, alerts }, signal),
+      run(signal, alerts, share) {
+        const gracePeriodMs = config.values.gcGracePeriod;
+        return collectGarbage(
+          { client, clock, pool, stripes, alerts, share, gracePeriodMs },
+          signal,
+        );
+      },
     },
     {
       name: "lifecycle",
       intervalMs: Math.min(dayMs / MIN_LIFECYCLE_RUNS_PER_DAY, LIFECYCLE_INTERVAL_MS),
       failureCode: "LIFECYCLE_FAILED",
-      run: (signal, alerts) =>
-        runLifecycle({ gateway, client, pool, alerts, hasClockSkew }, signal),
+      runsOnEveryGateway: true,
+      run: (signal, alerts, share) =>
+        runLifecycle({ share, gateway, client, pool, alerts, hasClockSkew }, signal),
     },
     {
       name: "expiry",
       intervalMs: EXPIRY_INTERVAL_MS,
       failureCode: "LIFECYCLE_FAILED",
-      async run(signal, alerts) {
-        await runExpiry({ gateway, client, pool, alerts, hasClockSkew }, signal);
+      runsOnEveryGateway: true,
+      async run(signal, alerts, share) {
+        await runExpiry({ share, gateway, client, pool, alerts, hasClockSkew }, signal);
       },
     },
   ];
   // Each of these jobs deletes or overwrites data on the basis of the index pool (invariant C15).
   return jobs.map((job) => ({
     ...job,
-    async run(signal, alerts) {
-      if (!client.mayHaveReverted(pool)) await job.run(signal, alerts);
+    async run(signal, alerts, share) {
+      if (!client.mayHaveReverted(pool)) await job.run(signal, alerts, share);
     },
   }));
+}
+
+/** The ledger is one object, so these jobs run on the elected gateway. */
+function createUsageJobs(
+  { clock, newId }: Gateway,
+  index: RootedPool & { readonly client: ClusterClient },
+): readonly Job[] {
+  const client = {
+    ...withRequestTimeout(index.client),
+    list: index.client.list.bind(index.client),
+  };
+  const reporter = new UsageReporter({ client, pool: index.pool, share: WHOLE_POOL });
+  const failureCode = "USAGE_UPDATE_FAILED";
+  return [
+    {
+      name: "usage",
+      intervalMs: USAGE_INTERVAL_MS,
+      failureCode,
+      run: (signal, alerts) => reporter.reportMarked("usage", alerts, async () => !signal.aborted),
+    },
+    {
+      name: "usage drift",
+      intervalMs: DRIFT_INTERVAL_MS,
+      failureCode,
+      run: (signal, alerts) =>
+        reporter.reportMarked("drift", alerts, () =>
+          sleep(clock, BATCH_PAUSE_MS).then(() => !signal.aborted),
+        ),
+    },
+    {
+      name: "index audit",
+      intervalMs: BATCH_PAUSE_MS,
+      failureCode,
+      run: (_, alerts) => continueAudit({ ...index, clock, newId, reporter, alerts }),
+    },
+  ];
 }
 
 async function requestHealth(controller: ControllerClient): Promise<HealthReport> {

@@ -1,28 +1,35 @@
 /**
- * Records the buckets that the catalog lacks: those of an earlier build, and those whose gateway
- * crashed while creating or changing them (invariant G18).
+ * Updates the catalog entries of changed buckets, in case their gateway crashed before it could
+ * (invariant G18).
  */
 import { isServiceError } from "../service-error.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
+import { annotateBucket, parseBucketObjectName, readBucket } from "../store/bucket-record.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
-import { listObjectNames, type PoolListing } from "../store/operation.ts";
-import { initializeRoots, type RootedPool } from "../store/roots.ts";
+import { listMarked, type MarkListing, markStep } from "../store/marks.ts";
+import type { RootedPool } from "../store/roots.ts";
 
-export const CATALOG_UPDATE_INTERVAL_MS = 3_600_000;
+export type CatalogOptions = RootedPool &
+  MarkListing & { readonly newId: () => string; readonly alerts: JobAlerts };
 
-export async function updateCatalog(
-  options: RootedPool & PoolListing & { readonly newId: () => string; readonly alerts: JobAlerts },
-  signal: AbortSignal,
-): Promise<void> {
-  await initializeRoots(options);
-  const catalog = new BucketCatalog(options);
-  for await (const object of listObjectNames(options)) {
+export async function updateCatalog(options: CatalogOptions, signal: AbortSignal): Promise<void> {
+  for await (const object of listMarked(options, "catalog")) {
     if (signal.aborted) return;
     await options.alerts.isolate("CATALOG_UPDATE_FAILED", object, () =>
-      catalog.adopt(object, options.newId).catch((error: unknown) => {
-        // A lost catalog has raised its own health check.
-        if (!isServiceError(error, "DATA_DAMAGED")) throw error;
-      }),
+      adoptObject(options, object),
     );
   }
+}
+
+/** Records a bucket or an owner's list in the catalog, and brings a bucket's marks up to date. */
+export async function adoptObject(options: CatalogOptions, object: string): Promise<void> {
+  const name = parseBucketObjectName(object);
+  const bucket = name && (await readBucket(options, name));
+  await new BucketCatalog(options).adopt(object, options.newId).catch((error: unknown) => {
+    // A lost catalog has raised its own health check, and its repair reads every bucket.
+    if (!isServiceError(error, "DATA_DAMAGED")) throw error;
+  });
+  if (bucket === undefined) return;
+  const lifecycle = markStep("lifecycle", bucket.settings.has("lifecycle"));
+  await annotateBucket(options, bucket, lifecycle, markStep("catalog", false));
 }

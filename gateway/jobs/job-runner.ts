@@ -1,11 +1,12 @@
 /**
  * Runs periodic background jobs and reports their alerts to the monitors.
  *
- * Most jobs run on one elected gateway. The election only avoids duplicate work: every job is safe
- * to run on several gateways at once (invariant G6).
+ * A job either runs on one elected gateway, or on every gateway with a share of the index pool's
+ * PGs. Both only avoid duplicate work: every job is safe to run on several gateways at once
+ * (invariant G6).
  */
 
-import { utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { JANITOR_PATH, JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
@@ -13,8 +14,9 @@ import { type JobAlert, type JobHealthCode, jobReport } from "../../cluster/mess
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { LeaderElection } from "../../cluster/zookeeper/recipe/leader-election.ts";
-import { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import { MemberList, Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { JobAlerts } from "../store/job-alerts.ts";
+import { type Share, WHOLE_POOL } from "../store/marks.ts";
 
 /** How long `stop` waits for running jobs. */
 const STOP_TIMEOUT_MS = 1_000;
@@ -23,13 +25,13 @@ const FIRST_RETRY_MS = 5_000;
 
 export interface Job {
   readonly name: string;
-  readonly intervalMs: number;
-  /** By default, a job runs only on the elected gateway. */
+  readonly intervalMs: number | (() => number);
+  /** By default, a job runs only on the elected gateway, whose share is the whole pool. */
   readonly runsOnEveryGateway?: boolean;
   /** The health code to raise if `run` throws. */
   readonly failureCode: JobHealthCode;
   /** An alert stays in `kelp health` until a run ends without raising it. */
-  run(signal: AbortSignal, alerts: JobAlerts): Promise<void>;
+  run(signal: AbortSignal, alerts: JobAlerts, share: Share): Promise<void>;
 }
 
 export interface JobRunnerOptions {
@@ -46,6 +48,8 @@ export class JobRunner {
   readonly #options: JobRunnerOptions;
   readonly #election: LeaderElection;
   readonly #report: Registration;
+  readonly #candidates: MemberList;
+  #share: Share | undefined;
   /** Alerts from each job's last run. Losing leadership clears those of leader-only jobs. */
   readonly #alerts = new Map<Job, readonly JobAlert[]>();
   readonly #lifetime = new AbortController();
@@ -72,8 +76,23 @@ export class JobRunner {
         else this.#stopLeaderJobs();
       },
     });
-    const local = options.jobs.filter((job) => job.runsOnEveryGateway);
-    this.#start(local, this.#lifetime.signal);
+    this.#candidates = new MemberList({
+      client: options.zookeeper,
+      path: JANITOR_PATH,
+      onChange: (members) => this.#divideWork(Array.from(members.values(), decodeUtf8Lossy)),
+      onFailure: options.fail,
+    });
+  }
+
+  /** A gateway that has lost its session keeps its last share. */
+  #divideWork(gateways: readonly string[]): void {
+    const { name, jobs } = this.#options;
+    const index = gateways.toSorted().indexOf(name);
+    if (index < 0) return;
+    const isFirst = this.#share === undefined;
+    this.#share = { index, count: gateways.length };
+    const local = jobs.filter((job) => job.runsOnEveryGateway);
+    if (isFirst) this.#start(local, this.#lifetime.signal);
   }
 
   /** Waits only briefly: a job can block on unavailable OSDs, and overlapping runs are safe. */
@@ -84,7 +103,7 @@ export class JobRunner {
       const timer = this.#options.clock.after(STOP_TIMEOUT_MS, resolve);
       this.#running.finally(() => timer.cancel()).then(() => resolve(), reject);
     });
-    await Promise.all([this.#election.stop(), this.#report.stop()]);
+    await Promise.all([this.#election.stop(), this.#report.stop(), this.#candidates.stop()]);
   }
 
   #stopLeaderJobs(): void {
@@ -115,13 +134,15 @@ export class JobRunner {
     let retryMs = FIRST_RETRY_MS;
     while (!signal.aborted) {
       const alerts = new JobAlerts();
-      await alerts.isolate(job.failureCode, job.name, () => job.run(signal, alerts));
+      const share = (job.runsOnEveryGateway && this.#share) || WHOLE_POOL;
+      await alerts.isolate(job.failureCode, job.name, () => job.run(signal, alerts, share));
       if (signal.aborted) return;
       for (const { code, ...fields } of alerts.all) log.warn(`${job.name} raised ${code}`, fields);
       this.#alerts.set(job, alerts.all);
       this.#report.update(this.#encodeReport());
       const isHealthy = alerts.all.length === 0;
-      await this.#pause(isHealthy ? job.intervalMs : Math.min(retryMs, job.intervalMs), signal);
+      const intervalMs = typeof job.intervalMs === "number" ? job.intervalMs : job.intervalMs();
+      await this.#pause(isHealthy ? intervalMs : Math.min(retryMs, intervalMs), signal);
       retryMs = isHealthy ? FIRST_RETRY_MS : 2 * retryMs;
     }
   }

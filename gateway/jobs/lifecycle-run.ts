@@ -12,6 +12,8 @@ import type { IndexedVersion, ShardHeader } from "../../client/class/bucket-inde
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import {
   getLifecycleRules,
@@ -23,9 +25,16 @@ import {
 import { storedTags } from "../s3/protocol/tagging.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
 import type { PageQuery, Shard, ShardPage } from "../store/bucket-index.ts";
-import { listAllBuckets } from "../store/bucket-record.ts";
+import { parseBucketObjectName } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
+import {
+  listMarked,
+  listMarkedShards,
+  type MarkListing,
+  refreshMark,
+  type ShardRef,
+} from "../store/marks.ts";
 import { callIndex, isIndexError, type OsdClient, type PoolListing } from "../store/operation.ts";
 
 const PAGE_SIZE = 1_000;
@@ -34,9 +43,11 @@ const PAGE_SIZE = 1_000;
  * against 1,000 rules would block it for seconds.
  */
 const RULE_CHECKS_PER_TURN = 2_000;
+const BUCKET_CONCURRENCY = 4;
+const EXPIRY_CONCURRENCY = 16;
 const SKEW_CHECK_INTERVAL_MS = 10_000;
 
-export interface LifecycleOptions extends PoolListing {
+export interface LifecycleOptions extends MarkListing {
   readonly client: PoolListing["client"] & OsdClient;
   readonly gateway: { readonly buckets: Buckets; readonly clock: Clock; readonly dayMs: number };
   readonly alerts: JobAlerts;
@@ -63,13 +74,11 @@ interface Neighbors {
 }
 
 export async function runLifecycle(options: LifecycleOptions, signal: AbortSignal): Promise<void> {
-  const run = new LifecycleRun(options, signal);
-  await run.forEachBucket((bucket) => run.applyRules(bucket));
+  await new LifecycleRun(options, signal).applyAllRules();
 }
 
 export async function runExpiry(options: LifecycleOptions, signal: AbortSignal): Promise<void> {
-  const run = new LifecycleRun(options, signal);
-  await run.forEachBucket((bucket) => run.removeExpired(bucket));
+  await new LifecycleRun(options, signal).removeAllExpired();
 }
 
 class LifecycleRun {
@@ -84,11 +93,28 @@ class LifecycleRun {
     this.#signal = signal;
   }
 
-  async forEachBucket(work: (bucket: Bucket) => Promise<void>): Promise<void> {
+  async applyAllRules(): Promise<void> {
     const { buckets } = this.#options.gateway;
-    for await (const name of listAllBuckets(this.#options)) {
+    const objects = listMarked(this.#options, "lifecycle");
+    await forEachConcurrently(objects, new Semaphore(BUCKET_CONCURRENCY), async (object) => {
+      const name = parseBucketObjectName(object);
+      if (this.#isStopped || name === undefined) return;
+      await this.#isolate(`bucket ${name.name}`, async () =>
+        this.#applyRules(await buckets.get(name)),
+      );
+    });
+  }
+
+  async removeAllExpired(): Promise<void> {
+    const isDue = (markMs: number) => markMs <= this.#options.gateway.clock.wallMs();
+    for await (const shard of listMarkedShards(this.#options, "expiry", isDue)) {
       if (this.#isStopped) return;
-      await this.#isolate(`bucket ${name.name}`, async () => work(await buckets.get(name)));
+      await this.#isolate(shard.object, () =>
+        this.#removeExpired(shard).catch((error: unknown) => {
+          // The source of an unfinished split still owns these keys.
+          if (!isIndexError(error, "BUSY")) throw error;
+        }),
+      );
     }
   }
 
@@ -109,7 +135,7 @@ class LifecycleRun {
     }
   }
 
-  async applyRules(bucket: Bucket): Promise<void> {
+  async #applyRules(bucket: Bucket): Promise<void> {
     const rules = getLifecycleRules(bucket);
     if (rules.length === 0) return;
     const abortsUploads = rules.some(({ abortDays }) => abortDays !== undefined);
@@ -119,27 +145,27 @@ class LifecycleRun {
     });
   }
 
-  async removeExpired(bucket: Bucket): Promise<void> {
+  async #removeExpired(shard: ShardRef): Promise<void> {
     const { client, pool, gateway } = this.#options;
-    await this.#forEachShard(bucket, async ({ object, header }) => {
-      // The source of an unfinished split still owns these keys.
-      if (header.state === "filling") return;
-      let from: Uint8Array | undefined;
-      do {
-        const query = { bucket: bucket.id, from, limit: PAGE_SIZE };
-        const page = await callIndex(client, { pool, object }, indexClass.dueExpirations, query);
-        for (const { key, sequence } of page.due) {
-          if (this.#isStopped || !(await this.#evaluateExpiry(() => true))) return;
-          await this.#withCurrentRules(bucket, (current) =>
-            gateway.buckets.mutate(current, indexClass.removeExpired, key, {
-              sequence,
-              owner: current.owner,
-            }),
-          );
-        }
-        from = page.cursor;
-      } while (from !== undefined);
-    });
+    const address = { pool, object: shard.object };
+    let from: Uint8Array | undefined;
+    do {
+      const query = { bucket: shard.bucket, from, limit: PAGE_SIZE };
+      const { due, cursor } = await callIndex(client, address, indexClass.dueExpirations, query);
+      from = cursor;
+      if (due.length === 0) continue;
+      const bucket = await gateway.buckets.findById(shard.bucket);
+      if (bucket === undefined || !(await this.#evaluateExpiry(() => true))) return;
+      await forEachConcurrently(due, new Semaphore(EXPIRY_CONCURRENCY), ({ key, sequence }) =>
+        this.#withCurrentRules(bucket, (current) =>
+          gateway.buckets.mutate(current, indexClass.removeExpired, key, {
+            sequence,
+            owner: current.owner,
+          }),
+        ),
+      );
+    } while (from !== undefined && !this.#isStopped);
+    await refreshMark(this.#options, shard, "expiry");
   }
 
   async #expireVersions(bucket: Bucket, shard: ShardHeader): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * Scans the index shards for undelivered bucket notifications, including those of deleted buckets.
+ * Visits the index shards with undelivered bucket notifications, including those of deleted buckets.
  *
  * The sweep resumes the deliveries that a crashed gateway left behind (invariant G17). It also
  * counts each webhook's events, which is how the gateways learn that a backlog is full.
@@ -7,10 +7,13 @@
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Buckets } from "../store/buckets.ts";
-import { type CollectorOptions, listIndexObjects } from "../store/collector.ts";
+import type { CollectorOptions } from "../store/collector.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
+import { listMarkedShards, refreshMark } from "../store/marks.ts";
 import { callIndex, isIndexError } from "../store/operation.ts";
 import { type Backlog, isBacklogFull } from "../webhooks/webhook.ts";
 import type { WebhookStore } from "../webhooks/webhook-store.ts";
@@ -21,8 +24,10 @@ export const SWEEP_INTERVAL_MS = 15_000;
 export const OVERDUE_MS = 5_000;
 /** Age of a webhook's oldest event at which the health check is raised. */
 export const DELAYED_MS = 60_000;
+const CONCURRENCY = 16;
 
-export interface SweepOptions extends Pick<CollectorOptions, "client" | "pool" | "clock"> {
+export interface SweepOptions
+  extends Pick<CollectorOptions, "client" | "pool" | "clock" | "share"> {
   readonly buckets: Buckets;
   readonly webhooks: WebhookStore;
   readonly notifier: Notifier;
@@ -37,16 +42,17 @@ export async function sweepNotifications(
   const defined = await webhooks.list();
   if (defined === undefined) return;
   const counted = new Map<string, Backlog>();
-  for await (const { isShard, ...shard } of listIndexObjects(options)) {
+  const shards = listMarkedShards(options, "events");
+  await forEachConcurrently(shards, new Semaphore(CONCURRENCY), async (shard) => {
     if (signal.aborted) return;
-    if (!isShard) continue;
     await alerts.isolate("NOTIFICATIONS_DELAYED", shard.object, () =>
       sweepShard(options, shard, counted).catch((error: unknown) => {
         // The shard has been discarded, or a split is still filling it.
         if (!isIndexError(error, "GONE", "BUSY")) throw error;
       }),
     );
-  }
+  });
+  if (signal.aborted) return;
   const backlogs = new Map<string, Backlog>();
   for (const { webhook } of defined) {
     const found = counted.get(webhook.id);
@@ -78,6 +84,8 @@ async function sweepShard(
       if (Math.abs(clock.wallMs() - timeMs) < OVERDUE_MS) continue;
       notifier.redeliver(webhook, { bucketId: bucket, index: buckets.getIndex(bucket), key });
     }
+    if (from === undefined && events.length === 0)
+      await refreshMark({ client, pool }, { object, bucket }, "events");
     from = cursor;
   } while (from !== undefined);
 }

@@ -112,7 +112,7 @@ async function discardStripes(write: PendingWrite): Promise<void> {
     const input = { bucket, intents: [omapKey("i", position, utf8(id))] };
     const { deletes } = await index.callAt(indexClass.abandon, position, input);
     for (const deferred of deletes) {
-      for (const stripes of deferred.stripes) await removeStripes(options.stripes, stripes);
+      await removeStripes(options.stripes, deferred.stripes);
       await index.callAt(indexClass.deleted, position, { bucket, deletes: [deferred.omapKey] });
     }
   }

@@ -34,16 +34,15 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { tenantOf } from "../users/user.ts";
+import { markStep } from "./marks.ts";
 import {
   attributesOf,
   failureToError,
   type IndexPool,
-  listObjectNames,
   listOmapEntries,
   omapEntriesOf,
   operateIfExists,
   operateOrThrow,
-  type PoolListing,
 } from "./operation.ts";
 
 export const RECORD_ATTRIBUTE = "bucket";
@@ -141,6 +140,9 @@ export function createBucketSteps(bucket: Omit<StoredBucket, keyof BucketName>):
     { type: "create", isExclusive: true },
     { type: "setAttributes", attributes },
     { type: "setOmapValues", entries },
+    markStep("usage"),
+    markStep("catalog"),
+    markStep("lifecycle", bucket.settings.has("lifecycle")),
   ];
 }
 
@@ -165,11 +167,18 @@ export const ownedBucket = versioned(
 );
 export type OwnedBucket = TypeOf<typeof ownedBucket>;
 
-export async function* listAllBuckets(listing: PoolListing): AsyncGenerator<BucketName> {
-  for await (const object of listObjectNames(listing)) {
-    const name = parseBucketObjectName(object);
-    if (name !== undefined) yield name;
-  }
+/** Updates the xattrs that jobs keep on a bucket. Does nothing if the bucket has changed or is gone. */
+export async function annotateBucket(
+  { client, pool }: IndexPool,
+  bucket: StoredBucket,
+  ...steps: readonly ObjectStep[]
+): Promise<void> {
+  const address = { pool, object: bucketObjectName(bucket) };
+  const value = encode(bucketRecord, bucket);
+  const compare = { type: "compareAttribute", name: RECORD_ATTRIBUTE, value } as const;
+  const result = await client.operate(address, [compare, ...steps]);
+  if (result.type === "failed" && result.failure.code !== "MISMATCH")
+    throw failureToError(result.failure, address);
 }
 
 function tombstoneName(id: string): string {
@@ -185,6 +194,7 @@ export async function writeTombstone(
   await operateOrThrow(client, address, [
     { type: "create", isExclusive: false },
     { type: "setAttributes", attributes },
+    markStep("maintenance"),
   ]);
 }
 

@@ -14,6 +14,7 @@ import {
   NO_COUNTS,
   type WebhookRef,
 } from "../../client/class/bucket-index/index-values.ts";
+import { ledgerClass } from "../../client/class/bucket-index/usage-ledger.ts";
 import { type ClassMethod, call } from "../../client/class/class-method.ts";
 import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
@@ -37,14 +38,17 @@ import {
   createBucketSteps,
   type OwnedBucket,
   OwnedBuckets,
+  parseBucketObjectName,
   RECORD_ATTRIBUTE,
   readBucket,
   type StoredBucket,
   writeTombstone,
 } from "./bucket-record.ts";
+import { markStep } from "./marks.ts";
 import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
 import { callIndex, failureToError, isIndexError, type PoolListing } from "./operation.ts";
 import { type RootedPool, reportLoss } from "./roots.ts";
+import { LEDGER_OBJECT, readUsage } from "./usage-ledger.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 const CACHE_TTL_MS = 1_000;
@@ -117,6 +121,8 @@ export interface NewBucket extends BucketName {
 export interface Usage {
   readonly objects: number;
   readonly bytes: number;
+  /** Set if the usage comes from the ledger, and so omits the most recent writes. */
+  readonly isDelayed?: boolean;
 }
 
 export class Buckets {
@@ -146,8 +152,20 @@ export class Buckets {
     return await this.#cache.get(bucketObjectName(name), () => this.#load(name));
   }
 
+  /** Searches the catalog only if the usage ledger does not have the bucket yet. */
+  async findById(id: string): Promise<Bucket | undefined> {
+    const { client, pool } = this.#options;
+    const ledger = { pool, object: LEDGER_OBJECT };
+    const { object = "" } = await callIndex(client, ledger, ledgerClass.findBucket, { bucket: id });
+    const name = parseBucketObjectName(object);
+    for await (const each of name ? [{ id, ...name }] : this.#catalog.listAll()) {
+      if (each.id === id) return await this.refresh(each);
+    }
+    return undefined;
+  }
+
   /** Like `get`, but also throws BUCKET_NOT_FOUND if the bucket was deleted and created again. */
-  async refresh(bucket: Bucket): Promise<Bucket> {
+  async refresh(bucket: BucketName & Pick<Bucket, "id">): Promise<Bucket> {
     const current = await this.get(bucket);
     if (current.id !== bucket.id) throw bucketNotFound(bucket);
     return current;
@@ -238,7 +256,9 @@ export class Buckets {
     if (setting === "objectLock" && bucket.versioning !== "enabled") throw lockNeedsVersioning();
     const isSame = equalBytes(bucket.settings.get(setting) ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
     const next = nextGeneration(bucket, isSame);
-    await this.#updateRecord(bucket, next, [toSettingStep(setting, value)]);
+    const steps = [toSettingStep(setting, value)];
+    if (setting === "lifecycle") steps.push(markStep("lifecycle", value !== undefined));
+    await this.#updateRecord(bucket, next, steps);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
     if (!UNFENCED_SETTINGS.includes(setting))
@@ -284,13 +304,26 @@ export class Buckets {
   }
 
   /** Counts all versions, and unfinished multipart uploads with their parts. */
-  async usage({ index }: Pick<Bucket, "index">): Promise<Usage> {
-    let [objects, bytes] = [0, 0];
-    for await (const { header } of index.shards()) {
-      objects += header.counts.objects;
-      bytes += header.counts.bytes;
+  usage({ id, index }: Pick<Bucket, "id" | "index">): Promise<Usage> {
+    return readUsage(this.#options, { type: "bucket", name: id }, index.shards());
+  }
+
+  /** Returns the usage of a user's buckets, or of all buckets. */
+  totalUsage(owner?: string): Promise<Usage & { readonly buckets: number }> {
+    const scope = { type: owner === undefined ? "cluster" : "owner", name: owner ?? "" } as const;
+    const buckets = owner === undefined ? this.#catalog.listAll() : this.listOwnedBy(owner);
+    return readUsage(this.#options, scope, this.#listShardsOf(buckets));
+  }
+
+  /** Skips a bucket that is deleted during the listing. */
+  async *#listShardsOf(buckets: AsyncIterable<BucketName & Pick<Bucket, "id">>) {
+    for await (const bucket of buckets) {
+      try {
+        yield* this.getIndex(bucket.id, bucket).shards();
+      } catch (error) {
+        if (!isIndexError(error, "GONE")) throw error;
+      }
     }
-    return { objects, bytes };
   }
 
   /** Yields a user's buckets in name order. */
@@ -401,7 +434,11 @@ export class Buckets {
     steps: readonly ObjectStep[] = [],
   ): Promise<void> {
     const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, after)]]);
-    await this.#applyIfUnchanged(before, [{ type: "setAttributes", attributes }, ...steps]);
+    await this.#applyIfUnchanged(before, [
+      { type: "setAttributes", attributes },
+      markStep("catalog"),
+      ...steps,
+    ]);
   }
 
   /** Applies `steps` only if the stored record still equals `bucket`. Otherwise throws CONFLICT. */

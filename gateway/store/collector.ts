@@ -10,25 +10,23 @@
  * safe (invariants G4 and G6).
  */
 
-import { type IndexErrorCode, indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { Mark } from "../../cluster/message/object-mark.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { firstShardName, ignoreMissingShard, listShards, readHeader } from "./bucket-index.ts";
 import { isBucketDeleted } from "./bucket-record.ts";
 import type { JobAlerts } from "./job-alerts.ts";
-import {
-  callIndex,
-  isIndexError,
-  listObjectNames,
-  objectExists,
-  type PoolListing,
-  removeObject,
-} from "./operation.ts";
+import { listMarkedShards, type MarkListing, refreshMark, type ShardRef } from "./marks.ts";
+import { callIndex, isIndexError, objectExists, removeObject } from "./operation.ts";
 import { minSafeAgeMs } from "./read-tracker.ts";
 import { recoverSplit } from "./splitter.ts";
 import { removeStripes, type StripePool } from "./stripes.ts";
+import { forgetUsage } from "./usage-ledger.ts";
 
 /** Age at which an intent expires. Active uploads renew theirs sooner (service/object-data.ts). */
 const INTENT_EXPIRY_MS = 20 * 60_000;
@@ -36,12 +34,14 @@ const INTENT_EXPIRY_MS = 20 * 60_000;
 const GRACE_PERIOD_MS = 10 * 60_000;
 /** Maximum time that a split may block writes before it is aborted. Allows for clock skew. */
 const MAX_FROZEN_MS = 2 * 60_000;
-const PAGE_SIZE = 100;
+const PAGE_SIZE = 500;
 /** `abandon` returns up to 2 KiB for each intent, and a write's result is limited to 64 KiB. */
 const INTENT_PAGE_SIZE = 25;
-const IMMEDIATE_CONCURRENCY = 16;
+const SHARD_CONCURRENCY = 16;
+/** Stripe deletions in flight. They queue with client writes, and must keep pace with overwrites. */
+const DELETE_CONCURRENCY = 64;
 
-export interface CollectorOptions {
+export interface CollectorOptions extends MarkListing {
   readonly client: Pick<ClusterClient, "operate" | "list" | "mayHaveReverted">;
   /** The index pool. */
   readonly pool: PoolId;
@@ -49,6 +49,8 @@ export interface CollectorOptions {
   readonly clock: Clock;
   /** Age at which an intent is abandoned; 20 minutes by default. Any value is safe (invariant G4). */
   readonly intentExpiryMs?: number;
+  /** The setting `gcGracePeriod`; 10 minutes by default. */
+  readonly gracePeriodMs?: number;
   /** Receives the error of each shard that fails. Without it, the first error ends the pass. */
   readonly alerts?: JobAlerts;
   /** Called for each deferred delete that has been executed. */
@@ -60,17 +62,44 @@ export type FindPinned = () => Promise<ReadonlySet<string> | undefined>;
 
 type DeferredDeletes = TypeOf<typeof indexClass.oldDeletes.output>["deletes"];
 
-/** Runs one pass over all shards. Returns early if `signal` is aborted or an index PG is lost. */
+/** Visits the shards that have work. Returns early if `signal` is aborted or an index PG is lost. */
 export async function collectGarbage(
   options: CollectorOptions,
   signal: AbortSignal,
 ): Promise<void> {
-  for await (const { isShard, ...shard } of listIndexObjects(options)) {
-    if (signal.aborted || options.client.mayHaveReverted(options.pool)) return;
+  const { clock, intentExpiryMs = INTENT_EXPIRY_MS } = options;
+  const slots = new Semaphore(DELETE_CONCURRENCY);
+  // The shard decides by its own clock. A wrong clock here delays a visit by at most twice the age.
+  const hasAge = (ageMs: number) => (markMs: number) => Math.abs(clock.wallMs() - markMs) >= ageMs;
+  async function* listDue(mark: Mark, ageMs: number) {
+    for await (const shard of listMarkedShards(options, mark, hasAge(ageMs))) {
+      if (signal.aborted || options.client.mayHaveReverted(options.pool)) return;
+      yield shard;
+    }
+  }
+  await visitShards(options, listDue("intents", intentExpiryMs), async (shard) => {
+    await abandonIntents(options, shard);
+    await refreshMark(options, shard, "intents");
+  });
+  await visitShards(options, listDue("deletes", await minDeleteAgeMs(options)), async (shard) => {
+    for await (const deletes of listDeferredDeletes(options, shard, () => minDeleteAgeMs(options)))
+      await executeDeletes(options, shard, deletes, slots);
+    await refreshMark(options, shard, "deletes");
+  });
+  for await (const { isShard, ...shard } of listDue("maintenance", 0))
     await isolateErrors(options, shard, () =>
       (isShard ? collectShard : removeTombstone)(options, shard),
     );
-  }
+}
+
+function visitShards(
+  options: CollectorOptions,
+  shards: AsyncIterable<ShardRef>,
+  visit: (shard: ShardRef) => Promise<void>,
+): Promise<void> {
+  return forEachConcurrently(shards, new Semaphore(SHARD_CONCURRENCY), (shard) =>
+    isolateErrors(options, shard, () => catchShardError(visit(shard))),
+  );
 }
 
 /**
@@ -83,48 +112,28 @@ export async function collectUnpinned(
   options: CollectorOptions,
   findPinned: FindPinned,
 ): Promise<void> {
-  const deleteUnpinned = async (shard: ShardRef): Promise<void> => {
+  const slots = new Semaphore(DELETE_CONCURRENCY);
+  await visitShards(options, listMarkedShards(options, "deletes"), async (shard) => {
     for await (const deletes of listDeferredDeletes(options, shard, async () => 0)) {
       const pinned = await findPinned();
       if (pinned === undefined) return;
       const unpinned = deletes.filter(({ stripes }) => !stripes.some(({ id }) => pinned.has(id)));
-      await executeDeletes(options, shard, unpinned, IMMEDIATE_CONCURRENCY);
+      await executeDeletes(options, shard, unpinned, slots);
     }
-  };
-  for await (const { isShard, ...shard } of listIndexObjects(options)) {
-    if (isShard) await isolateErrors(options, shard, () => catchShardError(deleteUnpinned(shard)));
-  }
+    await refreshMark(options, shard, "deletes");
+  });
 }
 
-export interface IndexUsage {
-  /** Object versions and parts of unfinished uploads. */
-  storedBytes: number;
-  /** Deleted data that awaits collection. */
-  garbageBytes: number;
-}
-
-/** Sums over all shards. Changes nothing. */
-export async function measureUsage(options: CollectorOptions): Promise<IndexUsage> {
-  const usage = { storedBytes: 0, garbageBytes: 0 };
-  const add = async (shard: ShardRef): Promise<void> => {
+/** Returns the size of the deleted data that awaits collection. Changes nothing. */
+export async function measureGarbage(options: CollectorOptions): Promise<number> {
+  let garbageBytes = 0;
+  await visitShards(options, listMarkedShards(options, "deletes"), async (shard) => {
     // The target of an unfinished split rejects this listing, so nothing is counted twice.
     for await (const deletes of listDeferredDeletes(options, shard, async () => 0)) {
-      for (const { bytes } of deletes) usage.garbageBytes += bytes;
+      for (const { bytes } of deletes) garbageBytes += bytes;
     }
-    usage.storedBytes += (await readHeader(options, shard.object)).counts.bytes;
-  };
-  for await (const { isShard, ...shard } of listIndexObjects(options)) {
-    if (isShard) await isolateErrors(options, shard, () => catchShardError(add(shard)));
-  }
-  return usage;
-}
-
-/** Lists the shards, and the tombstones of deleted buckets. */
-export async function* listIndexObjects({ client, pool }: PoolListing) {
-  for await (const object of listObjectNames({ client, pool })) {
-    const [, kind, bucket] = /^(index|gone)\.([^.]+\.[^.]+)/.exec(object) ?? [];
-    if (bucket !== undefined) yield { object, bucket, isShard: kind === "index" };
-  }
+  });
+  return garbageBytes;
 }
 
 function isolateErrors(
@@ -138,34 +147,21 @@ function isolateErrors(
 /** Removes a bucket's tombstone once its first shard, which is removed last, is gone. */
 async function removeTombstone({ client, pool }: CollectorOptions, { object, bucket }: ShardRef) {
   if (await objectExists(client, { pool, object: firstShardName(bucket) })) return;
+  await forgetUsage({ client, pool }, bucket);
   await removeObject(client, { pool, object });
 }
 
-interface ShardRef {
-  readonly object: string;
-  readonly bucket: string;
-}
-
 async function collectShard(options: CollectorOptions, shard: ShardRef): Promise<void> {
-  const code = await catchShardError(cleanShard(options, shard));
-  if (code === "BUSY") await catchShardError(recoverStalledSplit(options, shard));
+  await catchShardError(recoverStalledSplit(options, shard));
+  if (await isBucketDeleted(options, shard.bucket))
+    await catchShardError(removeShard(options, shard));
 }
 
-/** Returns the error code if the shard is gone, splitting or not empty. The next pass retries. */
-async function catchShardError(work: Promise<void>): Promise<IndexErrorCode | undefined> {
-  try {
-    await work;
-    return undefined;
-  } catch (error) {
+/** Ignores a shard that is gone, splitting or not empty. It keeps its mark for the next pass. */
+async function catchShardError(work: Promise<unknown>): Promise<void> {
+  await work.catch((error: unknown) => {
     if (!isIndexError(error, "GONE", "BUSY", "NOT_EMPTY")) throw error;
-    return error.code;
-  }
-}
-
-async function cleanShard(options: CollectorOptions, shard: ShardRef): Promise<void> {
-  await abandonIntents(options, shard);
-  await deleteStripes(options, shard);
-  if (await isBucketDeleted(options, shard.bucket)) await removeShard(options, shard);
+  });
 }
 
 /** Recovers a split whose gateway crashed, in case no request touches the moving keys. */
@@ -228,11 +224,9 @@ async function abandonIntents(options: CollectorOptions, { object, bucket }: Sha
   } while (from !== undefined);
 }
 
-async function deleteStripes(options: CollectorOptions, shard: ShardRef): Promise<void> {
-  const minAgeMs = async () => Math.max(GRACE_PERIOD_MS, Math.ceil(await minSafeAgeMs(options)));
-  for await (const deletes of listDeferredDeletes(options, shard, minAgeMs)) {
-    await executeDeletes(options, shard, deletes, 1);
-  }
+async function minDeleteAgeMs(options: CollectorOptions): Promise<number> {
+  const { gracePeriodMs = GRACE_PERIOD_MS } = options;
+  return Math.max(gracePeriodMs, Math.ceil(await minSafeAgeMs(options)));
 }
 
 async function* listDeferredDeletes(
@@ -271,18 +265,16 @@ async function executeDeletes(
   { client, pool, stripes: data, onDeleted }: CollectorOptions,
   { object, bucket }: ShardRef,
   deletes: DeferredDeletes,
-  concurrency: number,
+  slots: Semaphore,
 ): Promise<void> {
   // A reverted shard can list stripes that a surviving shard references (invariant C15).
   if (client.mayHaveReverted(pool)) return;
-  const queue = deletes.values();
-  const work = async (): Promise<void> => {
-    for (const { stripes, bytes } of queue) {
-      for (const group of stripes) await removeStripes(data, group);
-      onDeleted?.(bytes);
-    }
-  };
-  await Promise.all(Array.from({ length: concurrency }, work));
+  await removeStripes(
+    data,
+    deletes.flatMap(({ stripes }) => stripes),
+    slots,
+  );
+  for (const { bytes } of deletes) onDeleted?.(bytes);
   const address = { pool, object };
   // Remove the deferred deletes only after their stripes, so that a crash leaks nothing.
   const omapKeys = deletes.map(({ omapKey }) => omapKey);

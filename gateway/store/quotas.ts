@@ -1,24 +1,25 @@
 /**
  * Quotas on one bucket, and on all of a user's buckets.
  *
- * A write is admitted if the sum of three amounts is within the quota: the stored usage (summed
- * from the index shards and cached), the writes that this gateway has finished since that sum, and
+ * A write is admitted if the sum of three amounts is within the quota: the stored usage (see
+ * usage-ledger.ts; it is cached), the writes that this gateway has finished since that sum, and
  * its writes in flight. Gateways do not see each other's reservations; docs/reference/gateway.md
  * states how far a quota can be exceeded.
  */
 
+import { NO_USAGE } from "../../client/class/bucket-index/usage-ledger.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError, RequestError } from "../../cluster/base/error.ts";
-import { isServiceError, ServiceError } from "../service-error.ts";
+import { ServiceError } from "../service-error.ts";
 import type { User } from "../users/user.ts";
 import { getBucketQuota, isUnlimited, type Quota } from "./bucket-quota.ts";
-import type { BucketName } from "./bucket-record.ts";
 import type { Bucket, Buckets, Usage } from "./buckets.ts";
 import { IndexError, isIndexError } from "./operation.ts";
+import { LEDGER_DELAY_MS } from "./usage-ledger.ts";
 
 const USAGE_CACHE_MS = 5_000;
 const MAX_IDLE_ACCOUNTS = 10_000;
-const NO_USAGE: Usage = { objects: 0, bytes: 0 };
+const HISTORY_STEP_MS = 1_000;
 
 /** Sets a write's reservation to `bytes` in total and checks the quota. Throws QUOTA_EXCEEDED. */
 export type ReserveQuota = (bytes: number) => Promise<void>;
@@ -39,6 +40,8 @@ interface Account {
   reserved: Usage;
   /** Running total of this gateway's finished writes. */
   finished: Usage;
+  /** Recent periods in which writes finished, each with the value of `finished` at its start. */
+  history: readonly { readonly untilMs: number; readonly finished: Usage }[];
   /** Stored usage minus the value of `finished` when the summation started. */
   baseline?: { readonly expiresAtMs: number; readonly usage: Promise<Usage> } | undefined;
   /** The result of the last summation that succeeded. */
@@ -47,9 +50,7 @@ interface Account {
   fallback?: Usage | undefined;
 }
 
-interface UsageSource extends Pick<Buckets, "get" | "usage"> {
-  listOwnedBy(owner: string): AsyncIterable<BucketName>;
-}
+type UsageSource = Pick<Buckets, "usage" | "totalUsage">;
 
 export class Quotas {
   readonly #buckets: UsageSource;
@@ -78,7 +79,7 @@ export class Quotas {
         key: `user ${id}`,
         title: `User ${id}`,
         quota,
-        readUsage: () => this.totalUsage(id),
+        readUsage: () => this.#buckets.totalUsage(id),
       };
     };
     return this.#withReservation(getHolder, objects, write);
@@ -97,7 +98,7 @@ export class Quotas {
       key: `bucket ${bucket.id}`,
       title: `Bucket ${bucket.name}`,
       quota,
-      readUsage: () => this.bucketUsage(bucket),
+      readUsage: () => this.#buckets.usage(bucket).catch(ignoreDeleted),
     });
     return this.#withReservation(getHolder, objects, (reserveInBucket) =>
       this.withReservation(getOwner, objects, (reserve) =>
@@ -138,7 +139,7 @@ export class Quotas {
       if (account !== undefined) {
         account.writers -= 1;
         account.reserved = subtract(account.reserved, reservation);
-        if (!isRejected) account.finished = add(account.finished, reservation);
+        if (!isRejected) recordFinished(account, reservation, this.#clock.nowMs());
       }
     }
   }
@@ -150,7 +151,7 @@ export class Quotas {
         for (const [id, { writers }] of this.#accounts)
           if (writers === 0) this.#accounts.delete(id);
       }
-      account = { writers: 0, reserved: NO_USAGE, finished: NO_USAGE };
+      account = { writers: 0, reserved: NO_USAGE, finished: NO_USAGE, history: [] };
       this.#accounts.set(key, account);
     }
     account.writers += 1;
@@ -163,10 +164,11 @@ export class Quotas {
     const { baseline, finished } = account;
     if (baseline !== undefined && nowMs < baseline.expiresAtMs)
       return account.fallback ?? baseline.usage;
+    const reported = recentHistory(account, nowMs)[0]?.finished ?? finished;
     const usage = holder.readUsage().then(
       (stored) => {
         account.fallback = undefined;
-        account.lastBaseline = subtract(stored, finished);
+        account.lastBaseline = subtract(stored, stored.isDelayed ? reported : finished);
         return account.lastBaseline;
       },
       (error: unknown) => {
@@ -182,25 +184,28 @@ export class Quotas {
     });
     return account.fallback ?? usage;
   }
+}
 
-  async totalUsage(owner: string): Promise<Usage> {
-    let total = NO_USAGE;
-    for await (const name of this.#buckets.listOwnedBy(owner)) {
-      total = add(total, await this.bucketUsage(name));
-    }
-    return total;
-  }
+/** The write that follows reports that the bucket was deleted. */
+function ignoreDeleted(error: unknown): Usage {
+  if (!isIndexError(error, "GONE")) throw error;
+  return NO_USAGE;
+}
 
-  /** A bucket that is deleted during the summation counts as empty. */
-  async bucketUsage(name: BucketName): Promise<Usage> {
-    try {
-      return await this.#buckets.usage(await this.#buckets.get(name));
-    } catch (error) {
-      const isDeleted = isServiceError(error, "BUCKET_NOT_FOUND");
-      if (!isDeleted && !isIndexError(error, "GONE")) throw error;
-      return NO_USAGE;
-    }
+function recordFinished(account: Account, usage: Usage, nowMs: number): void {
+  const { history, finished } = account;
+  if (nowMs >= (history.at(-1)?.untilMs ?? nowMs)) {
+    account.history = [
+      ...recentHistory(account, nowMs),
+      { untilMs: nowMs + HISTORY_STEP_MS, finished },
+    ];
   }
+  account.finished = add(finished, usage);
+}
+
+/** Returns the periods whose writes may not have reached the usage ledger. */
+function recentHistory({ history }: Account, nowMs: number): Account["history"] {
+  return history.filter(({ untilMs }) => untilMs > nowMs - LEDGER_DELAY_MS);
 }
 
 function add(left: Usage, right: Usage): Usage {

@@ -2,7 +2,7 @@
  * Tracks reads in flight, so that garbage collection does not delete their stripes (invariant G7).
  *
  * Deleted data is always kept for a grace period, which covers short reads. While a gateway has a
- * longer read, it records the start time of its oldest read on the OSDs once a minute, and the
+ * longer read, it records the start time of its oldest read on the OSDs, and the
  * collector keeps everything that was deleted after that time. The record is a lease: it expires if
  * the gateway crashes.
  */
@@ -18,7 +18,12 @@ import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { callIndex, type OsdClient, omapEntriesOf, operateIfExists } from "./operation.ts";
 
-const LONG_READ_MS = 5 * 60_000;
+/**
+ * Together, these are half of the shortest grace period. They do not follow the setting, so gateways
+ * need not agree on it, and it can be lowered during a read.
+ */
+const LONG_READ_MS = 10_000;
+const CHECK_INTERVAL_MS = 5_000;
 const RENEW_INTERVAL_MS = 60_000;
 const LEASE_MS = 5 * 60_000;
 /** Allowance for clock skew between OSDs. */
@@ -61,6 +66,9 @@ export class ReadTracker {
   /** Reads of striped versions. */
   readonly #stripedReads = new Set<Read>();
   #timer: Timer | undefined;
+  /** The lease that this gateway holds, on the monotonic clock. */
+  #lease: { readonly startedAtMs: number; readonly renewedAtMs: number } | undefined;
+  #isUpdating = false;
 
   constructor(options: ReadTrackerOptions) {
     this.#options = options;
@@ -95,6 +103,7 @@ export class ReadTracker {
     if (this.#stripedReads.size > 0) return;
     this.#timer?.cancel();
     this.#timer = undefined;
+    if (this.#lease !== undefined) void this.#updateLease();
   }
 
   /** Yields `chunks`, then ends the read. The read never ends unless iteration starts. */
@@ -142,21 +151,48 @@ export class ReadTracker {
   }
 
   #scheduleRenewal(): Timer {
-    const { clock, log } = this.#options;
-    return clock.after(RENEW_INTERVAL_MS, () => {
+    return this.#options.clock.after(CHECK_INTERVAL_MS, () => {
       this.#timer = this.#scheduleRenewal();
-      this.#recordOldestRead().catch((error) =>
-        log.warn("failed to record long-running reads", { error }),
-      );
+      void this.#updateLease();
     });
   }
 
-  async #recordOldestRead(): Promise<void> {
+  /** Updates run one at a time, so that a release cannot overtake a newer lease. */
+  async #updateLease(): Promise<void> {
+    if (this.#isUpdating) return;
+    this.#isUpdating = true;
+    try {
+      while (await this.#changeLease());
+    } catch (error) {
+      this.#options.log.warn("failed to record long-running reads", { error });
+    } finally {
+      this.#isUpdating = false;
+    }
+  }
+
+  /** Returns false if the lease is up to date. */
+  async #changeLease(): Promise<boolean> {
     const { client, clock, pool, name } = this.#options;
+    const lease = this.#lease;
     const nowMs = clock.nowMs();
     let startedAtMs = nowMs;
     for (const read of this.#stripedReads) startedAtMs = Math.min(startedAtMs, read.startedAtMs);
-    if (nowMs - startedAtMs < LONG_READ_MS) return;
+    if (nowMs - startedAtMs < LONG_READ_MS) {
+      if (lease === undefined) return false;
+      this.#lease = undefined;
+      const release = { type: "removeOmapKeys", keys: [utf8(name)] } as const;
+      await operateIfExists(client, { pool, object: LONG_READS_OBJECT }, [release]);
+      return true;
+    }
+    const isCovered = lease !== undefined && lease.startedAtMs <= startedAtMs;
+    if (isCovered && nowMs - lease.renewedAtMs < RENEW_INTERVAL_MS) return false;
+    await this.#writeLease(startedAtMs);
+    this.#lease = { startedAtMs, renewedAtMs: nowMs };
+    return true;
+  }
+
+  async #writeLease(startedAtMs: number): Promise<void> {
+    const { client, clock, pool, name } = this.#options;
     const address = { pool, object: LONG_READS_OBJECT };
     const { wallMs, earliestMs } = await callIndex(client, address, indexClass.clusterTime, {});
     const value = encode(longRead, {

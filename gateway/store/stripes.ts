@@ -13,8 +13,10 @@ import {
   type Stripes,
 } from "../../client/class/bucket-index/index-values.ts";
 import { type ByteRange, splitRange } from "../../client/striping.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
 import { MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
 import { failureToError, isNotFound, type OsdClient, removeObject } from "./operation.ts";
@@ -87,21 +89,24 @@ export async function writeStripe(
   if (result.type === "failed") throw failureToError(result.failure, address);
 }
 
+/** Each deletion in flight holds one of the `slots`. */
 export async function removeStripes(
   { client, pool }: StripePool,
-  { id, count }: Stripes,
+  groups: readonly Stripes[],
+  slots = new Semaphore(1),
 ): Promise<void> {
-  try {
-    for (let index = 0; index < count; index++) {
-      await removeObject(client, {
-        pool: poolOfStripes(id) ?? pool,
-        object: stripeName(id, index),
-      });
+  function* listAddresses() {
+    for (const { id, count } of groups) {
+      for (let index = 0; index < count; index++)
+        yield { pool: poolOfStripes(id) ?? pool, object: stripeName(id, index) };
     }
-  } catch (error) {
-    // The stripes were deleted together with the pool of their storage class.
-    if (!isClusterError(error, "POOL_MISSING")) throw error;
   }
+  await forEachConcurrently(listAddresses(), slots, (address) =>
+    removeObject(client, address).catch((error: unknown) => {
+      // The stripes were deleted together with the pool of their storage class.
+      if (!isClusterError(error, "POOL_MISSING")) throw error;
+    }),
+  );
 }
 
 interface ChunkRead {

@@ -1,7 +1,7 @@
 /** GET, HEAD and POST of an account. */
 import { type Headers, NO_CONTENT, type S3Response } from "../s3/handlers/call.ts";
 import { STANDARD } from "../service/storage-classes.ts";
-import type { Usage } from "../store/buckets.ts";
+import type { BucketName, OwnedBucket } from "../store/bucket-record.ts";
 import type { SwiftCall } from "./call.ts";
 import {
   compareNames,
@@ -20,10 +20,7 @@ import { ignoreMissing, SwiftError } from "./swift-error.ts";
 export const STORAGE_POLICY = STANDARD;
 const ACCOUNT_QUOTA = "x-account-meta-quota-bytes";
 
-interface ContainerUsage extends Usage {
-  readonly name: string;
-  readonly createdMs: number;
-}
+type Container = BucketName & OwnedBucket;
 
 export async function headAccount(call: SwiftCall): Promise<S3Response> {
   return { status: 204, headers: await accountHeaders(call, await readContainers(call)) };
@@ -34,53 +31,56 @@ export async function listContainers(call: SwiftCall): Promise<S3Response> {
   const type = negotiateType(call);
   const { prefix, delimiter, after, before } = query;
   const containers = await readContainers(call);
-  const rows = new Map<string, ListingRow>();
-  for (const { name, objects, bytes, createdMs } of containers) {
+  const entries = new Map<string, Container | { readonly subdir: string }>();
+  for (const container of containers) {
+    const { name } = container;
     if (!name.startsWith(prefix) || compareNames(name, after) <= 0) continue;
     const end = delimiter === "" ? -1 : name.indexOf(delimiter, prefix.length);
     const listed = end < 0 ? name : name.slice(0, end + delimiter.length);
     if (listed === after || (before !== "" && compareNames(listed, before) >= 0)) continue;
-    const row = {
-      name,
-      count: objects,
-      bytes,
-      last_modified: formatListingTime(createdMs),
-      storage_policy: STORAGE_POLICY,
-    };
-    rows.set(listed, end < 0 ? row : { subdir: listed });
+    entries.set(listed, end < 0 ? container : { subdir: listed });
   }
+  const found = await call.mapBatched(toPage([...entries.values()], query), async (entry) =>
+    "subdir" in entry ? entry : await toRow(call, entry).catch(ignoreMissing),
+  );
+  const rows = found.filter((row) => row !== undefined);
   return listingResponse(
-    { type, root: "account", name: call.route.account, rows: toPage([...rows.values()], query) },
+    { type, root: "account", name: call.route.account, rows },
     await accountHeaders(call, containers),
   );
 }
 
-/** Returns the containers in name order. Their number is bounded by the owner's bucket limit. */
-async function readContainers(call: SwiftCall): Promise<ContainerUsage[]> {
-  call.authorizeInAccount("s3:ListAllMyBuckets");
-  const { buckets } = call.gateway;
-  const owned = [];
-  for await (const bucket of buckets.listOwnedBy(call.route.owner)) owned.push(bucket);
-  const containers = await call.mapBatched(owned, (entry) =>
-    buckets
-      .get(entry)
-      .then(async (bucket) => ({ ...entry, ...(await buckets.usage(bucket)) }))
-      .catch(ignoreMissing),
-  );
-  return containers.filter((container) => container !== undefined);
+async function toRow(
+  { gateway: { buckets } }: SwiftCall,
+  container: Container,
+): Promise<ListingRow> {
+  const { objects, bytes } = await buckets.usage(await buckets.get(container));
+  return {
+    name: container.name,
+    count: objects,
+    bytes,
+    last_modified: formatListingTime(container.createdMs),
+    storage_policy: STORAGE_POLICY,
+  };
 }
 
-async function accountHeaders(
-  call: SwiftCall,
-  containers: readonly ContainerUsage[],
-): Promise<Headers> {
-  const { users, swift } = call.gateway;
+/** Returns the containers in name order. Their number is bounded by the owner's bucket limit. */
+async function readContainers(call: SwiftCall): Promise<Container[]> {
+  call.authorizeInAccount("s3:ListAllMyBuckets");
+  const owned = [];
+  for await (const bucket of call.gateway.buckets.listOwnedBy(call.route.owner)) owned.push(bucket);
+  return owned;
+}
+
+async function accountHeaders(call: SwiftCall, containers: readonly Container[]): Promise<Headers> {
+  const { users, swift, buckets } = call.gateway;
   const { owner } = call.route;
   const user = users.byId(owner);
+  const { objects, bytes } = await buckets.totalUsage(owner);
   const totals = Object.entries({
     "container-count": containers.length,
-    "object-count": containers.reduce((sum, { objects }) => sum + objects, 0),
-    "bytes-used": containers.reduce((sum, { bytes }) => sum + bytes, 0),
+    "object-count": objects,
+    "bytes-used": bytes,
   });
   const counters = [
     "x-account",

@@ -286,7 +286,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   }
 
   async #list(
-    { pg: id, epoch, cursor, limit }: OsdMessageOf<"listObjects">,
+    { pg: id, epoch, cursor, limit, mark }: OsdMessageOf<"listObjects">,
     context: RequestContext,
   ): Promise<OsdResponse> {
     return await this.#withActivePrimary({ pg: id, epoch }, context, async (primary) => {
@@ -297,7 +297,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       if (compareEnds(start, until) >= 0) {
         return { message: { type: "objectList", objects: [], cursor: undefined } };
       }
-      return { message: await primary.list({ from: start, until }, pageSize) };
+      return { message: await primary.list({ from: start, until }, pageSize, mark) };
     });
   }
 

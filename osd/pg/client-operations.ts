@@ -17,6 +17,7 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { isFenceable, type OsdId, type PeerName } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
+import type { Mark } from "../../cluster/message/object-mark.ts";
 import {
   isSameVersion,
   type ObjectVersion,
@@ -83,6 +84,22 @@ export class ClientOperations {
     } finally {
       release();
     }
+  }
+
+  /** Jobs repeat this listing, so it omits missing objects instead of forcing their recovery. */
+  async listMarked(
+    range: PositionRange,
+    limit: number,
+    mark: Mark,
+  ): Promise<OsdMessageOf<"objectList">> {
+    const { host, local, interval } = this.#context;
+    const listed = await host.store.listMarked({ pool: local.pg.pool, limit, ...range }, mark);
+    interval.throwIfEnded();
+    return {
+      type: "objectList",
+      objects: listed.map(({ name, markMs }) => ({ name, size: 0, markMs })),
+      cursor: nextCursor(listed, limit),
+    };
   }
 
   /** Lists one page of objects. It reflects every write acknowledged before the request. */
@@ -154,7 +171,10 @@ function totalBytes({ size, omapBytes }: Pick<ObjectHead, "size" | "omapBytes">)
 }
 
 /** Returns the position after a full page, or undefined for the last page. */
-function nextCursor(listed: readonly ListEntry[], limit: number): Position | undefined {
+function nextCursor(
+  listed: readonly Pick<ListEntry, "position">[],
+  limit: number,
+): Position | undefined {
   const last = listed[limit - 1];
   return last && successorOf(last.position);
 }

@@ -11,6 +11,7 @@ import { ObjectLocks } from "../../cluster/base/object-locks.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
+import type { Mark } from "../../cluster/message/object-mark.ts";
 import { compareVersions } from "../../cluster/message/object-version.ts";
 import type { PgCommand } from "../../cluster/message/osd-op.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
@@ -174,8 +175,13 @@ export class Primary {
   }
 
   /** Lists the objects of a range in position order. Throws IntervalEnded. */
-  async list(range: PositionRange, limit: number): Promise<OsdMessageOf<"objectList">> {
+  async list(
+    range: PositionRange,
+    limit: number,
+    mark?: Mark,
+  ): Promise<OsdMessageOf<"objectList">> {
     const services = await this.#whenActive();
+    if (mark !== undefined) return await services.operations.listMarked(range, limit, mark);
     return await services.operations.list(range, limit);
   }
 

@@ -17,6 +17,7 @@ import { poolId } from "../../cluster/base/ids.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { KeyRange, KvStore } from "../../cluster/kv/store.ts";
 import { openWitnessedStore } from "../../cluster/kv/witnessed-store.ts";
+import { decodeMark, type Mark } from "../../cluster/message/object-mark.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
@@ -33,14 +34,17 @@ import type { JournalFile } from "./journal-file.ts";
 import {
   callerRange,
   kindRange,
+  markKey,
   numberedKey,
   objectKey,
   positionOfKey,
   stripCallerPrefix,
+  stripMarkPrefix,
 } from "./meta-keys.ts";
 import { type Extent, listMergeInputs } from "./object-data.ts";
 import type {
   ListedObject,
+  MarkedObject,
   ObjectKey,
   ObjectRange,
   ObjectStore,
@@ -315,19 +319,32 @@ export class KvObjectStore implements ObjectStore {
     return this.#sequencers.submit(context, transaction.onCorrupt);
   }
 
-  async list({ pool, from, until, limit }: ObjectRange): Promise<readonly ListedObject[]> {
+  async list({ pool, limit, ...bounds }: ObjectRange): Promise<readonly ListedObject[]> {
     this.#requireUsable();
     await this.#wal.flush();
-    const range = {
-      gte: objectKey(pool, from ?? EMPTY_BYTES),
-      lt: until === undefined ? objectKey(poolId(pool + 1), EMPTY_BYTES) : objectKey(pool, until),
-    };
+    const range = headRange({ pool, ...bounds });
     const listed: ListedObject[] = [];
     for await (const [recordKey, record] of this.#meta.iterateLenient({ ...range, limit })) {
       const position = positionOfKey(recordKey);
       const key = { pool, ...decodePosition(position) };
       const { version, size, omapBytes, omap } = record ? decodeHead(record) : CORRUPT_LISTING;
       listed.push({ key, position, version, size, omapBytes, hasOmap: omap !== NO_OMAP });
+    }
+    return listed;
+  }
+
+  async listMarked(
+    { limit, ...bounds }: ObjectRange,
+    mark: Mark,
+  ): Promise<readonly MarkedObject[]> {
+    this.#requireUsable();
+    await this.#wal.flush();
+    const { gte, lt } = headRange(bounds);
+    const range = { gte: markKey(mark, gte), lt: markKey(mark, lt), limit };
+    const listed: MarkedObject[] = [];
+    for await (const [key, value] of this.#meta.iterateLenient(range)) {
+      const position = positionOfKey(stripMarkPrefix(key));
+      listed.push({ name: decodePosition(position).name, position, markMs: decodeMark(value) });
     }
     return listed;
   }
@@ -473,6 +490,13 @@ export class KvObjectStore implements ObjectStore {
       values: this.#values,
     });
   }
+}
+
+function headRange({ pool, from, until }: Omit<ObjectRange, "limit">) {
+  return {
+    gte: objectKey(pool, from ?? EMPTY_BYTES),
+    lt: until === undefined ? objectKey(poolId(pool + 1), EMPTY_BYTES) : objectKey(pool, until),
+  };
 }
 
 /** Returns consecutive entries from index `from`, of which at most `maxExtents` are in extents. */

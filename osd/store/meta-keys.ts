@@ -2,6 +2,7 @@
  * Key layout of the metadata database. Numbers are big-endian, so keys sort numerically. No key
  * starts with a zero byte, which the checksummed store would have to escape.
  *
+ *   "b" | u8 mark | head key   copy of a mark xattr, for listing: object-mark.ts
  *   "c" | caller's key         PG and OSD metadata (`Transaction.records`)
  *   "g" | u64 first extent     deleted bytes that await compaction: garbage-ledger.ts
  *   "h"                        progress of the one-time audit: garbage-ledger.ts
@@ -12,9 +13,16 @@
  *   "r" | u64 omap ID | key    omap entry
  *   "t" | u64 ID               head of a temporary object
  */
-import { prependByte, transientBytes, utf8, writeU53BE } from "../../cluster/base/bytes.ts";
+import {
+  concatBytes,
+  prependByte,
+  transientBytes,
+  utf8,
+  writeU53BE,
+} from "../../cluster/base/bytes.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import type { KeyRange } from "../../cluster/kv/store.ts";
+import { MARKS, type Mark } from "../../cluster/message/object-mark.ts";
 import type { Position } from "./object-store.ts";
 
 export type KeyKind = "c" | "g" | "l" | "n" | "o" | "r" | "t";
@@ -60,6 +68,18 @@ export function objectKey(pool: PoolId, position: Position): Uint8Array {
   writeU53BE(key, 1, pool);
   key.set(position, OBJECT_PREFIX_SIZE);
   return key;
+}
+
+export function markKey(mark: Mark, headKey: Uint8Array): Uint8Array {
+  return concatBytes(Uint8Array.of(0x62, MARKS.indexOf(mark)), headKey); // "b"
+}
+
+export function stripMarkPrefix(key: Uint8Array): Uint8Array {
+  return key.subarray(2);
+}
+
+export function isObjectKey(key: Uint8Array): boolean {
+  return key[0] === 0x6f;
 }
 
 export function poolOfKey(key: Uint8Array): PoolId {

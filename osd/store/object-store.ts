@@ -14,6 +14,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { LenientRecord } from "../../cluster/kv/checksummed-store.ts";
 import type { KeyRange, Write } from "../../cluster/kv/store.ts";
+import type { Mark } from "../../cluster/message/object-mark.ts";
 import type { ObjectVersion } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import type { ObjectChange } from "../types/object-change.ts";
@@ -83,6 +84,12 @@ export interface ListedObject {
   readonly size: number;
   readonly omapBytes: number;
   readonly hasOmap: boolean;
+}
+
+export interface MarkedObject {
+  readonly name: string;
+  readonly position: Position;
+  readonly markMs: number;
 }
 
 export interface ObjectRange {
@@ -191,6 +198,8 @@ export interface ObjectStore {
 
   /** Lists objects in position order. Uncommitted changes may be missing. */
   list(range: ObjectRange): Promise<readonly ListedObject[]>;
+  /** Like `list`, but reads only the index of one mark (object-mark.ts). */
+  listMarked(range: ObjectRange, mark: Mark): Promise<readonly MarkedObject[]>;
   /** Scans the committed `Transaction.records`. The value of a corrupt record is undefined. */
   scanRecords(range: KeyRange): AsyncIterableIterator<LenientRecord>;
 

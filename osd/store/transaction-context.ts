@@ -5,12 +5,13 @@
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Write } from "../../cluster/kv/store.ts";
+import { decodeMark, encodeMark, MARKS_BY_XATTR } from "../../cluster/message/object-mark.ts";
 import { MAX_OPERATION_BYTES } from "../../cluster/message/osd-op.ts";
 import { coversAllKeys, type ObjectChange } from "../types/object-change.ts";
 import { type DeferredDeletes, type DeleteList, putDeleteList } from "./deferred-deletes.ts";
 import { encodeHead, NO_OMAP, type StoredHead } from "./head-record.ts";
 import type { ExtentRange, IdAllocator } from "./id-allocator.ts";
-import { callerKey, numberedKey, omapKey } from "./meta-keys.ts";
+import { callerKey, isObjectKey, markKey, numberedKey, omapKey } from "./meta-keys.ts";
 import {
   changeData,
   type Extent,
@@ -88,6 +89,7 @@ export class TransactionContext {
     if (resetsObject) this.#freeContents(object);
     object.storedHead = this.#applyChange(base, change, payload);
     this.#heads.set(object.recordKey, object.storedHead);
+    for (const { name, value } of change.attributes) this.#indexMark(object, name, value);
     this.bytes += HEAD_BYTES + payload.byteLength;
   }
 
@@ -107,6 +109,7 @@ export class TransactionContext {
     this.#freeContents(to);
     to.storedHead = head;
     from.storedHead = undefined;
+    for (const [name, value] of head.attributes) this.#indexMark(to, name, value);
     this.#heads.set(from.recordKey, undefined).set(to.recordKey, head);
     this.bytes += HEAD_BYTES;
   }
@@ -186,9 +189,21 @@ export class TransactionContext {
     this.#objects.push(object);
   }
 
-  /** Queues the object's extents and omap for deletion. */
+  /** Updates the index of marks if the xattr is a mark. Temporary objects are not indexed. */
+  #indexMark(object: StoredObject, xattr: string, value: Uint8Array | undefined): void {
+    const mark = MARKS_BY_XATTR.get(xattr);
+    if (mark === undefined || !isObjectKey(object.recordKey)) return;
+    const key = markKey(mark, object.recordKey);
+    if (value === undefined) this.#write({ type: "delete", key });
+    else this.#write({ type: "put", key, value: encodeMark(decodeMark(value)) });
+  }
+
+  /** Removes the object's marks, and queues its extents and omap for deletion. */
   #freeContents(object: StoredObject): void {
     const { storedHead } = object;
+    // A corrupt head may have had any mark.
+    const xattrs = object.isBeingReplaced ? MARKS_BY_XATTR : storedHead?.attributes;
+    for (const name of xattrs?.keys() ?? []) this.#indexMark(object, name, undefined);
     object.isBeingReplaced = false;
     if (storedHead === undefined) return;
     this.#freedExtents.push(...listExtents(storedHead.data));

@@ -7,7 +7,7 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 
 test("requests for the total usage share one sum until it expires", async () => {
   onTestFinished(() => void vi.restoreAllMocks());
-  const total = { objects: 1, bytes: 2, buckets: 3, isComplete: true };
+  const total = { objects: 1, bytes: 2, buckets: 3 };
   const sum = vi.spyOn(sumBucketUsage, "run").mockResolvedValue(total);
   const nowMs = vi.spyOn(realClock, "nowMs").mockReturnValue(0);
   const app = fastify().setValidatorCompiler(() => () => true);

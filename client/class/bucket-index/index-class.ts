@@ -48,6 +48,7 @@ import {
   versionSummary,
   webhookRef,
 } from "./index-values.ts";
+import { usage } from "./usage-ledger.ts";
 
 const splitFields = { bucket: id, token: id } as const;
 /** An entry that a split copies. `value` is undefined if the entry was deleted. */
@@ -66,6 +67,9 @@ const detachedFields = {
 const omapKeys = list(bytes, { max: MAX_PAGE_ITEMS });
 /** Pages through entries at least `ageMs` old by the OSD's clock. `from` is the last `cursor`. */
 const agePageFields = { from: optional(bytes), limit: u32, ageMs: u53 } as const;
+
+/** The marks that a shard can derive from its contents. */
+export const SHARD_MARKS = ["maintenance", "intents", "deletes", "events", "expiry"] as const;
 
 /** The methods for shard splits and garbage collection. */
 const maintenanceMethods = {
@@ -105,6 +109,11 @@ const maintenanceMethods = {
   retire: cleanup({ bucket: id }, {}),
   /** Deletes some of the entries that have moved to the new shard. */
   trim: cleanup({ bucket: id }, { isDone: bool }),
+
+  /** Sets or clears a mark according to the shard's contents (invariant G25). */
+  refreshMark: cleanup({ bucket: id, mark: oneOf(...SHARD_MARKS) }, {}),
+  /** Tells the shard that the usage ledger reflects a header with these fields. */
+  confirmUsage: cleanup({ state: str, to: optional(position), counts: usage }, {}),
 
   /** Lists old write intents, whose gateways may have crashed (invariant G4). */
   oldIntents: query(

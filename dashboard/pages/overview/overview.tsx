@@ -113,7 +113,7 @@ function DataStored({ bytes }: { bytes: number }) {
   return (
     <Stat label="Data stored" value={formatBytes(bytes)}>
       {data &&
-        `${formatQuantity(data.objects, "object")} in ${data.isComplete ? "" : "the first "}${formatQuantity(data.buckets, "bucket")}`}
+        `${formatQuantity(data.objects, "object")} in ${formatQuantity(data.buckets, "bucket")}`}
     </Stat>
   );
 }

@@ -121,7 +121,7 @@ export async function getUsage(call: ApiCall): Promise<S3Response> {
   const { id, bucketsMax, quota } = call.requester;
   call.authorizeIdentity("s3:ListAllMyBuckets");
   const { bytesMax, objectsMax } = quota;
-  const usage = await call.gateway.quotas.totalUsage(id);
+  const usage = await call.gateway.buckets.totalUsage(id);
   return xmlResponse(usageXml({ ...usage, bucketsMax, bytesMax, objectsMax }));
 }
 

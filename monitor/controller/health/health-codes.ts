@@ -264,6 +264,12 @@ export const HEALTH_CODES = {
       "Some buckets could not be recorded in the bucket catalog. They still work, but a repair might not be able to restore them after a loss.",
     command: "kelp health --detail",
   },
+  USAGE_UPDATE_FAILED: {
+    severity: WARN,
+    explanation:
+      "The usage of some buckets could not be updated. Quotas and statistics of large buckets may be out of date.",
+    command: "kelp health --detail",
+  },
   GC_FAILED: {
     severity: WARN,
     explanation:

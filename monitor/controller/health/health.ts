@@ -125,6 +125,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   NOTIFICATIONS_DELAYED: "bucket notifications are delayed",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
   CATALOG_BACKUP_STALE: "a catalog or the key store cannot be backed up",
+  USAGE_UPDATE_FAILED: "the last update of S3 usage had errors",
   CATALOG_UPDATE_FAILED: "the last update of the bucket catalog had errors",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
   SERVER_DOWN: "S3, NBD or NFS servers are down",

@@ -12,6 +12,8 @@ import { eventMethods } from "./events.ts";
 import { expirationMethods } from "./expiration.ts";
 import { gcMethods } from "./gc.ts";
 import { listingMethods } from "./listings.ts";
+import { markMethods } from "./mark-methods.ts";
+import { setMark } from "./marks.ts";
 import { mergingMethods } from "./merging.ts";
 import { intentCodec, objectMethods } from "./objects.ts";
 import { failWith, openForKey, openShard, readHeader, Shard } from "./shard.ts";
@@ -22,6 +24,8 @@ const shardMethods = {
   create(context, { header }) {
     if (context.exists) failWith(context, "EXISTS");
     new Shard(context, header).save();
+    // The first shard of a new bucket is reported with the bucket, whose creation can still fail.
+    if (header.sequence > 0 || header.from.byteLength > 0) setMark(context, "usage", 0);
     return {};
   },
   header(context) {
@@ -77,6 +81,7 @@ export const bucketIndexMethods = implement(indexClass, {
   ...uploadMethods,
   ...eventMethods,
   ...gcMethods,
+  ...markMethods,
   ...splittingMethods,
   ...mergingMethods,
 });

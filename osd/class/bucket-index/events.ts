@@ -21,7 +21,7 @@ import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { failWith, KeyOmap, type KeyTarget, openShard, readPage } from "./shard.ts";
 
-const eventCodec = versioned(1, storedEvent);
+export const eventCodec = versioned(1, storedEvent);
 
 /** Records the event of a mutation, if it has one. `version` is the version that was affected. */
 export function recordEvent(

@@ -30,9 +30,11 @@ import {
 } from "../../../client/class/bucket-index/index-values.ts";
 import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
+import { MARKS } from "../../../cluster/message/object-mark.ts";
 import { type Codec, decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext } from "../object-class.ts";
+import { markEntry, markHeader, setMark } from "./marks.ts";
 
 const HEADER_XATTR = "shard";
 const RETIRED_HEADER_XATTR = "retired";
@@ -54,9 +56,11 @@ export class Shard {
   readonly context: MethodContext;
   readonly header: Mutable<ShardHeader>;
   readonly #counts: Mutable<ShardCounts>;
+  readonly #initialHeader: ShardHeader;
 
   constructor(context: MethodContext, header: ShardHeader) {
     this.context = context;
+    this.#initialHeader = header;
     this.#counts = { ...header.counts };
     this.header = { ...header, counts: this.#counts };
   }
@@ -91,6 +95,8 @@ export class Shard {
   setOmapValue(key: Uint8Array, value: Uint8Array, oldSize: number): void {
     this.#recordChange(key, oldSize, value.byteLength);
     this.context.setOmapValue(key, value);
+    // The entries that a split copies can have any age.
+    markEntry(this.context, key, this.header.state === "filling" ? 0 : this.wallMs);
   }
 
   removeOmapKey(key: Uint8Array, oldSize: number): void {
@@ -151,10 +157,12 @@ export class Shard {
   retire(): void {
     this.context.setAttribute(RETIRED_HEADER_XATTR, encode(storedHeader, this.header));
     this.context.setAttribute(HEADER_XATTR, undefined);
+    for (const mark of MARKS) setMark(this.context, mark, undefined);
   }
 
   save(): void {
     this.context.setAttribute(HEADER_XATTR, encode(storedHeader, this.header));
+    markHeader(this.context, this.#initialHeader, this.header);
     // During a split this omits the change log and the moved entries that await trimming.
     this.context.declareOmapBytes(Math.max(0, this.#counts.entryBytes));
   }

@@ -5,6 +5,7 @@ import { connect as connectTls } from "node:tls";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { ledgerClass } from "../../../client/class/bucket-index/usage-ledger.ts";
 import type { ClassMethod } from "../../../client/class/class-method.ts";
 import { spaceClass } from "../../../client/class/space.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
@@ -186,7 +187,7 @@ describe("a running cluster", () => {
       { ...osd, name: "osd.0" },
       osdRegistry,
     );
-    const methods = [indexClass, spaceClass].flatMap((each) =>
+    const methods = [indexClass, ledgerClass, spaceClass].flatMap((each) =>
       Object.values<ClassMethod<unknown, unknown>>(each),
     );
     const createStep = (prng: Prng): ObjectStep => {

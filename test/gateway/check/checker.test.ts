@@ -5,7 +5,8 @@ import { RESTORING } from "../../../client/required-object.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
-import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
+import { continueAudit } from "../../../gateway/jobs/index-audit.ts";
+import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
 import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
 import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
@@ -197,7 +198,7 @@ describe("index shards", () => {
       expect(await read(caller)).toEqual(expected(FAILED));
     for (const path of ["/bucket", "/bucket?versions", "/bucket?uploads"])
       expect((await alice.get(path)).outcome).toBe(FAILED);
-    await expect(fixture.gateway.quotas.totalUsage("alice")).rejects.toMatchObject(DAMAGED);
+    await expect(fixture.gateway.buckets.totalUsage("alice")).rejects.toMatchObject(DAMAGED);
     expect([...fixture.damaged]).toEqual(["bucket bucket"]);
     expect(await check()).toEqual(ranges.map((range) => `damaged bucket ${range}`));
 
@@ -458,7 +459,7 @@ describe("a shard that has reverted to before a split", () => {
         expect(texts.sort().join(" ")).toBe(
           isVersioned ? "a b b1 x1 x2 x3 y1 y2 y3 y4 y5" : "a b1 x3 y5",
         );
-        expect(await fixture.gateway.quotas.totalUsage("alice")).toMatchObject({
+        expect(await fixture.gateway.buckets.totalUsage("alice")).toMatchObject({
           objects: texts.length,
         });
       }
@@ -624,7 +625,7 @@ describe("bucket records", () => {
       newId: () => "id",
       alerts: new JobAlerts(),
     };
-    await updateCatalog(options, new AbortController().signal);
+    await continueAudit({ ...options, clock: fixture.clock, reporter: new UsageReporter(options) });
     await lose("bucket.bucket", "buckets.alice");
     expect(await check()).toEqual(["damaged buckets", "damaged bucket"]);
   });

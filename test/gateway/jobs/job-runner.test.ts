@@ -8,6 +8,7 @@ import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
 import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
 import { type Job, JobRunner } from "../../../gateway/jobs/job-runner.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { WHOLE_POOL } from "../../../gateway/store/marks.ts";
 import { ADDRESSES, ClientFixture } from "../../cluster/zookeeper/client/client-fixture.ts";
 import { FakeClock } from "../store/fake-cluster.ts";
 
@@ -95,11 +96,31 @@ test("a job can run on every gateway, until that gateway stops", async () => {
   const ran = new Set<string>();
   const runners = ["a", "b"].map((name) => startRunner(name, async () => void ran.add(name), true));
   await fixture.advanceClock(2_500);
-  expect([...ran]).toEqual(["a", "b"]);
+  expect([...ran].toSorted()).toEqual(["a", "b"]);
   await fixture.until(Promise.all(runners.map((each) => each.stop())));
   ran.clear();
   await fixture.advanceClock(2_500);
   expect([...ran]).toEqual([]);
+});
+
+test("gateways divide the pool, and take over the share of one that stops", async () => {
+  const { fixture, startRunner } = await start();
+  const shares: Record<string, string> = {};
+  const join = (name: string) =>
+    startRunner(
+      name,
+      async (_signal, _alerts, { index, count }) => {
+        shares[name] = `${index} of ${count}`;
+      },
+      true,
+    );
+  const [first, second] = [join("a"), join("b")];
+  await fixture.advanceClock(2_500);
+  expect(shares).toEqual({ a: "0 of 2", b: "1 of 2" });
+  await fixture.until(first.stop());
+  await fixture.advanceClock(2_500);
+  expect(shares).toMatchObject({ b: "0 of 1" });
+  await fixture.until(second.stop());
 });
 
 test("JobAlerts counts every alert but truncates the report to fit in a znode", () => {
@@ -132,6 +153,6 @@ test.each([
     return { mtime } as Stat;
   };
   const alerts = new JobAlerts();
-  await clockCheck({ setData }, clock, "h1").run(new AbortController().signal, alerts);
+  await clockCheck({ setData }, clock, "h1").run(new AbortController().signal, alerts, WHOLE_POOL);
   expect(alerts.all.flatMap(({ details }) => details)).toEqual(expected);
 });

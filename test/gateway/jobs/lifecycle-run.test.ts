@@ -190,6 +190,7 @@ test("a run continues after an unrelated setting changes", async () => {
 test("a failing bucket or shard raises an alert and does not stop the others", async () => {
   const { fixture, remaining } = await startExpiring();
   await fixture.caller().put("/other");
+  await fixture.caller().put("/other?lifecycle", rules(EXPIRES));
   fixture.clock.advance(3 * DAY_MS);
   const gateway = fixture.startGateway();
   gateway.client.dropResponseTo(() => true);

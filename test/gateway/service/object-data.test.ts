@@ -216,6 +216,6 @@ test("a missing or short stripe fails the read", async () => {
   };
   expect(await read(4)).toEqual(["four"]);
   await expect(read(5)).rejects.toThrow("shorter than expected");
-  await removeStripes(pool, { id: "a", count: 2 });
+  await removeStripes(pool, [{ id: "a", count: 2 }]);
   await expect(read(4)).rejects.toMatchObject({ code: "DATA_DAMAGED" });
 });

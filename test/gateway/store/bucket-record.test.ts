@@ -3,7 +3,6 @@ import {
   type BucketRecord,
   bucketObjectName,
   isBucketDeleted,
-  listAllBuckets,
   OwnedBuckets,
   ownerObjectName,
   parseBucketObjectName,
@@ -23,16 +22,6 @@ test("round-trips bucket object names, and rejects other objects", () => {
   for (const object of [ownerObjectName("alice"), "gone.g.1", "index.g.1.0", "bucket."]) {
     expect(parseBucketObjectName(object)).toBeUndefined();
   }
-});
-
-test("lists the buckets of all users and tenants, and no other objects", async () => {
-  const fixture = await startBucket("a key");
-  await fixture.caller("bob").put("/another");
-  await fixture.caller("carol").put("/bucket");
-  const listing = { client: fixture.gateway.client, pool: INDEX_POOL };
-  const found: string[] = [];
-  for await (const { tenant, name } of listAllBuckets(listing)) found.push(`${tenant}/${name}`);
-  expect(found.toSorted()).toEqual(["/another", "/bucket", "acme/bucket"]);
 });
 
 test("a bucket counts as deleted when its record is gone, and not when the tombstone is written", async () => {

@@ -2,8 +2,9 @@ import { describe, expect, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { collectUnpinned, measureUsage } from "../../../gateway/store/collector.ts";
+import { collectUnpinned, measureGarbage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { markStep } from "../../../gateway/store/marks.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,
@@ -213,6 +214,7 @@ test("a corrupt shard raises GC_FAILED and the other shards are still collected"
     await client.operate({ pool: INDEX_POOL, object }, [
       { type: "create", isExclusive: true },
       { type: "setAttributes", attributes: new Map([["shard", Uint8Array.of(0xff)]]) },
+      markStep("deletes"),
     ]);
   }
   await fixture.caller().put("/bucket/key", LARGE);
@@ -243,12 +245,12 @@ describe("collection without the grace period", () => {
     expect((await alice.get("/bucket/a")).status).toBe(404);
     const body = await fixture.read("/bucket/b");
     await alice.put("/bucket/b", "new");
-    expect(await measureUsage(options)).toEqual({ storedBytes: 3, garbageBytes: 2 * LARGE.length });
+    expect(await measureGarbage(options)).toBe(2 * LARGE.length);
     await collectUnpinned(options, findPinned);
     expect(stripeCount()).toBe(1);
     for await (const chunk of body) expect(LARGE.equals(chunk)).toBe(true);
     await collectUnpinned(options, findPinned);
-    expect([stripeCount(), (await measureUsage(options)).garbageBytes]).toEqual([0, 0]);
+    expect([stripeCount(), await measureGarbage(options)]).toEqual([0, 0]);
   });
 
   test.each(["CopyObject", "UploadPartCopy"])("keeps the source of %s", async (operation) => {
@@ -262,7 +264,7 @@ describe("collection without the grace period", () => {
     const query = operation === "CopyObject" ? "" : `?partNumber=1&uploadId=${id}`;
     const copied = await alice.put(`/bucket/c${query}`, "", { "x-amz-copy-source": "/bucket/b" });
     expect([copied.outcome, await findPinned()]).toEqual(["200", new Set()]);
-    expect((await measureUsage(options)).garbageBytes).toBe(3 * STRIPE_BYTES);
+    expect(await measureGarbage(options)).toBe(3 * STRIPE_BYTES);
   });
 
   test.each([

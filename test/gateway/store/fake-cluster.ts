@@ -8,6 +8,7 @@ import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import { decodeMark, MARK_XATTRS, type Mark } from "../../../cluster/message/object-mark.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { RootMarker } from "../../../gateway/store/roots.ts";
 import {
@@ -94,6 +95,11 @@ export class FakeCluster {
   saveObject(pool: PoolId, name: string): () => void {
     const saved = this.#objects.get(`${pool}/${name}`) as FakeObject;
     return () => this.#objects.set(`${pool}/${name}`, saved);
+  }
+
+  markOf(pool: PoolId, name: string, mark: Mark): number | undefined {
+    const value = this.#objects.get(`${pool}/${name}`)?.attributes.get(MARK_XATTRS[mark]);
+    return value && decodeMark(value);
   }
 
   sizeOf(pool: PoolId, name: string): number {
@@ -207,14 +213,19 @@ export class FakeClient implements Client {
   }
 
   /** Lists in reverse name order, so that callers cannot depend on sorted results. */
-  async list(pool: PoolId, { cursor, limit = 1_000 }: Parameters<Client["list"]>[1] = {}) {
+  async list(pool: PoolId, { cursor, limit = 1_000, mark }: Parameters<Client["list"]>[1] = {}) {
     await this.#waitUntilRunning();
     const names = this.#cluster.namesIn(pool).toReversed();
     const start = cursor?.start ?? 0;
     const end = start + limit;
     const objects = names
       .slice(start, end)
-      .map((name) => ({ name, size: this.#cluster.sizeOf(pool, name) }));
+      .map((name) => ({
+        name,
+        size: this.#cluster.sizeOf(pool, name),
+        markMs: mark && this.#cluster.markOf(pool, name, mark),
+      }))
+      .filter(({ markMs }) => mark === undefined || markMs !== undefined);
     const next = end < names.length ? { start: end, pgCursor: undefined } : undefined;
     return { objects, cursor: next };
   }

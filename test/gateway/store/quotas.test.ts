@@ -24,7 +24,7 @@ test("adds this gateway's writes to the cached usage until the cache expires", a
       1,
       (reserve) => reserve(bytes),
     );
-  expect(await quotas.totalUsage("alice")).toEqual({ objects: 1, bytes: 4 });
+  expect(await fixture.gateway.buckets.totalUsage("alice")).toMatchObject({ objects: 1, bytes: 4 });
   await expect(write(alice, 7)).rejects.toMatchObject(EXCEEDED);
   await write(alice, 6);
   await expect(write(alice, 1)).rejects.toMatchObject(EXCEEDED);
@@ -39,20 +39,12 @@ test("a bucket that is deleted while usage is being summed counts as empty", asy
   const fixture = await startBucket("four");
   const alice = fixture.caller();
   await alice.put("/bucket2");
-  await alice.delete("/bucket2");
-  const { buckets } = fixture.gateway;
-  const quotas = new Quotas(
-    {
-      async *listOwnedBy(owner) {
-        yield* buckets.listOwnedBy(owner);
-        yield { tenant: "", name: "bucket2", id: "gone", createdMs: 0, state: "confirmed" };
-      },
-      get: (name) => buckets.get(name),
-      usage: (bucket) => buckets.usage(bucket),
-    },
-    fixture.clock,
-  );
-  expect(await quotas.totalUsage("alice")).toEqual({ objects: 1, bytes: 4 });
+  const { buckets, client } = fixture.startGateway();
+  client.before("header", async () => {
+    await alice.delete("/bucket2");
+    await fixture.collect();
+  });
+  expect(await buckets.totalUsage("alice")).toMatchObject({ objects: 1, bytes: 4, buckets: 1 });
 });
 
 test("enforces the quota from the last known usage while a shard is unavailable", async () => {
@@ -68,7 +60,7 @@ test("enforces the quota from the last known usage while a shard is unavailable"
     );
   };
   await writeLater();
-  vi.spyOn(gateway.buckets, "usage")
+  vi.spyOn(gateway.buckets, "totalUsage")
     .mockRejectedValueOnce(new ClusterError("TIMEOUT", "the PG is not active"))
     .mockReturnValue(new Promise(() => {}));
   await writeLater();
@@ -125,7 +117,7 @@ test.each([{ objectsMax: 1 }, { bytesMax: 1_024 }])(
     fixture.clock.advance(5_000);
     const { path, completion } = await startOnePartUpload(alice, "/bucket/b", { headers });
     expect((await alice.post(path, completion)).outcome).toBe("200");
-    expect(await buckets.usage(await buckets.get(NAME))).toEqual({ objects: 1, bytes: 4 });
+    expect(await buckets.usage(await buckets.get(NAME))).toMatchObject({ objects: 1, bytes: 4 });
   },
 );
 

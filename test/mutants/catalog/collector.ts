@@ -13,7 +13,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     name: "collector/skips-grace-period",
     invariant: "G7: deleted stripes are kept for a grace period that covers short reads.",
     file: "gateway/store/collector.ts",
-    find: "Math.max(GRACE_PERIOD_MS,",
+    find: "Math.max(gracePeriodMs,",
     replace: "Math.max(0,",
     killedBy: {
       test: "test/sim/invariants/gateway.test.ts",

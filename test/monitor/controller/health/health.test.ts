@@ -106,6 +106,9 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   PG_BACKFILL_FULL: { pgStat: inState("active", "backfill_toofull") },
   OBJECT_UNFOUND: { pgStat: () => ({ objects: 2, unfound: 1 }) },
   OBJECT_MISPLACED: { pgStat: () => ({ objects: 2, misplaced: 1 }) },
+  USAGE_UPDATE_FAILED: {
+    jobAlerts: [{ code: "USAGE_UPDATE_FAILED", count: 1, details: ["timeout"] }],
+  },
   CATALOG_UPDATE_FAILED: {
     jobAlerts: [{ code: "CATALOG_UPDATE_FAILED", count: 1, details: ["timeout"] }],
   },

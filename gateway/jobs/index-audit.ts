@@ -1,0 +1,79 @@
+/**
+ * A slow pass over the whole index pool that rebuilds derived state: marks (invariant G25), the
+ * usage ledger (G27) and the bucket catalog (G18). It converts the objects of earlier builds, and
+ * repairs what damage has lost. Each run handles one page and saves its position.
+ */
+import { SHARD_MARKS } from "../../client/class/bucket-index/index-class.ts";
+import { MAX_REPORTS } from "../../client/class/bucket-index/usage-ledger.ts";
+import { decode, encode, type TypeOf } from "../../cluster/wire/codec.ts";
+import type { CollectorOptions } from "../store/collector.ts";
+import { markStep, parseIndexObject, refreshMark } from "../store/marks.ts";
+import { attributesOf, failureToError, isIndexError, operateIfExists } from "../store/operation.ts";
+import { initializeRoots } from "../store/roots.ts";
+import { AUDIT_XATTR, auditState, LEDGER_OBJECT } from "../store/usage-ledger.ts";
+import { adoptObject, type CatalogOptions } from "./catalog-update.ts";
+import type { UsageReporter } from "./usage-reporter.ts";
+
+export const AUDIT_PERIOD_MS = 7 * 24 * 3_600_000;
+
+type AuditState = TypeOf<typeof auditState>;
+type AuditOptions = CatalogOptions &
+  Pick<CollectorOptions, "client" | "clock"> & { readonly reporter: UsageReporter };
+
+const NEW_PASS = { endedAtMs: 0, cursor: undefined, hasErrors: false } as const;
+
+/** Does nothing unless a pass is due or in progress. */
+export async function continueAudit(options: AuditOptions): Promise<void> {
+  const { client, pool, clock } = options;
+  const address = { pool, object: LEDGER_OBJECT };
+  const results = await operateIfExists(client, address, [{ type: "getAttributes" }]);
+  const stored = attributesOf(results?.[0]).get(AUDIT_XATTR);
+  const state = stored ? decode(auditState, stored) : { isComplete: false, ...NEW_PASS };
+  // The ledger or any shard may have reverted. Start again after the repair (invariant C15).
+  const isPaused = client.mayHaveReverted(pool);
+  const isDue =
+    state.endedAtMs === 0 || Math.abs(clock.wallMs() - state.endedAtMs) >= AUDIT_PERIOD_MS;
+  if (!isPaused && !isDue) return;
+  const next = isPaused ? { ...state, ...NEW_PASS } : await auditPage(options, state);
+  const result = await client.operate(address, [
+    { type: "create", isExclusive: false },
+    // Fails if another gateway has audited this page, or the earlier pages' reports were lost.
+    { type: "compareAttribute", name: AUDIT_XATTR, value: stored },
+    { type: "setAttributes", attributes: new Map([[AUDIT_XATTR, encode(auditState, next)]]) },
+  ]);
+  if (result.type === "failed" && result.failure.code !== "MISMATCH")
+    throw failureToError(result.failure, address);
+}
+
+async function auditPage(options: AuditOptions, state: AuditState): Promise<AuditState> {
+  const { client, pool, clock, alerts, reporter } = options;
+  if (state.cursor === undefined) await initializeRoots(options);
+  const from = state.cursor && { cursor: { pgCursor: undefined, ...state.cursor } };
+  const { objects, cursor } = await client.list(pool, { limit: MAX_REPORTS, ...from });
+  const names = objects.map(({ name }) => name);
+  for (const name of names)
+    await alerts.isolate("USAGE_UPDATE_FAILED", name, () => auditObject(options, name));
+  await reporter.report(names, alerts);
+  const hasErrors = state.hasErrors || alerts.all.length > 0;
+  if (cursor !== undefined) return { ...state, cursor, hasErrors };
+  if (hasErrors) return { ...state, ...NEW_PASS };
+  return { ...NEW_PASS, isComplete: true, endedAtMs: Math.floor(clock.wallMs()) };
+}
+
+async function auditObject(options: AuditOptions, object: string): Promise<void> {
+  const { client, pool } = options;
+  const shard = parseIndexObject(object);
+  if (shard === undefined) return await adoptObject(options, object);
+  if (!shard.isShard) {
+    await operateIfExists(client, { pool, object }, [
+      { type: "assertExists" },
+      markStep("maintenance"),
+    ]);
+    return;
+  }
+  try {
+    for (const mark of SHARD_MARKS) await refreshMark(options, shard, mark);
+  } catch (error) {
+    if (!isIndexError(error, "GONE", "BUSY")) throw error;
+  }
+}

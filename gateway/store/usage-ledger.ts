@@ -1,0 +1,85 @@
+/**
+ * Reads usage at a cost that does not depend on the number of shards (invariant G27).
+ *
+ * A few shards are summed directly, which is exact. Larger sums come from the usage ledger
+ * (osd/class/usage-ledger.ts), which jobs/usage-reporter.ts updates. The ledger is derived data: it
+ * is used only once an audit (jobs/index-audit.ts) has reported every shard to it.
+ */
+
+import type { ShardHeader } from "../../client/class/bucket-index/index-values.ts";
+import {
+  ledgerClass,
+  type UsageScope,
+  type UsageTotal,
+} from "../../client/class/bucket-index/usage-ledger.ts";
+import { call, decodeOutput } from "../../client/class/class-method.ts";
+import { bool, bytes, decode, optional, record, u53 } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { ignoreTimeout } from "./marks.ts";
+import { attributesOf, callIndex, type IndexPool } from "./operation.ts";
+
+export const LEDGER_OBJECT = "usage";
+export const AUDIT_XATTR = "audit";
+/** The time within which a significant change of a shard normally reaches the ledger. */
+export const LEDGER_DELAY_MS = 15_000;
+/** Sums over at most this many shards are read from the shards. */
+const MAX_EXACT_SHARDS = { bucket: 4, owner: 32, cluster: 64 } as const;
+/** Small sums do not need the ledger, and wait only this long for it. */
+const FIRST_TIMEOUT_MS = 2_000;
+
+/** Stored with the ledger, so that the loss of the ledger starts a new audit. */
+export const auditState = versioned(
+  1,
+  record({
+    /** Whether any pass has ended without errors. */
+    isComplete: bool,
+    /** The end of the last pass, or 0 if another is due. */
+    endedAtMs: u53,
+    /** The position of the current pass. */
+    cursor: optional(record({ start: u53, pgCursor: optional(bytes) })),
+    hasErrors: bool,
+  }),
+);
+
+/** Returns the usage of a scope. `shards` yields its shards, and is read only as far as necessary. */
+export async function readUsage(
+  index: IndexPool,
+  scope: UsageScope,
+  shards: AsyncIterable<{ readonly header: ShardHeader }>,
+): Promise<UsageTotal & { readonly isDelayed: boolean }> {
+  const maxShards = MAX_EXACT_SHARDS[scope.type];
+  const first = await readTotal(index, scope, FIRST_TIMEOUT_MS).catch(ignoreTimeout);
+  if (first?.total !== undefined && first.total.shards > maxShards)
+    return { isDelayed: true, ...first.total };
+  const sum = { isDelayed: false, objects: 0, bytes: 0, shards: 0, buckets: 0 };
+  for await (const { header } of shards) {
+    if (first === undefined && sum.shards === maxShards) {
+      const { total } = await readTotal(index, scope);
+      if (total !== undefined) return { isDelayed: true, ...total };
+    }
+    sum.objects += header.counts.objects;
+    sum.bytes += header.counts.bytes;
+    sum.shards += 1;
+    sum.buckets += Number(header.from.byteLength === 0);
+  }
+  return sum;
+}
+
+/** There is no total if the ledger is missing, corrupt or incomplete, or lacks the scope. */
+async function readTotal(
+  { client, pool }: IndexPool,
+  scope: UsageScope,
+  timeoutMs?: number,
+): Promise<{ readonly total?: UsageTotal | undefined }> {
+  const steps = [{ type: "getAttributes" } as const, call(ledgerClass.total, { scope })];
+  const options = timeoutMs === undefined ? undefined : { timeoutMs };
+  const result = await client.operate({ pool, object: LEDGER_OBJECT }, steps, options);
+  if (result.type === "failed") return {};
+  const audit = attributesOf(result.results[0]).get(AUDIT_XATTR);
+  if (audit === undefined || !decode(auditState, audit).isComplete) return {};
+  return decodeOutput(ledgerClass.total, result.results[1]);
+}
+
+export async function forgetUsage({ client, pool }: IndexPool, bucket: string): Promise<void> {
+  await callIndex(client, { pool, object: LEDGER_OBJECT }, ledgerClass.forget, { bucket });
+}

@@ -1,0 +1,71 @@
+/**
+ * Sets the marks of an index shard, in the transaction that creates the work (invariant G25). Only
+ * the first such write changes a mark. The jobs clear marks through mark-methods.ts.
+ */
+import type { ShardHeader } from "../../../client/class/bucket-index/index-values.ts";
+import { NO_USAGE, usage } from "../../../client/class/bucket-index/usage-ledger.ts";
+import {
+  decodeMark,
+  encodeMark,
+  MARK_XATTRS,
+  type Mark,
+} from "../../../cluster/message/object-mark.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import type { MethodContext } from "../object-class.ts";
+
+/** The shard's usage as the ledger has it. */
+export const REPORTED_XATTR = "reported";
+export const reportedUsage = versioned(1, usage);
+/**
+ * A smaller relative change of a shard's usage is reported at leisure. Otherwise, random keys in a
+ * large bucket would cause one report for each write.
+ */
+const MAX_DRIFT = 0.01;
+
+export const MARKED_KINDS = { intents: "i", deletes: "x", events: "n", expiry: "t" } as const;
+const MARKS_BY_KIND = new Map<number | undefined, Mark>(
+  Object.entries(MARKED_KINDS).map(([mark, kind]) => [kind.charCodeAt(0), mark as Mark]),
+);
+
+/** An undefined time clears the mark. */
+export function setMark(context: MethodContext, mark: Mark, timeMs: number | undefined): void {
+  context.setAttribute(MARK_XATTRS[mark], timeMs === undefined ? undefined : encodeMark(timeMs));
+}
+
+function hasMark({ attributes }: MethodContext, mark: Mark): boolean {
+  return attributes.has(MARK_XATTRS[mark]);
+}
+
+/** Marks the shard if a job must process the omap entry `key`, which is not older than `timeMs`. */
+export function markEntry(context: MethodContext, key: Uint8Array, timeMs: number): void {
+  const mark = MARKS_BY_KIND.get(key[0]);
+  if (mark === undefined) return;
+  const old = context.attributes.get(MARK_XATTRS[mark]);
+  if (old === undefined || decodeMark(old) > timeMs) setMark(context, mark, timeMs);
+}
+
+export function needsMaintenance({ state, split }: ShardHeader): boolean {
+  return state === "filling" || state === "closing" || split?.isFrozen === true;
+}
+
+/** Updates the marks that follow from the header. `before` is the header that the method found. */
+export function markHeader(context: MethodContext, before: ShardHeader, header: ShardHeader): void {
+  const isNeeded = needsMaintenance(header);
+  if (isNeeded !== hasMark(context, "maintenance"))
+    setMark(context, "maintenance", isNeeded ? context.time.wallMs : undefined);
+  if (hasMark(context, "usage")) return;
+  if (before.state !== header.state || before.to !== header.to) setMark(context, "usage", 0);
+  else markUnreportedUsage(context, header);
+}
+
+export function markUnreportedUsage(context: MethodContext, { counts }: ShardHeader): void {
+  const stored = context.attributes.get(REPORTED_XATTR);
+  const { objects, bytes } = stored === undefined ? NO_USAGE : decode(reportedUsage, stored);
+  if (counts.objects === objects && counts.bytes === bytes) return;
+  const isClose =
+    Math.abs(counts.objects - objects) <= MAX_DRIFT * objects &&
+    Math.abs(counts.bytes - bytes) <= MAX_DRIFT * bytes;
+  const mark = isClose ? "drift" : "usage";
+  if (!hasMark(context, mark)) setMark(context, mark, 0);
+}
