@@ -1,6 +1,8 @@
 /** AES-256-GCM for messages that fit in memory. A sealed message is its ciphertext and then its tag. */
+
 import { type CipherKey, createCipheriv, createDecipheriv } from "node:crypto";
 import { concatBytes } from "../base/bytes.ts";
+import { type Generations, openWithAny } from "./secrets.ts";
 
 export const GCM = "aes-256-gcm";
 export const NONCE_SIZE = 12;
@@ -41,4 +43,19 @@ export function openGcm(
   } catch {
     return undefined;
   }
+}
+
+/** Seals a record for storage. The result starts with the nonce, which must be random. */
+export function sealRecord(parameters: Required<GcmParameters>, plaintext: Uint8Array): Uint8Array {
+  return concatBytes(parameters.nonce, sealGcm(parameters, plaintext));
+}
+
+/** Returns undefined unless `sealRecord` produced `sealed` with one of the keys. */
+export function openRecord(
+  keys: Generations<Uint8Array>,
+  additionalData: Uint8Array,
+  sealed: Uint8Array,
+): Uint8Array | undefined {
+  const [nonce, message] = [sealed.subarray(0, NONCE_SIZE), sealed.subarray(NONCE_SIZE)];
+  return openWithAny(keys, (key) => openGcm({ key, nonce, additionalData }, message));
 }

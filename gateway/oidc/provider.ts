@@ -3,10 +3,9 @@
  * their issuers unique. Gateways can read it, but cannot change it or decrypt its client secrets.
  */
 import { randomBytes } from "node:crypto";
-import { NONCE_SIZE, openGcm, sealGcm } from "../../cluster/auth/gcm.ts";
+import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { openWithAny } from "../../cluster/auth/secrets.ts";
-import { concatBytes, decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { OIDC_PATH } from "../../cluster/coordination/paths.ts";
 import {
@@ -90,7 +89,7 @@ async function readNode(client: ZooKeeperClient) {
 export function sealClientSecret(keyring: Keyring, issuer: string, secret: string): Uint8Array {
   const nonce = randomBytes(NONCE_SIZE);
   const parameters = { key: keyring.secret("oidcSecrets"), nonce, additionalData: utf8(issuer) };
-  return concatBytes(nonce, sealGcm(parameters, utf8(secret)));
+  return sealRecord(parameters, utf8(secret));
 }
 
 /** Returns undefined if the provider has no client secret. */
@@ -99,10 +98,7 @@ export function openClientSecret(
   { name, issuer, sealedSecret }: Provider,
 ): string | undefined {
   if (sealedSecret === undefined) return undefined;
-  const parameters = { nonce: sealedSecret.subarray(0, NONCE_SIZE), additionalData: utf8(issuer) };
-  const secret = openWithAny(keyring.secrets("oidcSecrets"), (key) =>
-    openGcm({ key, ...parameters }, sealedSecret.subarray(NONCE_SIZE)),
-  );
+  const secret = openRecord(keyring.secrets("oidcSecrets"), utf8(issuer), sealedSecret);
   if (secret !== undefined) return decodeUtf8(secret);
   const problem = `cannot decrypt the client secret of OIDC provider ${name}`;
   throw errorWithHint("IO", problem, "Set it again with kelp oidc create --replace.");

@@ -8,9 +8,9 @@
  *   └───────────┴──────────┴────────────────────────┴────────┘
  */
 import { createHmac } from "node:crypto";
-import { NONCE_SIZE, openGcm, sealGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
+import { NONCE_SIZE, openRecord, sealRecord, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { type Generations, openWithAny } from "../../cluster/auth/secrets.ts";
+import type { Generations } from "../../cluster/auth/secrets.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
@@ -38,11 +38,7 @@ export class UserSeal {
   ): Uint8Array {
     assert(nonce.byteLength === NONCE_SIZE, `nonce must be ${NONCE_SIZE} bytes`);
     const parameters = { key: this.#recordKeys[0], nonce, additionalData: additionalData(path) };
-    return concatBytes(
-      Uint8Array.of(VERSION),
-      nonce,
-      sealGcm(parameters, encode(userRecord, user)),
-    );
+    return concatBytes(Uint8Array.of(VERSION), sealRecord(parameters, encode(userRecord, user)));
   }
 
   /** Throws CodecError unless `data` was sealed for this path with this key. */
@@ -53,10 +49,7 @@ export class UserSeal {
     }
     if (version !== VERSION)
       throw new CodecError("UNKNOWN_VERSION", `unsupported user record version ${version}`, 0);
-    const nonce = data.subarray(1, HEADER_SIZE);
-    const body = openWithAny(this.#recordKeys, (key) =>
-      openGcm({ key, nonce, additionalData: additionalData(path) }, data.subarray(HEADER_SIZE)),
-    );
+    const body = openRecord(this.#recordKeys, additionalData(path), data.subarray(1));
     if (body !== undefined) return decode(userRecord, body);
     throw new CodecError(
       "BAD_CHECKSUM",

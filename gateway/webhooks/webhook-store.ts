@@ -9,9 +9,9 @@
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { call } from "../../client/class/class-method.ts";
-import { NONCE_SIZE, openGcm, sealGcm } from "../../cluster/auth/gcm.ts";
-import { type Generations, openWithAny } from "../../cluster/auth/secrets.ts";
-import { concatBytes, decodeUtf8, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
+import type { Generations } from "../../cluster/auth/secrets.ts";
+import { decodeUtf8, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { configError } from "../../cluster/base/error.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode, map, str } from "../../cluster/wire/codec.ts";
@@ -141,14 +141,11 @@ export class WebhookStore {
   #seal(key: Uint8Array, webhook: Webhook): Uint8Array {
     const nonce = this.#randomBytes(NONCE_SIZE);
     const parameters = { key: this.#secrets[0], nonce, additionalData: key };
-    return concatBytes(nonce, sealGcm(parameters, encode(webhookRecord, webhook)));
+    return sealRecord(parameters, encode(webhookRecord, webhook));
   }
 
   #unseal({ key, value }: OmapEntry): Webhook {
-    const nonce = value.subarray(0, NONCE_SIZE);
-    const plaintext = openWithAny(this.#secrets, (secret) =>
-      openGcm({ key: secret, nonce, additionalData: key }, value.subarray(NONCE_SIZE)),
-    );
+    const plaintext = openRecord(this.#secrets, key, value);
     if (plaintext !== undefined) return decode(webhookRecord, plaintext);
     const message = `cannot decrypt webhook ${decodeUtf8(key).slice(1)}; remove it and add it again`;
     throw configError(message);

@@ -12,7 +12,8 @@
  * The header holds the data key, wrapped with a key derived from the cluster key, and the wrapped
  * key of each admin credential (invariant S4).
  */
-import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
+import { randomBytes } from "node:crypto";
+import { NONCE_SIZE, openGcm, sealGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { unwrapKey, type WrappedKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { concatBytes, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
@@ -38,11 +39,8 @@ import type { Tree } from "../tree/state.ts";
 import { ByteReader, type ByteSource } from "./byte-source.ts";
 
 const MAGIC = utf8("KELPSNAP");
-const CIPHER = "aes-256-gcm";
 const KEY_SIZE = 32;
 const KEY_ID_SIZE = 8;
-const NONCE_SIZE = 12;
-const TAG_SIZE = 16;
 
 const MAX_HEADER_BYTES = 64 << 10;
 const MAX_KEYS = 256;
@@ -84,10 +82,10 @@ export async function* encodeSnapshot(
   yield concatBytes(MAGIC, encode(bytes, encode(header, wrappedKeys)));
   let index = 0;
   const encryptFrame = (plaintext: Uint8Array, isLast: boolean): Uint8Array => {
-    const cipher = createCipheriv(CIPHER, dataKey, frameNonce(index, isLast));
+    const nonce = frameNonce(index, isLast);
     index += 1;
     const prefix = encode(framePrefix, { size: plaintext.byteLength, isLast });
-    return concatBytes(prefix, cipher.update(plaintext), cipher.final(), cipher.getAuthTag());
+    return concatBytes(prefix, sealGcm({ key: dataKey, nonce }, plaintext));
   };
   yield encryptFrame(encode(snapshotInfo, info), false);
   let pending: KeyValue[] = [];
@@ -161,15 +159,8 @@ async function* decryptFrames(input: ByteReader, dataKey: Uint8Array): AsyncGene
     const problem = `frame ${index} of the snapshot is corrupt`;
     if (size > MAX_FRAME_BYTES) throw invalid(problem);
     const frame = await readExactly(input, size + TAG_SIZE);
-    let plaintext: Uint8Array;
-    try {
-      const decipher = createDecipheriv(CIPHER, dataKey, frameNonce(index, isLast));
-      decipher.setAuthTag(frame.subarray(size));
-      plaintext = decipher.update(frame.subarray(0, size));
-      decipher.final();
-    } catch (cause) {
-      throw invalid(problem, cause);
-    }
+    const plaintext = openGcm({ key: dataKey, nonce: frameNonce(index, isLast) }, frame);
+    if (plaintext === undefined) throw invalid(problem);
     yield plaintext;
     if (isLast) break;
   }

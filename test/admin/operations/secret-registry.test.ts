@@ -23,7 +23,8 @@ test("a gateway keeps only the secrets that are listed as inherited", () => {
 });
 
 test("no feature bypasses the registry by using the cluster key as a secret", () => {
-  const primitive = /\b(?:createHmac|createCipheriv|hkdfSync|sealGcm|wrapKey|deriveKey)\(/;
+  const primitive =
+    /\b(?:createHmac|createCipheriv|hkdfSync|sealGcm|sealRecord|wrapKey|deriveKey)\(/;
   const users = [...readTree()].filter(
     ([path, text]) =>
       /^(?!test\/|bench\/).*\.ts$/.test(path) &&
