@@ -7,7 +7,7 @@ import type { Readable } from "node:stream";
 import { type Acl, type Grant, privateAcl } from "../s3/access/acl.ts";
 import type { IdentityAction, S3Action } from "../s3/access/actions.ts";
 import { type AccessRequest, authorizeMissing, decide, isAllowed } from "../s3/access/authorize.ts";
-import type { RequestContext } from "../s3/access/condition-keys.ts";
+import { createRequestContext, type RequestContext } from "../s3/access/condition-keys.ts";
 import { accessDenied, authorizeIdentity } from "../s3/access/identity-policy.ts";
 import type { OperationParameters } from "../s3/access/operation-parameters.ts";
 import { readDocument, reserveDocument } from "../s3/body/upload-body.ts";
@@ -218,17 +218,12 @@ export class SwiftCall {
   }
 
   #context({ parameters = {} }: AccessDetails): RequestContext {
-    const { referer, "user-agent": userAgent, host = "" } = this.headers;
-    const { remoteAddress } = this.request;
+    const { host = "" } = this.headers;
     const { type } = this.principal;
     const signedVia = this.route.operation === "FormPost" ? "form" : "query";
-    return {
+    return createRequestContext(this.request, {
       parameters,
-      referer,
-      userAgent,
       region: this.gateway.region,
-      tlsVersion: this.request.tlsVersion,
-      remoteAddress,
       isSecure: isSecureRequest(this.request, findPublicUrl(this.gateway.publicUrls, host)),
       nowMs: this.nowMs,
       signature: {
@@ -237,7 +232,7 @@ export class SwiftCall {
         signedAtMs: undefined,
         body: UNSIGNED,
       },
-    };
+    });
   }
 }
 

@@ -8,6 +8,7 @@ import type { GrantRecipient } from "../../store/bucket-grants.ts";
 import type { User } from "../../users/user.ts";
 import { formatPayloadMode, type PayloadMode } from "../auth/payload-mode.ts";
 import { quoteEtag } from "../protocol/conditions.ts";
+import type { HttpRequest } from "../protocol/request.ts";
 import { ACL_HEADERS } from "./acl-headers.ts";
 import type { OperationParameters } from "./operation-parameters.ts";
 import type { PolicyBudget } from "./wildcard.ts";
@@ -32,6 +33,15 @@ export interface RequestContext {
   readonly isSecure: boolean;
   readonly nowMs: number;
   readonly signature: SignatureInfo;
+}
+
+/** S3 and Swift both use this, so that a condition sees the same values in either protocol. */
+export function createRequestContext(
+  { headers, tlsVersion, remoteAddress }: HttpRequest,
+  details: Pick<RequestContext, "parameters" | "region" | "isSecure" | "nowMs" | "signature">,
+): RequestContext {
+  const { referer, "user-agent": userAgent } = headers;
+  return { referer, userAgent, tlsVersion, remoteAddress, ...details };
 }
 
 export interface ConditionContext {

@@ -36,7 +36,7 @@ import {
   checkNotDenied,
   isAllowed,
 } from "../access/authorize.ts";
-import type { RequestContext } from "../access/condition-keys.ts";
+import { createRequestContext, type RequestContext } from "../access/condition-keys.ts";
 import { hasGrant } from "../access/grants.ts";
 import {
   authorizeIdentity,
@@ -346,18 +346,9 @@ export class ApiCall implements CommitGuard {
 
   #requestContext(parameters = this.parameters): RequestContext {
     const { request, identity: signature, nowMs } = this.options;
-    const { referer, "user-agent": userAgent } = request.headers;
-    return {
-      parameters,
-      referer,
-      userAgent,
-      region: this.gateway.region,
-      tlsVersion: request.tlsVersion,
-      remoteAddress: request.remoteAddress,
-      isSecure: this.isSecure,
-      nowMs,
-      signature,
-    };
+    const { region } = this.gateway;
+    const { isSecure } = this;
+    return createRequestContext(request, { parameters, region, isSecure, nowMs, signature });
   }
 
   #accessRequest(bucket: Bucket, action: S3Action, details: AccessDetails): AccessRequest {
