@@ -37,9 +37,10 @@ export async function listBuckets(call: ApiCall): Promise<S3Response> {
   const buckets: { name: string; createdMs: number }[] = [];
   const owner = { id: user?.id ?? "", displayName: user?.displayName ?? "" };
   if (user !== undefined && region === gateway.region) {
+    // Shared buckets are omitted, or any user could add one to another's `rclone sync kelp:`.
     const visible = readsAllBuckets(call)
       ? gateway.buckets.listAll()
-      : gateway.buckets.listVisibleTo(user);
+      : gateway.buckets.listOwnedBy(user.id);
     for await (const { tenant, createdMs, ...bucket } of visible) {
       const name = tenant === user.tenant ? bucket.name : `${tenant}:${bucket.name}`;
       if (name > after && name.startsWith(prefix)) buckets.push({ name, createdMs });

@@ -564,7 +564,7 @@ describe("bucket records", () => {
       await repair();
       const bob = fixture.newGatewayCaller("bob");
       expect((await bob.get("/bucket")).status).toBe(isRevoked ? 403 : 200);
-      expect((await bob.get("/")).all("Name")).toEqual(isRevoked ? [] : ["bucket"]);
+      expect((await buckets.listVisibleTo({ id: "bob" }).next()).done).toBe(isRevoked);
     },
   );
 

@@ -39,9 +39,10 @@ interopTool({ command: "rclone", debianPackage: "rclone" })("rclone", () => {
       done
       rclone sync --metadata ${backup} all
       for copy in bobs acme:team team/inbox; do diff -r tree all/$copy; done
+      rclone sync ${bob} own
       rclone lsf ${bob}`,
     );
-    expect(listing).toBe("bobs/\nteam/\n");
+    expect(listing).toBe("bobs/\n");
     expect(await cluster.kelp("bucket", "ls")).toMatch(/^team +alice +shared +4 /m);
   }, 180_000);
 });

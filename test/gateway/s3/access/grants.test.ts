@@ -4,6 +4,7 @@ import { Secret } from "../../../../cluster/config/config-value.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
 import {
   type BucketGrant,
+  type GrantRecipient,
   groupGranteeId,
   storedGrants,
   userGranteeId,
@@ -53,6 +54,13 @@ function policy(Effect: string, Action: string, more: object = { Principal: "*" 
 
 async function listBuckets(caller: S3Caller) {
   return (await caller.get("/")).all("Name");
+}
+
+/** Returns the buckets that the dashboard shows to a user. */
+async function listVisible({ buckets }: GatewayFixture["gateway"], user: GrantRecipient) {
+  const names: string[] = [];
+  for await (const { name } of buckets.listVisibleTo(user)) names.push(name);
+  return names;
 }
 
 test.each([
@@ -163,7 +171,8 @@ test("a Deny, a user policy and a key policy each override a grant", async () =>
 test("a later user with the same ID inherits nothing", async () => {
   const { fixture, bob } = await share({});
   fixture.changeUser("bob", { createdMs: 1 });
-  expect([await statusOf(bob.get("/bucket/key")), await listBuckets(bob)]).toEqual([403, []]);
+  expect(await statusOf(bob.get("/bucket/key"))).toBe(403);
+  expect(await listVisible(fixture.gateway, { id: "bob", createdMs: 1 })).toEqual([]);
 });
 
 test.each<[string, (fixture: GatewayFixture) => Promise<void>]>([
@@ -177,30 +186,36 @@ test.each<[string, (fixture: GatewayFixture) => Promise<void>]>([
   expect(await statusOf(slow.put("/bucket/new", "data"))).toBe(403);
 });
 
-test("ListBuckets shows a shared bucket once, until its grants or the bucket are gone", async () => {
+test("a grant does not change the recipient's ListBuckets", async () => {
+  const { bob } = await share({});
+  await bob.put("/own");
+  expect(await listBuckets(bob)).toEqual(["own"]);
+});
+
+test("a shared bucket is visible once, until its grants or the bucket are gone", async () => {
   const { fixture, gateway, alice, bob } = await share({}, TO_STAFF, {
     granteeId: userGranteeId({ id: "acme$carol" }),
   });
-  fixture.changeUser("bob", { groups: ["staff"] });
+  const recipients = [{ id: "bob", groups: ["staff"] }, { id: "acme$carol" }];
+  const listAll = () => Promise.all(recipients.map((user) => listVisible(gateway, user)));
   await bob.put("/own");
-  expect(await listBuckets(bob)).toEqual(["bucket", "own"]);
+  expect(await listAll()).toEqual([["own", "bucket"], ["bucket"]]);
   const carol = fixture.caller("carol");
-  expect(await listBuckets(carol)).toEqual([":bucket"]);
   expect((await carol.get("/%3Abucket/key")).text).toBe("key");
   fixture.cluster.isFull = true;
   await setGrants(gateway, TO_STAFF);
   fixture.cluster.isFull = false;
-  expect([await listBuckets(bob), await listBuckets(carol)]).toEqual([["bucket", "own"], []]);
+  expect(await listAll()).toEqual([["own", "bucket"], []]);
   for (const path of ["/bucket/key", "/bucket/bob/key", "/bucket"]) await alice.delete(path);
   await alice.put("/bucket");
-  expect(await listBuckets(bob)).toEqual(["own"]);
+  expect(await listAll()).toEqual([["own"], []]);
 });
 
-test("ListBuckets reads no entry of an unrelated bucket", async () => {
-  const { gateway, alice, bob } = await share({}, TO_STAFF);
+test("listing shared buckets reads no entry of an unrelated bucket", async () => {
+  const { gateway, alice } = await share({}, TO_STAFF);
   await alice.put("/unrelated");
   const operate = vi.spyOn(gateway.client, "operate");
-  await bob.get("/");
+  await listVisible(gateway, { id: "bob" });
   const steps = operate.mock.settledResults.flatMap(({ value }) => value.results ?? []);
   expect(steps.flatMap(omapEntriesOf)).toHaveLength(1);
 });
