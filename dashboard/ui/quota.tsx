@@ -31,7 +31,11 @@ function useLimit(initial: string, parse: (text: string) => number) {
 }
 
 /** `quota` is undefined while a field is invalid. */
-export function useQuotaFields({ bytesMax, objectsMax }: Quota, countLabel = "Object limit") {
+export function useQuotaFields(
+  { bytesMax, objectsMax }: Quota,
+  countLabel = "Object limit",
+  sizeLabel = "Size limit",
+) {
   const size = useLimit(
     bytesMax ? formatExactSize(bytesMax) : "",
     (text) => parseSize(text) ?? Number.NaN,
@@ -40,11 +44,11 @@ export function useQuotaFields({ bytesMax, objectsMax }: Quota, countLabel = "Ob
   const problem = (text: string) => <strong class="bad">{text}</strong>;
   const sizeHint = size.limit
     ? `${formatCount(size.limit)} bytes`
-    : "For example, 500 MiB or 2 TB.";
+    : "For example, 500 MiB or 2 GB.";
   const fields = (
     <div class="fields">
       <Field
-        label="Size limit"
+        label={sizeLabel}
         hint={size.isValid ? sizeHint : problem("Enter a size such as 10 GiB.")}
       >
         <input {...size.props} />

@@ -87,12 +87,16 @@ describeInBrowser("the administration pages", () => {
     await dialog.getByText("Enter a size").waitFor();
     expect(await button(dialog, "Save").isDisabled()).toBe(true);
     await dialog.getByLabel("Size limit").fill("1.5 KiB");
+    await dialog.getByLabel("Bandwidth per second").fill("50 MiB");
+    await dialog.getByLabel("Requests per second").fill("200");
+    await expectPresentable(page, "user-quota");
     await submit(page, "Save");
     const alice = await json("user", "info", "alice");
     expect(alice).toMatchObject({
       displayName: HOSTILE,
       role: "user",
       quota: { bytesMax: 1536 },
+      rateLimit: { bytesPerSecond: 50 << 20, requestsPerSecond: 200 },
     });
 
     await link(page, "All users").click();

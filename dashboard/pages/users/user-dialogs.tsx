@@ -183,25 +183,36 @@ export function EditUserDialog(props: UserDialogProps) {
 export function QuotaDialog(props: UserDialogProps) {
   const { user, onClose } = props;
   const { fields, quota } = useQuotaFields(user.quota);
+  const { fields: rateFields, quota: rates } = useQuotaFields(
+    { bytesMax: user.rateLimit?.bytesPerSecond, objectsMax: user.rateLimit?.requestsPerSecond },
+    "Requests per second",
+    "Bandwidth per second",
+  );
   const buckets = useInput(String(user.bucketsMax));
   return (
     <FormDialog
       title={`Quota of ${user.name}`}
       submitLabel="Save"
-      canSubmit={quota !== undefined}
+      canSubmit={quota !== undefined && rates !== undefined}
       onSubmit={() =>
         changeUser(props, {
           quota: { bytesMax: quota?.bytesMax ?? 0, objectsMax: quota?.objectsMax ?? 0 },
           bucketsMax: Number(buckets.value),
+          rateLimit: {
+            bytesPerSecond: rates?.bytesMax ?? 0,
+            requestsPerSecond: rates?.objectsMax ?? 0,
+          },
         })
       }
       onClose={onClose}
     >
-      <p>The limits apply to the total of all the user's buckets. Uploads that exceed one fail.</p>
+      <p>Quotas apply to the total of all the user's buckets. Uploads that exceed one fail.</p>
       {fields}
       <Field label="Bucket limit">
         <input type="number" min={0} required {...buckets} />
       </Field>
+      <p>Rate limits apply to each gateway. Requests that exceed one are delayed.</p>
+      {rateFields}
     </FormDialog>
   );
 }
