@@ -18,10 +18,9 @@ import { isInLostPg } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatVersion } from "../../cluster/message/object-version.ts";
 import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
-import { decode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
-import { hasAllVersions, masterKeyRecord } from "../../gateway/store/key-store.ts";
+import { hasAllVersions, parseKeyEntry } from "../../gateway/store/key-store.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { ROOT_OBJECTS, rootSubject } from "../../gateway/store/roots.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
@@ -112,7 +111,7 @@ export class CatalogCopier {
     }
     const version = formatVersion(stat.version);
     if (version === this.#known.version) return;
-    const entries = await this.#readEntries(address);
+    let entries = await this.#readEntries(address);
     if (isComplete(stored) && isInLostPg(this.#context.map() ?? map, pool, object)) {
       throw new ClusterError("UNAVAILABLE", "its PG was declared lost; run kelp check");
     }
@@ -120,7 +119,10 @@ export class CatalogCopier {
       if (lacksKeys(entries, decodeBackup(stored)?.entries ?? [], this.#context.keyring))
         return this.#reportDamage(subject, "master keys are missing");
       // A corrupt key in the backup would fail every later comparison.
-      for (const { value } of entries) decode(masterKeyRecord, value);
+      const valid = entries.filter(parseKeyEntry);
+      if (valid.length < entries.length)
+        this.#context.log.warn("the key store has malformed entries, which are not backed up");
+      entries = valid;
     }
     // After a failure, the state of the znodes is unknown.
     this.#known = undefined;

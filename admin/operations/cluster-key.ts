@@ -22,11 +22,16 @@ import { loadRevocations } from "../../cluster/coordination/credential-renewal.t
 import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { loginOf, resetAcls } from "../../cluster/coordination/identity.ts";
-import { generationIdOf, readRotation } from "../../cluster/coordination/key-rotation.ts";
+import {
+  generationIdOf,
+  lockRotation,
+  readRotation,
+} from "../../cluster/coordination/key-rotation.ts";
 import { KEY_ROTATION_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { KeyNeeds } from "../../cluster/message/agent.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { parseKeyEntry } from "../../gateway/store/key-store.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import {
   KEY_STORE_OBJECT,
@@ -86,6 +91,9 @@ export const rotateClusterKey = defineOperation({
     const { session, caller } = context;
     const { client, keyring } = session;
     const stage = stageOf(keyring);
+    // The old key may have given a znode an ACL that excludes the owner.
+    await client.addAuth("digest", loginOf(keyring, "super"));
+    if (stage === "accept") await lockRotation(client, keyring);
     if (stage === "retire") await requireLatestKey(session);
     await distributeKeys(context, input, files);
     if (stage === "accept") return { stage, oldCredentials: [], hasSnapshot: false };
@@ -242,8 +250,9 @@ async function findStaleBackup(context: OperationContext): Promise<string | unde
   for (const object of [KEY_STORE_OBJECT, WEBHOOKS_OBJECT] as const) {
     const backup = await loadBackup(context.session.client, { pool: index.pool, object });
     const copies = (decodeBackup(backup)?.entries ?? []).values();
-    for await (const { value } of new RootObject(index, object).listOmapEntries()) {
-      if (!equalBytes(value, copies.next().value?.value ?? EMPTY_BYTES))
+    for await (const entry of new RootObject(index, object).listOmapEntries()) {
+      if (object === KEY_STORE_OBJECT && parseKeyEntry(entry) === undefined) continue;
+      if (!equalBytes(entry.value, copies.next().value?.value ?? EMPTY_BYTES))
         return `the backup of ${ROOT_TITLES[object]} is not up to date`;
     }
     // A repair would restore these entries as the old key encrypted them.

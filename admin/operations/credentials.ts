@@ -12,6 +12,7 @@ import {
   type CredentialRecord,
   CredentialStore,
   DEFAULT_LIFETIME_MS,
+  hasTrustedRights,
   MAX_ADMINS,
   MAX_HOSTS,
   MAX_LIFETIME_MS,
@@ -48,6 +49,7 @@ export const CREDENTIAL_NAME = /^[a-z0-9][a-z0-9._-]{0,47}$/;
 
 const name = json.matching(CREDENTIAL_NAME);
 const hosts = json.optional(json.array(text, { maxItems: MAX_HOSTS }));
+const pools = json.array(text, { maxItems: MAX_POOLS });
 const lifetimeMs = json.integer({ minimum: MIN_LIFETIME_MS, maximum: MAX_LIFETIME_MS });
 const graceMs = json.integer({ minimum: 0, maximum: MAX_LIFETIME_MS });
 
@@ -84,7 +86,7 @@ export const createCredential = defineOperation({
   input: {
     name,
     role: json.enum(ROLES),
-    pools: json.array(text, { maxItems: MAX_POOLS }),
+    pools,
     hosts,
     lifetimeMs: json.optional(lifetimeMs),
   },
@@ -125,15 +127,26 @@ export const rotateCredential = defineOperation({
   name: "credential.rotate",
   summary: "Replace the key of a credential",
   allow: [],
-  input: { name, graceMs },
-  async run(context, { name, graceMs }, save: SaveKey) {
+  input: { name, graceMs, role: json.optional(json.enum(ROLES)), pools },
+  async run(context, { name, graceMs, role, pools }, save: SaveKey) {
     const store = new CredentialStore(context.session);
     const previous = await readCredential(context.session.client, name);
     if (previous === undefined) throw notFound(name, "List credentials with kelp auth ls.");
     const map = await context.map();
-    const prepared = await store.prepare(name, previous.record, previous);
+    const { record } = previous;
+    if (role || pools.length > 0 || !hasTrustedRights(context.session.keyring, name, record)) {
+      const confirmed = pools.map((pool) => findPool(map, pool));
+      if (role !== record.role || record.pools.some((id) => !confirmed.includes(id))) {
+        throw refusalError(
+          `the recorded role and pools of "${name}" are not confirmed`,
+          "An old cluster key may have altered them. Name the expected ones with --role and " +
+            "--pool. If kelp auth ls shows others, revoke the credential and create it again.",
+        );
+      }
+    }
+    const prepared = await store.prepare(name, record, previous);
     const entry = toEntry(name, await commit(store, prepared, save, graceMs), map);
-    return { entry, hasWrappedKey: previous.record.wrappedKey !== undefined };
+    return { entry, hasWrappedKey: record.wrappedKey !== undefined };
   },
   audit: (_, { entry }) => `rotated ${describePrincipal(entry)}`,
 });

@@ -34,6 +34,8 @@ export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Tr
   certificateAuthority: "replaced",
   snapshots: "replaced",
   snapshotKeyId: "replaced",
+  credentialRights: "replaced",
+  superPassword: "replaced",
   ownerPassword: "replaced",
   readerPassword: "replaced",
   osdPassword: "replaced",

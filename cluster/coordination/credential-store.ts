@@ -2,7 +2,7 @@
  * The credentials that have been issued. Each has a record in `/kelp/auth/<name>`, and the data of
  * `/kelp/auth` is the revocation list. One transaction changes both. Records hold no private keys.
  */
-import { createPublicKey, type X509Certificate } from "node:crypto";
+import { createHmac, createPublicKey, type X509Certificate } from "node:crypto";
 import { expiryOf, keyIdOf } from "../auth/certificate.ts";
 import { formatCredential } from "../auth/credential.ts";
 import { formatKeyFile } from "../auth/key-file.ts";
@@ -17,6 +17,7 @@ import {
   deriveRoleSecrets,
   deriveSharedKey,
   deriveWrappingKey,
+  isRotatedKey,
   type WrappedKey,
   wrapKey,
 } from "../auth/secrets.ts";
@@ -83,12 +84,26 @@ export const credentialRecord = extendedRecord(
     /** The ID of the newest cluster key that has certified this key. */
     generation: optional(str),
   },
+  {
+    /** Authenticates the role and pools with the key of `generation`. */
+    rightsMac: optional(str),
+  },
 );
 export type CredentialRecord = TypeOf<typeof credentialRecord>;
 export type CredentialSpec = Pick<CredentialRecord, "role" | "pools" | "hosts" | "lifetimeMs">;
 
 export function wrappedKeysOf({ keyId, wrappedKey }: CredentialRecord): WrappedKey[] {
   return wrappedKey === undefined ? [] : [{ id: keyId, wrapped: wrappedKey }];
+}
+
+function signRights(keyring: Keyring, name: string, { role, pools }: CredentialSpec): string {
+  const rights = JSON.stringify([name, role, pools]);
+  return createHmac("sha256", keyring.secret("credentialRights")).update(rights).digest("hex");
+}
+
+/** False if an earlier cluster key may have written the record's role or pools (invariant S9). */
+export function hasTrustedRights({ newest }: Keyring, name: string, record: CredentialRecord) {
+  return !isRotatedKey(newest.clusterKey) || record.rightsMac === signRights(newest, name, record);
 }
 
 export interface StoredCredential {
@@ -268,6 +283,7 @@ export class CredentialStore {
       createdMs,
       expiresAtMs: expiryOf(current.certificate),
       generation: generationIdOf(newest),
+      rightsMac: signRights(newest, name, spec),
       previousKeyIds,
       wrappedKey: hasWrappedKey
         ? wrapKey(deriveWrappingKey(clusterKey, keyId), clusterKey)

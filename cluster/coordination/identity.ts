@@ -3,7 +3,8 @@
  *
  * The accounts are users of ZooKeeper's digest scheme, so the same ACLs work on Apache ZooKeeper.
  * The cluster key signs in as the owner. A credential signs in as the reader and, for an OSD, a
- * gateway or an NBD or NFS server, as the account of its role.
+ * gateway or an NBD or NFS server, as the account of its role. Only a key rotation signs in as "super",
+ * which Kelp's monitors exempt from ACLs.
  */
 import { randomInt } from "node:crypto";
 import type { Keyring } from "../auth/keyring.ts";
@@ -45,7 +46,8 @@ const THROTTLE_LOG_INTERVAL_MS = 10_000;
 const ACL_BATCH_SIZE = 64;
 const MAX_SEED = 2 ** 32;
 
-export type Account = "owner" | "reader" | "osd" | "gateway" | "nbd" | "nfs";
+export type Account = "super" | "owner" | "reader" | "osd" | "gateway" | "nbd" | "nfs";
+/** The accounts that appear in ACLs. */
 const ACCOUNTS: readonly Account[] = ["owner", "reader", "osd", "gateway", "nbd", "nfs"];
 
 const { READ, WRITE } = PERMS;

@@ -7,9 +7,10 @@ import { refusalError } from "../base/operation-error.ts";
 import { type HostKeyFiles, hostKeyFiles, type KeyRequest, keyRequest } from "../message/agent.ts";
 import { decode, encode } from "../wire/codec.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { childPath } from "../zookeeper/protocol/path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import { digestOf } from "./identity.ts";
-import { KEY_ROTATION_PATH } from "./paths.ts";
+import { KEY_ROTATION_LOCK_PATH, KEY_ROTATION_PATH, PATHS } from "./paths.ts";
 
 /** Length of a fingerprint in hexadecimal digits (96 bits). */
 const FINGERPRINT_LENGTH = 24;
@@ -40,6 +41,27 @@ export async function readRotation(client: ZooKeeperClient): Promise<string | un
     ignoreError("NONODE", client.getData(KEY_ROTATION_PATH)),
   );
   return node && decodeUtf8Lossy(node.data);
+}
+
+/**
+ * Excludes commands with another new key until the session ends, because each would revoke the
+ * credentials that the other has delivered. The same key passes, so a killed command can resume at once.
+ */
+export async function lockRotation(client: ZooKeeperClient, keyring: Keyring): Promise<void> {
+  const id = stageIdOf(keyring);
+  await withRetries(client, async () => {
+    const own = await client.create(KEY_ROTATION_LOCK_PATH, utf8(id), {
+      mode: "EPHEMERAL_SEQUENTIAL",
+    });
+    for (const name of (await client.getChildren(PATHS.root)).children) {
+      const path = childPath(PATHS.root, name);
+      if (!path.startsWith(KEY_ROTATION_LOCK_PATH) || path >= own.path) continue;
+      const node = await ignoreError("NONODE", client.getData(path));
+      if (!node?.stat.ephemeralOwner || decodeUtf8Lossy(node.data) === id) continue;
+      const hint = "Let it finish. If it was killed, try again in a minute.";
+      throw refusalError("another command is rotating the cluster key", hint);
+    }
+  });
 }
 
 /** Guards the other ways in which keys reach a host, which trust the old key (invariant S9). */

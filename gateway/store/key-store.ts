@@ -91,6 +91,16 @@ export function deriveKey(parent: Uint8Array, label: string, context: unknown): 
     .digest();
 }
 
+/**
+ * Returns undefined if the entry is malformed. Any gateway can write such an entry, so it must not
+ * stop backups or rotations. If it has replaced a key, the comparison with the backup reports that.
+ */
+export function parseKeyEntry({ key, value }: OmapEntry): KeySummary | undefined {
+  const name = decodeUtf8Lossy(key);
+  const stored = tryDecode(masterKeyRecord, value);
+  return stored?.versions.length && KEY_NAME.test(name) ? summarize(name, stored) : undefined;
+}
+
 export class KeyStore {
   readonly #options: KeyStoreOptions;
   readonly #root: RootObject;
@@ -147,8 +157,9 @@ export class KeyStore {
   /** Returns all keys in name order. */
   async list(): Promise<KeySummary[]> {
     const keys: KeySummary[] = [];
-    for await (const { key, value } of this.#root.listOmapEntries()) {
-      keys.push(summarize(decodeUtf8(key), decode(masterKeyRecord, value)));
+    for await (const entry of this.#root.listOmapEntries()) {
+      const key = parseKeyEntry(entry);
+      if (key !== undefined) keys.push(key);
     }
     return keys;
   }

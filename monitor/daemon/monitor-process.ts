@@ -306,6 +306,7 @@ async function buildServerOptions(
       ? Math.max(cfg.tickTimeMs, MIN_READ_ONLY_DELAY_MS)
       : undefined,
     sasl: await loadSaslOptions(cfg),
+    superDigests: keyring?.generations.map((each) => digestOf(each, "super")),
     roleDigests:
       keyring &&
       new Map(

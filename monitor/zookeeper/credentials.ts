@@ -70,7 +70,7 @@ export interface Credentials {
 export function authenticate(
   client: { readonly address: string; readonly identities: readonly Identity[] },
   { scheme, auth }: Credentials,
-  superDigest: string,
+  superDigests: readonly string[],
   roleDigests?: RoleDigests,
 ): readonly Identity[] | undefined {
   if (scheme === "ip") return withIdentity(client.identities, addressIdentity(client.address));
@@ -83,8 +83,7 @@ export function authenticate(
   const roles: readonly string[] | undefined = roleDigests?.get(id);
   const role = client.identities.find((identity) => identity.scheme === ROLE_SCHEME)?.id ?? "";
   if (roles?.includes(role) === false) return undefined;
-  const isSuper = superDigest !== "" && id === superDigest;
-  return addIdentity(client.identities, { scheme: "digest", id }, isSuper);
+  return addIdentity(client.identities, { scheme: "digest", id }, superDigests.includes(id));
 }
 
 /** Returns undefined if the identities would exceed their limits. */

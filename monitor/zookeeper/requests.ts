@@ -242,8 +242,8 @@ function handleAuth(state: ServerState, client: Client, parsed: ParsedRequest): 
     destroyClient(state, client, "malformed auth packet");
     return;
   }
-  const { superDigest } = state.tree.settings;
-  const identities = authenticate(client, credentials, superDigest, state.options.roleDigests);
+  const superDigests = [state.tree.settings.superDigest, ...(state.options.superDigests ?? [])];
+  const identities = authenticate(client, credentials, superDigests, state.options.roleDigests);
   if (identities !== undefined) {
     client.identities = identities;
     queueResponse(state, client, parsed, { zxid: 0, error: ERRORS.OK });

@@ -73,6 +73,8 @@ export interface ServerOptions {
   readonly sasl?: SaslOptions | undefined;
   /** If absent, clients need not authenticate. */
   readonly requiredAuth?: RequiredAuth | undefined;
+  /** The superusers of the cluster key, in addition to the one in zoo.cfg. */
+  readonly superDigests?: readonly string[] | undefined;
   readonly roleDigests?: RoleDigests | undefined;
   /** Time without a quorum after which read-only mode starts. If absent, it never does. */
   readonly readOnlyDelayMs?: number | undefined;

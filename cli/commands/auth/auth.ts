@@ -96,11 +96,16 @@ export function registerAuth(program: Command): void {
     .argument("<name>", "name of the credential", parseName)
     .requiredOption("--out <file>", "credential file to create or replace")
     .option("--grace <duration>", "how long the old key stays valid (default: 1h)", parseDuration)
+    .addOption(
+      new Option("--role <role>", "expected role; needed once per new cluster key").choices(ROLES),
+    )
+    .option("--pool <name>", "expected pool of a client (repeatable)", collect)
     .action(async (name, flags) => {
-      const { out, grace: graceMs = DEFAULT_GRACE_MS } = flags;
+      const { out, role, pool: pools = [], grace: graceMs = DEFAULT_GRACE_MS } = flags;
       const { entry, hasWrappedKey } = await withContext(flags, async (context) => {
         await requireReplaceable(name, out, context.session);
-        return await runOperation(context, rotateCredential, { name, graceMs }, saveTo(out));
+        const input = { name, graceMs, role, pools };
+        return await runOperation(context, rotateCredential, input, saveTo(out));
       });
       const until = `${formatTime(Date.now() + graceMs)} UTC`;
       await printIssued(flags, entry, [

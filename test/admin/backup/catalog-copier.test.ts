@@ -85,6 +85,17 @@ test.each([
   expect(await change(...steps, putKey("b", "2"))).toEqual(["a"]);
 });
 
+test("malformed entries in the key store do not stop the backup of other keys", async () => {
+  const { change } = await setUp("key-store");
+  const entries = [{ key: utf8("junk"), value: utf8("junk") }];
+  const malformed = [
+    { type: "setOmapValues", entries } as const,
+    putKey("empty"),
+    putKey("?", "1"),
+  ];
+  expect(await change(...malformed, putKey("a", "1"))).toEqual(["a"]);
+});
+
 test("a catalog is not copied while its PG is declared lost", async () => {
   const { change, context, listBackup } = await setUp("catalog");
   await change(putKey("a"));

@@ -37,12 +37,14 @@ import {
   CREDENTIALS_PATH,
   GATEWAY_POOLS_PATH,
   HOSTS_PATH,
+  KEY_ROTATION_LOCK_PATH,
   KEY_ROTATION_PATH,
 } from "../../../cluster/coordination/paths.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { type AgentMessage, CLUSTER_KEY_FILE } from "../../../cluster/message/agent.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { operateOrThrow } from "../../../gateway/store/operation.ts";
 import { poolsRecord } from "../../../gateway/store/pools.ts";
 import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
@@ -126,7 +128,7 @@ test("without agents, each stage waits until the operator has restarted the daem
   await deploy();
   await kelp(share);
   await kelp("auth ls", 0, "leaver");
-  await kelp("auth rotate alice --out ~alice");
+  await kelp("auth rotate alice --role admin --out ~alice");
   rmSync(cluster.pathOf("new"));
   expect(JSON.parse((await kelp(`${ROTATE} --json`)).out).oldCredentials).toEqual(["leaver"]);
   await kelp(`${ROTATE} --retire`, REJECTED);
@@ -302,6 +304,11 @@ test("the old key is kept while the pool record or a master key is missing", asy
   expect(await keepsOldKey()).toBe(true);
 
   await storeBackup(client, backup, []);
+  // A malformed entry is not a master key, and is never backed up.
+  const objects = await cluster.openObjects(cluster.owner);
+  await operateOrThrow(objects, { pool, object: KEY_STORE_OBJECT }, [
+    { type: "setOmapValues", entries: [{ key: utf8("junk"), value: utf8("junk") }] },
+  ]);
   expect(await keepsOldKey()).toBe(false);
 });
 
@@ -354,4 +361,43 @@ test("the command accepts the new key of an agent whose key was replaced before"
   });
   const { principal } = assertDefined(Keyring.parse(name, files.get(name) ?? "").credential, name);
   expect(checkRevocation(session.keyring.revocations(), principal, Date.now())).toBeUndefined();
+});
+
+test.each([{ role: "admin" }, { pools: [1] }] as const)(
+  "a record that was altered to %o is not issued again",
+  async (change) => {
+    await cluster.issue("app", "client");
+    await restartWith(rotationStages(cluster.owner.keyring).switched);
+    const rotate = "auth rotate app --out ~app";
+    await kelp(rotate, REJECTED);
+    await kelp(`${rotate} --role client`);
+    await kelp(rotate);
+    const [record] = (await new CredentialStore(cluster.owner).list()).values();
+    const altered = encode(credentialRecord, { ...assertDefined(record, "app"), ...change });
+    await cluster.owner.client.setData(`${CREDENTIALS_PATH}/app`, altered);
+    await kelp(rotate, REJECTED);
+    await kelp(`${rotate} --role client`, REJECTED);
+  },
+);
+
+test("a rotation takes over znodes whose ACLs exclude the cluster key", async () => {
+  const acl = [{ perms: 31, id: { scheme: "digest", id: "thief:hash" } }];
+  await ensurePath(cluster.owner.client, "/kelp/planted/child");
+  for (const path of ["/kelp/planted/child", "/kelp/planted", HOSTS_PATH])
+    await cluster.owner.client.setAcl(path, acl);
+  await restartWith(rotationStages(cluster.owner.keyring).switched);
+  await kelp(ROTATE);
+  const { client } = cluster.owner;
+  expect((await client.getAcl("/kelp/planted/child")).acl).toEqual(client.aclFor("/kelp/planted"));
+});
+
+test("a rotation does not start while a command distributes another key", async () => {
+  const { client } = cluster.owner;
+  await client.create(KEY_ROTATION_LOCK_PATH, utf8("another key"), { mode: "EPHEMERAL" });
+  await kelp(ROTATE, REJECTED);
+  expect(await readRotation(client)).toBeUndefined();
+  // The session of a killed command does not delay its repetition.
+  await client.setData(KEY_ROTATION_LOCK_PATH, utf8(stageIdOf(await cluster.open("new"))));
+  await kelp(ROTATE, REJECTED);
+  expect(await readRotation(client)).toBeDefined();
 });

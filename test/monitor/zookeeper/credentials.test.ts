@@ -39,7 +39,7 @@ describe("credentials", () => {
   const SUPER = digestId("super:test");
   const identitiesAfter = (scheme: string, auth: string | undefined, from = client) => {
     const bytes = auth === undefined ? undefined : utf8(auth);
-    const found = authenticate(from, { scheme, auth: bytes }, SUPER);
+    const found = authenticate(from, { scheme, auth: bytes }, [SUPER]);
     return found?.map(({ scheme: kind, id }) => `${kind}|${id}`);
   };
 
@@ -53,7 +53,7 @@ describe("credentials", () => {
     let from = { address: "127.0.0.1:5", identities: [addressIdentity("127.0.0.1:5")] };
     for (const [at, user] of ["ann", "bob", "carl", "dora", "eve", "fred", "gina"].entries()) {
       const auth = utf8(`${user}:${at + 1}`);
-      const identities = authenticate(from, { scheme: "digest", auth }, "") ?? [];
+      const identities = authenticate(from, { scheme: "digest", auth }, []) ?? [];
       from = { ...from, identities: [...identities] };
     }
     expect(from.identities.map(formatUserName).join(" ")).toBe(
@@ -63,7 +63,7 @@ describe("credentials", () => {
 
   test("no client is super without a configured super digest", () => {
     const auth = utf8("super:test");
-    expect(authenticate(client, { scheme: "digest", auth }, "")).toHaveLength(2);
+    expect(authenticate(client, { scheme: "digest", auth }, [])).toHaveLength(2);
   });
 
   test("the ip scheme adds nothing new", () => {
@@ -83,7 +83,7 @@ describe("credentials", () => {
     let from = { ...client };
     let count = 1;
     for (;;) {
-      const identities = authenticate(from, { scheme: "digest", auth: utf8(`u${count}:p`) }, "");
+      const identities = authenticate(from, { scheme: "digest", auth: utf8(`u${count}:p`) }, []);
       if (identities === undefined) break;
       from = { ...from, identities: [...identities] };
       count += 1;
@@ -94,7 +94,7 @@ describe("credentials", () => {
 
   test("the size of a connection's identities is limited", () => {
     const large = "u".repeat(10_000);
-    const identities = authenticate(client, { scheme: "digest", auth: utf8(`${large}:p`) }, "");
+    const identities = authenticate(client, { scheme: "digest", auth: utf8(`${large}:p`) }, []);
     expect(identities).toHaveLength(2);
     const from = { ...client, identities: [...(identities ?? [])] };
     expect(identitiesAfter("digest", `${large}2:p`, from)).toBeUndefined();

@@ -93,4 +93,20 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
     replace: "if (copies.next() === undefined) return",
     killedBy: { test: STAGES, title: "the old key is kept while" },
   },
+  {
+    name: "key-rotation/altered-role",
+    invariant: "S9: the old key cannot widen the rights of a replaced credential.",
+    file: "cluster/coordination/credential-store.ts",
+    find: "record.rightsMac === signRights(newest, name, record)",
+    replace: "record.generation === generationIdOf(newest)",
+    killedBy: { test: STAGES, title: "a record that was altered" },
+  },
+  {
+    name: "key-rotation/concurrent-keys",
+    invariant: "S10: only one new key is distributed at a time.",
+    file: "cluster/coordination/key-rotation.ts",
+    find: "path >= own.path",
+    replace: "path <= own.path",
+    killedBy: { test: STAGES, title: "distributes another key" },
+  },
 ];
