@@ -3,7 +3,9 @@
  * removes the attachments of crashed processes, and upgrades the volumes of earlier builds.
  *
  * Every new holder of a volume's lock continues that work, so the sweep skips a volume whose lock
- * or saved progress has changed since the previous sweep. It interrupts only a stalled holder.
+ * or saved progress has changed since its previous visit. It interrupts only a stalled holder.
+ *
+ * A sweep visits one page of the catalog, so that its cost does not grow with the number of volumes.
  */
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
@@ -15,6 +17,7 @@ import type { Volumes } from "../volume/volumes.ts";
 
 export const SWEEP_INTERVAL_MS = 60_000;
 const MAX_CONCURRENT_PROBES = 64;
+export const VOLUMES_PER_SWEEP = 400;
 
 export interface SweepOptions {
   readonly volumes: Volumes;
@@ -25,8 +28,11 @@ export interface SweepOptions {
 export class PendingWorkSweep {
   readonly #options: SweepOptions;
   readonly #end = new AbortController();
-  /** The activity of each volume that had pending work in the previous sweep, by ID. */
+  /** The activity of each volume that had pending work in the previous round of the catalog, by ID. */
   #previous: ReadonlyMap<string, string> = new Map();
+  #current = new Map<string, string>();
+  /** The next sweep starts after the volume of this name. */
+  #cursor = "";
   #timer: Timer;
   #working: Promise<unknown> | undefined;
 
@@ -52,15 +58,16 @@ export class PendingWorkSweep {
 
   async #sweep(): Promise<void> {
     const { catalog } = this.#options.volumes;
-    await this.#expireAttachments();
-    const current = new Map<string, string>();
-    for await (const volume of catalog.list()) {
+    const [previous, current] = [this.#previous, this.#current];
+    const page = await this.#readNextPage();
+    await this.#expireAttachments(page);
+    for (const volume of page) {
       if (volume.pages === undefined) await this.#upgrade(volume);
       if (!hasPendingWork(volume)) continue;
       const { name, id } = volume;
       const activity = activityOf(volume);
       current.set(id, activity);
-      if (this.#previous.get(id) !== activity) continue;
+      if (previous.get(id) !== activity) continue;
       // The listing is stale if the work on an earlier volume took long.
       const latest = await catalog.read(name);
       if (latest === undefined || activityOf(latest) !== activity) continue;
@@ -68,14 +75,24 @@ export class PendingWorkSweep {
       this.#working = this.#finish({ name, id });
       await this.#working;
     }
-    this.#previous = current;
   }
 
-  #expireAttachments(): Promise<void> {
+  async #readNextPage(): Promise<VolumeRecord[]> {
+    const page: VolumeRecord[] = [];
+    for await (const volume of this.#options.volumes.catalog.list(this.#cursor)) {
+      if (page.length === VOLUMES_PER_SWEEP) return page;
+      page.push(volume);
+      this.#cursor = volume.name;
+    }
+    [this.#cursor, this.#previous, this.#current] = ["", this.#current, new Map()];
+    return page;
+  }
+
+  #expireAttachments(page: readonly VolumeRecord[]): Promise<void> {
     const { volumes } = this.#options;
     const { signal } = this.#end;
     const slots = new Semaphore(MAX_CONCURRENT_PROBES);
-    return forEachConcurrently(volumes.catalog.list(), slots, async (volume) => {
+    return forEachConcurrently(page, slots, async (volume) => {
       if (volume.attachments.length === 0) return;
       await volumes.expireAttachments(volume, signal).catch((error: unknown) => {
         if (!isOperationError(error, "NOT_FOUND")) throw error;

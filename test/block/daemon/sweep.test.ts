@@ -1,5 +1,9 @@
 import { expect, test, vi } from "vitest";
-import { PendingWorkSweep, SWEEP_INTERVAL_MS } from "../../../block/daemon/sweep.ts";
+import {
+  PendingWorkSweep,
+  SWEEP_INTERVAL_MS,
+  VOLUMES_PER_SWEEP,
+} from "../../../block/daemon/sweep.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { until } from "../nbd/server-fixture.ts";
@@ -31,3 +35,30 @@ test.each(SIGNS_OF_LIFE)("finishes abandoned work, but not while %s advances", a
   expect(await sweepOnce()).toEqual(["active", "idle"]);
   await sweep.stop();
 });
+
+test.each([1, 3])(
+  "probes one of %i pages per sweep, and reaches the last volume",
+  async (pages) => {
+    const volumes = new MemoryCluster().connect();
+    const { catalog } = volumes;
+    await volumes.create("z", { size: 512 });
+    const template = await catalog.require({ name: "z" });
+    const attachments = [{ id: "a", label: "client", renewals: 0 }];
+    for (let index = 1; index < pages * VOLUMES_PER_SWEEP; index++) {
+      const name = `v${index}`;
+      await catalog.transact(async ({ put }) => put({ ...template, name, id: name, attachments }));
+    }
+    await volumes.remove("z");
+    const probes = vi.spyOn(volumes, "expireAttachments").mockResolvedValue();
+    const clock = new FakeClock();
+    const scheduled = vi.spyOn(clock, "after");
+    const sweep = new PendingWorkSweep({ volumes, clock, log: SILENT_LOG });
+    for (let count = 1; count <= 2 * pages; count++) {
+      clock.advance(SWEEP_INTERVAL_MS);
+      await until(() => expect(scheduled).toHaveBeenCalledTimes(count + 1));
+      expect(probes).toHaveBeenCalledTimes(count * VOLUMES_PER_SWEEP - Math.floor(count / pages));
+    }
+    expect(await catalog.read("z")).toBeUndefined();
+    await sweep.stop();
+  },
+);
