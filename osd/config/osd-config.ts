@@ -48,7 +48,8 @@ export const osdConfig = defineConfig({
     runtime: true,
   }),
   scrubBandwidthMax: size({
-    about: "Maximum bytes per second read by scrubs, even on an idle OSD; 0 for no limit.",
+    about:
+      "Maximum bytes per second read by scrubs, even on an idle OSD; 0 for no limit. The data of an object counts as at least 64 KiB.",
     default: "32MiB",
     runtime: true,
   }),
@@ -60,7 +61,8 @@ export const osdConfig = defineConfig({
     runtime: true,
   }),
   deepScrubInterval: duration({
-    about: "Time between deep scrubs, which also read object data; 0s disables them.",
+    about:
+      "Time between deep scrubs, which also read object data and omap entries; 0s disables them.",
     default: "7d",
     min: "0s",
     max: "365d",

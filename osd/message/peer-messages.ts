@@ -26,8 +26,14 @@ import { createRegistry, type MessageOf } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { duplicate, MAX_DUPLICATES } from "../pg/state/duplicates.ts";
 import { missingObject } from "../pg/state/missing-set.ts";
-import { lostLog, pgDamage, scrubbedObject, scrubErrors } from "../pg/state/pg-damage.ts";
-import { pgCounts, pgHistory, pgInfo } from "../pg/state/pg-info.ts";
+import {
+  lostLog,
+  pgDamage,
+  scrubbedObject,
+  scrubErrors,
+  scrubProgress,
+} from "../pg/state/pg-damage.ts";
+import { pgCounts, pgHistory, pgInfo, scrubTimes } from "../pg/state/pg-info.ts";
 import { logEntry } from "../types/log-entry.ts";
 import { objectChange } from "../types/object-change.ts";
 
@@ -200,7 +206,14 @@ const PEER_MESSAGES = {
   done: { id: 0x0526, body: message({}) },
   scrub: {
     id: 0x0527,
-    body: message({ ...pgHeader, from: bytes, until: optional(bytes), isDeep: bool }),
+    body: message({
+      ...pgHeader,
+      from: bytes,
+      until: optional(bytes),
+      isDeep: bool,
+      /** Identifies the retries of a request within an interval. */
+      sequence: u53,
+    }),
   },
   scrubbed: {
     id: 0x0528,
@@ -222,10 +235,17 @@ const PEER_MESSAGES = {
   repairing: { id: 0x0542, body: message({ ...pgHeader, needsScrub: bool }) },
   /** Asks the primary for a deep scrub. One-way, and repeated until `scrubStatus` reports it. */
   scrubWanted: { id: 0x0543, body: message({ ...pgHeader, faults: u53 }) },
-  /** Updates a replica's damage record. `sequence` orders the updates of an interval. */
+  /** Updates a replica's damage record and scrub times. `sequence` orders the updates of an interval. */
   scrubStatus: {
     id: 0x0544,
-    body: message({ ...pgHeader, sequence: u53, scrubErrors, scrubbedFaults: u53 }),
+    body: message({
+      ...pgHeader,
+      sequence: u53,
+      scrubErrors,
+      scrubbedFaults: u53,
+      scrubProgress: optional(scrubProgress),
+      lastScrub: scrubTimes,
+    }),
   },
   /** Relays an operator's decision to continue without the receiver's lost log. */
   acceptLostLog: { id: 0x0545, body: message(pgHeader) },

@@ -20,7 +20,7 @@ import { childSeedsOf } from "../../cluster/map/pool.ts";
 import { MAX_PG_COUNT } from "../../cluster/map/validate.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
-import type { OsdMessage } from "../message/peer-messages.ts";
+import type { OsdMessage, OsdMessageOf, ScrubbedObject } from "../message/peer-messages.ts";
 import { positionsOfPg } from "../store/position.ts";
 import { scan } from "./backend/chunk.ts";
 import { Interval, IntervalEnded } from "./backend/interval.ts";
@@ -65,6 +65,7 @@ export class Pg {
   #interval: Interval | undefined;
   /** Until this time, an earlier primary may hold a read lease from this OSD (invariant O2). */
   #leaseExpiresAtMs: number;
+  #lastScrubMap: { readonly id: string; readonly objects: Promise<ScrubbedObject[]> } | undefined;
 
   constructor(
     host: PgHost,
@@ -282,12 +283,8 @@ export class Pg {
         await this.#writer.flush();
         return { message: { type: "scanned", ...(await scan(context, message)) } };
       }
-      case "scrub": {
-        await this.#writer.flush();
-        const { from: start, until, isDeep } = message;
-        const objects = await buildScrubMap(this.#host, this.local, { from: start, until }, isDeep);
-        return { message: { type: "scrubbed", objects } };
-      }
+      case "scrub":
+        return { message: { type: "scrubbed", objects: await this.#buildScrubMapOnce(message) } };
       case "notify":
         this.primary?.handleNotify(from);
         return { message: { type: "notifyAck", shouldRemove: this.#isRemovableStray(from) } };
@@ -331,6 +328,25 @@ export class Pg {
       if (!(error instanceof IntervalEnded)) throw error;
     }
     return { message: { type: "staleInterval", epoch: this.#host.map.epoch } };
+  }
+
+  /**
+   * A large omap can take longer to read than the request's timeout. A retry therefore shares the
+   * first attempt's result. Otherwise none would succeed, and the chunk's writes would stay blocked.
+   */
+  async #buildScrubMapOnce(request: OsdMessageOf<"scrub">): Promise<ScrubbedObject[]> {
+    const { since, sequence, from, until, isDeep } = request;
+    const id = `${since}.${sequence}`;
+    if (this.#lastScrubMap?.id !== id) {
+      const build = () => buildScrubMap(this.#host, this.local, { from, until }, isDeep);
+      this.#lastScrubMap = { id, objects: this.#writer.flush().then(build) };
+    }
+    try {
+      return await this.#lastScrubMap.objects;
+    } catch (error) {
+      this.#lastScrubMap = undefined;
+      throw error;
+    }
   }
 
   #leaseRemainingMs(): number {

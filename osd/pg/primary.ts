@@ -434,7 +434,7 @@ export class Primary {
     if (targetsWithSpace.length === 0) return false;
     this.recoveryState = "backfill_wait";
     const osds = targetsWithSpace.map(({ osd }) => osd);
-    const reservation = { kind: "backfill", osds, isUrgent: isDegraded } as const;
+    const reservation = { kind: "backfill", osds, isUrgent: () => isDegraded } as const;
     const release = await host.reserve(this.interval, local.pg, reservation);
     try {
       this.recoveryState = "backfill";

@@ -111,7 +111,16 @@ export class Replica {
     const merged = mergeHistory(local.info.history, history);
     // A replica that needs no backfill is complete, even if the PG is only now being created on it.
     const complete = backfillFrom === undefined ? { lastBackfill: undefined } : {};
-    const changes = { ...complete, lastIntervalStarted, history: merged, pastIntervals, counts };
+    const { lastScrub } =
+      info.lastScrub.shallowMs > local.info.lastScrub.shallowMs ? info : local.info;
+    const changes = {
+      ...complete,
+      lastIntervalStarted,
+      history: merged,
+      pastIntervals,
+      counts,
+      lastScrub,
+    };
     await this.#writer.write([local.updateInfo(changes)]);
     this.#interval.throwIfEnded();
     this.#durableNumber = local.log.head.number;
@@ -252,11 +261,18 @@ export class Replica {
     sequence,
     scrubErrors,
     scrubbedFaults,
+    scrubProgress,
+    lastScrub,
   }: OsdMessageOf<"scrubStatus">): Promise<OsdMessage> {
     const isLate = sequence <= this.#scrubStatusSequence;
     if (!isLate) this.#scrubStatusSequence = sequence;
     await this.#writer.write(
-      isLate ? [] : [this.#local.updateDamage({ scrubErrors, scrubbedFaults })],
+      isLate
+        ? []
+        : [
+            this.#local.updateDamage({ scrubErrors, scrubbedFaults, scrubProgress }),
+            this.#local.updateInfo({ lastScrub }),
+          ],
     );
     return { type: "done" };
   }

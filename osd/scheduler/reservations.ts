@@ -108,7 +108,7 @@ export interface ReservationContext {
 export async function acquireReservations(
   { local, peers, fail }: ReservationContext,
   interval: Interval,
-  { pg, kind, osds, isUrgent = false }: ReservationRequest & { readonly pg: PgId },
+  { pg, kind, osds, isUrgent }: ReservationRequest & { readonly pg: PgId },
 ): Promise<() => void> {
   const holder = `${pg.pool}.${pg.seed}`;
   const header = { pg, since: interval.since, kind };
@@ -125,12 +125,17 @@ export async function acquireReservations(
     }
   };
   for (;;) {
-    while (!(await local.acquire(holder, () => !interval.hasEnded, isUrgent)))
+    while (!(await local.acquire(holder, () => !interval.hasEnded, isUrgent())))
       interval.throwIfEnded();
     const granted: OsdId[] = [];
     try {
       for (const osd of sorted) {
-        const message = { type: "reserve", sender: peers.sender, ...header, isUrgent } as const;
+        const message = {
+          type: "reserve",
+          sender: peers.sender,
+          ...header,
+          isUrgent: isUrgent(),
+        } as const;
         const response = await peers.call(interval, osd, message, "reserved");
         if (response?.message.isGranted !== true) break;
         granted.push(osd);

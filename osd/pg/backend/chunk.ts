@@ -15,28 +15,35 @@ import type { LocalPg } from "../state/local-pg.ts";
 import type { Replication } from "./replication.ts";
 
 const SCAN_PAGE_SIZE = 1_024;
-const MAX_CHUNK_OBJECTS = 32;
+export const MAX_CHUNK_OBJECTS = 32;
 /** Size limit of a chunk whose object data is read. */
 export const MAX_CHUNK_BYTES = 4 << 20;
 
 /**
- * Returns the exclusive end of the next chunk, or undefined if the rest of the range fits in one.
- * An object with an omap ends a chunk. Listings do not report omap sizes, and a bucket index shard
- * can reach 16 MiB.
+ * Returns how many of the listed objects fill a chunk, or undefined if they leave room. The limits
+ * count only the objects whose contents are read. An omap ends a chunk, because it can be large.
  */
-export async function findChunkEnd(
-  store: Pick<ObjectStore, "list">,
-  range: Omit<ObjectRange, "limit">,
-  maxBytes: number,
-): Promise<Position | undefined> {
-  const next = await store.list({ ...range, limit: MAX_CHUNK_OBJECTS });
-  let bytes = 0;
-  for (const [index, { position, size, hasOmap }] of next.entries()) {
-    bytes += size;
-    if (index === MAX_CHUNK_OBJECTS - 1 || bytes >= maxBytes || hasOmap)
-      return successorOf(position);
+export function countChunkObjects(
+  listed: readonly ListedObject[],
+  isRead: (object: ListedObject) => boolean,
+): number | undefined {
+  let [count, bytes] = [0, 0];
+  for (const [index, object] of listed.entries()) {
+    if (!isRead(object)) continue;
+    count += 1;
+    bytes += object.size;
+    if (count === MAX_CHUNK_OBJECTS || bytes >= MAX_CHUNK_BYTES || object.hasOmap) return index + 1;
   }
   return undefined;
+}
+
+/** Returns the position after `count` objects, or undefined if fewer are listed. */
+export function positionAfter(
+  listed: readonly ListedObject[],
+  count: number,
+): Position | undefined {
+  const last = listed[count - 1];
+  return last && successorOf(last.position);
 }
 
 /** Returns the range that contains only this object. */

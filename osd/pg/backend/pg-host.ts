@@ -20,8 +20,8 @@ export type BackgroundWork = "recovery" | "backfill" | "scrub" | "trim";
 export interface ReservationRequest {
   readonly kind: "backfill" | "scrub";
   readonly osds: readonly OsdId[];
-  /** Urgent requests are granted first. */
-  readonly isUrgent?: boolean;
+  /** Urgent requests are granted first. A request can become urgent while it waits. */
+  readonly isUrgent: () => boolean;
 }
 
 export interface PgHost {

@@ -6,6 +6,9 @@
  * `lastBackfill` moves past the chunk. The target receives writes below `lastBackfill` like a
  * replica; for other writes it receives only the log entry.
  *
+ * After a restart, most of the target's objects are usually current. They do not count towards the
+ * size of a chunk, so chunks grow while there is little to push.
+ *
  * The primary first compares its listing with the log and with a complete replica. Otherwise an
  * object that its disk has lost would be absent from the target too, and so from a majority
  * (invariant O11).
@@ -20,8 +23,8 @@ import {
   type ObjectVersion,
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
-import type { ScannedObject } from "../../message/peer-messages.ts";
-import type { Position } from "../../store/object-store.ts";
+import type { OsdMessageOf, ScannedObject } from "../../message/peer-messages.ts";
+import type { ListedObject, Position } from "../../store/object-store.ts";
 import {
   compareEnds,
   isWithin,
@@ -30,7 +33,7 @@ import {
   positionsOfPg,
 } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import { findChunkEnd, MAX_CHUNK_BYTES, scan } from "../backend/chunk.ts";
+import { countChunkObjects, MAX_CHUNK_OBJECTS, positionAfter, scan } from "../backend/chunk.ts";
 import { requestHeader } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
@@ -39,6 +42,9 @@ import type { ActiveContext } from "./recovery.ts";
 
 /** Maximum missing objects per chunk. They fit in one message, even with the longest names. */
 const MAX_MISSING_PER_CHUNK = 256;
+const MAX_LISTED_OBJECTS = 512;
+/** The scheduler's cost of listing one object. */
+const LISTING_COST_BYTES = 256;
 
 interface ChunkListing {
   readonly own: readonly ScannedObject[];
@@ -48,6 +54,8 @@ interface ChunkListing {
 
 export class Backfill {
   readonly #context: ActiveContext;
+  /** How many objects to list for the next chunk. */
+  #listLimit = MAX_CHUNK_OBJECTS;
 
   constructor(context: ActiveContext) {
     this.#context = context;
@@ -77,8 +85,8 @@ export class Backfill {
     const all = positionsOfPg(local.pg, pgNum);
     const from = Buffer.compare(lastBackfill, all.from) > 0 ? lastBackfill : all.from;
     const { pool } = local.pg;
-    const range = { pool, from, until: all.until };
-    const localEnd = (await findChunkEnd(host.store, range, MAX_CHUNK_BYTES)) ?? all.until;
+    const listed = await host.store.list({ pool, from, until: all.until, limit: this.#listLimit });
+    const localEnd = positionAfter(listed, this.#listLimit) ?? all.until;
     const until = limitByMissing(local.missing.within({ from, until: localEnd })) ?? localEnd;
     const header = requestHeader(this.#context);
     const request = { type: "scan", ...header, from, until } as const;
@@ -88,10 +96,11 @@ export class Backfill {
     const limited = { ...request, until: reference?.until ?? until };
     const response = await host.call(interval, peer.osd, limited, "scanned");
     if (response === undefined) return false;
-    const { objects: remote, until: chunkEnd } = response.message;
-    const chunk = { from, until: chunkEnd };
-    await host.admit("backfill", 0, interval.signal);
+    await host.admit("backfill", listed.length * LISTING_COST_BYTES, interval.signal);
     interval.throwIfEnded();
+    const chunkEnd = this.#chooseChunkEnd(listed, response.message);
+    const chunk = { from, until: chunkEnd };
+    const remote = response.message.objects.filter((each) => isWithin(positionOf(each), chunk));
     return await writeBlocker.withWritesBlocked(chunk, async () => {
       let listing = await this.#listChunk(chunk, remote);
       if (await this.#repairSource(chunk, listing, reference?.objects)) {
@@ -109,6 +118,25 @@ export class Backfill {
       peer.lastBackfill = to;
       return true;
     });
+  }
+
+  /** Shortens the range that the target has scanned if it has too much to push. */
+  #chooseChunkEnd(
+    listed: readonly ListedObject[],
+    remote: OsdMessageOf<"scanned">,
+  ): Position | undefined {
+    const { log } = this.#context.local;
+    const remoteByName = byName(remote.objects);
+    // The log has the writes that followed the listing.
+    const differs = ({ key: { name }, version }: ListedObject): boolean =>
+      !isSameVersion(
+        log.expectedVersionOf(name) ?? version,
+        remoteByName.get(name)?.version ?? VERSION_ZERO,
+      );
+    const count = countChunkObjects(listed, differs) ?? this.#listLimit;
+    this.#listLimit = Math.min(2 * count, MAX_LISTED_OBJECTS);
+    const end = positionAfter(listed, count);
+    return compareEnds(end, remote.until) < 0 ? end : remote.until;
   }
 
   async #listChunk(chunk: PositionRange, remote: readonly ScannedObject[]): Promise<ChunkListing> {

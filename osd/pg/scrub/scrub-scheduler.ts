@@ -2,33 +2,53 @@
  * Decides when to scrub a PG: periodically, staggered across PGs, at an operator's request, or as
  * soon as a member has found signs of damage.
  *
+ * Scrubbing a large PG takes hours, so a pass runs in slices. Every member stores the progress of a
+ * deep scrub after each slice, and the next primary resumes from there.
+ *
  * Also maintains the PG's scrub errors on all members. An error is cleared only by a deep comparison
  * of its object, which is repeated whenever the object may have changed (invariant O13).
  */
 
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { Position } from "../../store/object-store.ts";
 import { rangeOfObject } from "../backend/chunk.ts";
 import { requestHeader } from "../backend/pg-context.ts";
 import type { ActiveContext } from "../recovery/recovery.ts";
 import {
+  addScrubErrors,
   countScrubErrors,
   type InconsistentObject,
   isUnverified,
   mergeScrubErrors,
+  NO_DAMAGE,
   type PgDamage,
   type ScrubErrors,
 } from "../state/pg-damage.ts";
+import type { PgInfo } from "../state/pg-info.ts";
 import { Scrub, type ScrubOptions } from "./scrub.ts";
 
 /** Minimum delay between comparisons of an inconsistent object that clients keep writing to. */
 const RECHECK_MS = 5_000;
 const RECHECK: ScrubOptions = { isDeep: true, breaksTies: false, isReportOnly: true };
+const SHALLOW: ScrubOptions = { isDeep: false, breaksTies: false };
+const DEEP: ScrubOptions = { isDeep: true, breaksTies: false };
+
+/** One scrub of the whole PG. */
+interface ScrubPass {
+  readonly options: ScrubOptions;
+  /** Each member's fault count at the start. The pass does not cover later faults. */
+  readonly faults: ReadonlyMap<OsdId, number>;
+  found: ScrubErrors;
+  /** Undefined before the first slice and after the last. */
+  next: Position | undefined;
+}
 
 export class ScrubScheduler {
   runningScrub: ScrubOptions | undefined;
   readonly #context: ActiveContext;
   readonly #scrub: Scrub;
   #requested: ScrubOptions | undefined;
+  #unfinishedPass: ScrubPass | undefined;
   #statusSequence = 0;
   #nextRecheckAtMs = 0;
 
@@ -68,40 +88,93 @@ export class ScrubScheduler {
     this.#requested = options;
   }
 
-  /** Runs a scrub if one is requested or due. */
+  /** Runs one slice of a periodic scrub if one is due, or all slices of an urgent one. */
   async runDue(): Promise<void> {
-    const { host, local, interval, peers } = this.#context;
-    if (local.info.lastScrub.shallowMs === 0) await this.#recordScrubTime({ isDeep: true });
+    const { host, local, writer, interval, peers } = this.#context;
+    // A new PG counts as just scrubbed.
+    if (local.info.lastScrub.shallowMs === 0)
+      await writer.updateInfo({ lastScrub: this.#scrubTimesAfter(DEEP) });
     await this.#recheckErrors();
-    const options = this.#requested ?? this.#findDueScrub();
-    if (options === undefined) return;
+    if (this.#choosePass() === undefined) return;
     const osds = peers.map(({ osd }) => osd);
-    const release = await host.reserve(interval, local.pg, { kind: "scrub", osds });
+    const isUrgent = (): boolean => this.isRequested || this.hasUnverifiedCopy;
+    const release = await host.reserve(interval, local.pg, { kind: "scrub", osds, isUrgent });
     try {
-      this.runningScrub = options;
-      const members = [{ osd: host.self, damage: local.damage }, ...peers];
-      const unverified = members.filter(({ damage }) => isUnverified(damage));
-      const faults = new Map(unverified.map(({ osd, damage }) => [osd, damage.faults]));
-      const result = await this.#scrub.run(options);
-      if (result === undefined) return;
-      const { inconsistent: listed, inconsistentCount } = result;
-      const found = { listed, unlistedCount: inconsistentCount - listed.length };
-      const errors = mergeScrubErrors(options.isDeep ? [found] : [local.damage.scrubErrors, found]);
-      await this.#saveStatus(errors, options.isDeep && !options.isReportOnly ? faults : undefined);
-      // Objects may have been written or repaired since the scrub passed them.
-      local.confirmedErrors.clear();
-      // A request that arrived during this scrub is still pending.
-      if (this.#requested === options) this.#requested = undefined;
-      await this.#recordScrubTime(options);
-      if (result.inconsistentCount === 0) return;
-      const summary = `${result.inconsistentCount} inconsistent objects`;
-      host.log.error(
-        `PG ${local.name}: ${summary}; run kelp pg inconsistent ${local.name} to list them`,
-      );
+      for (let pass = this.#choosePass(); pass !== undefined; pass = this.#choosePass()) {
+        this.runningScrub = pass.options;
+        if (!(await this.#runSlice(pass)) || !isUrgent()) return;
+      }
     } finally {
       this.runningScrub = undefined;
       release();
     }
+  }
+
+  get #members(): { readonly osd: OsdId; readonly damage: PgDamage }[] {
+    const { host, local, peers } = this.#context;
+    return [{ osd: host.self, damage: local.damage }, ...peers];
+  }
+
+  /** A requested scrub never continues an earlier one, which may have passed the suspect objects. */
+  #choosePass(): ScrubPass | undefined {
+    const saved = this.#findSavedPass();
+    const options = this.#requested ?? this.#findDueScrub(saved !== undefined);
+    if (options === undefined) return undefined;
+    if (this.#unfinishedPass?.options === options) return this.#unfinishedPass;
+    if (saved?.options === options) return saved;
+    const faults = new Map(this.#members.map(({ osd, damage }) => [osd, damage.faults]));
+    return { options, faults, found: NO_DAMAGE.scrubErrors, next: undefined };
+  }
+
+  /** Returns the unfinished deep scrub, as far as it has covered every member (invariant O13). */
+  #findSavedPass(): ScrubPass | undefined {
+    const found = this.#context.local.damage.scrubErrors;
+    // Only a pass over the whole PG can count the unlisted errors again.
+    if (found.unlistedCount > 0) return undefined;
+    const faults = new Map<OsdId, number>();
+    const positions: Position[] = [];
+    for (const { osd, damage } of this.#members) {
+      if (damage.scrubProgress === undefined) return undefined;
+      faults.set(osd, damage.scrubProgress.faults);
+      positions.push(damage.scrubProgress.next);
+    }
+    return { options: DEEP, faults, found, next: positions.sort(Buffer.compare)[0] };
+  }
+
+  /** Returns whether the pass can continue with another slice. */
+  async #runSlice(pass: ScrubPass): Promise<boolean> {
+    const result = await this.#scrub.run(pass.options, pass.next);
+    if (result === undefined) return false;
+    const { inconsistent: listed, inconsistentCount, next } = result;
+    const added = { listed, unlistedCount: inconsistentCount - listed.length };
+    pass.found = addScrubErrors(pass.found, added);
+    pass.next = next;
+    this.#unfinishedPass = next && pass;
+    if (next === undefined) await this.#finishPass(pass);
+    else
+      await this.#saveStatus(
+        mergeScrubErrors([this.#context.local.damage.scrubErrors, added]),
+        pass,
+      );
+    return next !== undefined;
+  }
+
+  async #finishPass(pass: ScrubPass): Promise<void> {
+    const { host, local, writer } = this.#context;
+    const { options, found } = pass;
+    const errors = mergeScrubErrors(options.isDeep ? [found] : [local.damage.scrubErrors, found]);
+    const lastScrub = this.#scrubTimesAfter(options);
+    await this.#saveStatus(errors, pass, lastScrub);
+    // Objects may have been written or repaired since the scrub passed them.
+    local.confirmedErrors.clear();
+    // A request that arrived during this scrub is still pending.
+    if (this.#requested === options) this.#requested = undefined;
+    await writer.updateInfo({ lastScrub });
+    if (countScrubErrors(found) === 0) return;
+    const summary = `${countScrubErrors(found)} inconsistent objects`;
+    host.log.error(
+      `PG ${local.name}: ${summary}; run kelp pg inconsistent ${local.name} to list them`,
+    );
   }
 
   /** Makes the objects that a scrub found corrupt on every replica unfound, as a read would. */
@@ -139,21 +212,26 @@ export class ScrubScheduler {
       await this.#saveStatus({ listed: [...remaining], unlistedCount });
   }
 
-  /** Stores the errors on every member. `scrubbed` has the fault counts that a scrub has covered. */
+  /** Stores the errors on every member. After a slice, also stores how far `pass` has come. */
   async #saveStatus(
     scrubErrors: ScrubErrors,
-    scrubbed: ReadonlyMap<OsdId, number> = new Map(),
+    pass?: ScrubPass,
+    lastScrub = this.#context.local.info.lastScrub,
   ): Promise<void> {
     const { host, local, writer, interval, peers } = this.#context;
     const errorCount = countScrubErrors(scrubErrors) + countScrubErrors(local.damage.scrubErrors);
-    if (errorCount === 0 && scrubbed.size === 0) return;
+    if (errorCount === 0 && pass === undefined) return;
     interval.throwIfEnded();
     this.#statusSequence += 1;
-    const header = { ...requestHeader(this.#context), sequence: this.#statusSequence };
-    const statusOf = (osd: OsdId, { scrubbedFaults }: PgDamage) => ({
-      scrubErrors,
-      scrubbedFaults: scrubbed.get(osd) ?? scrubbedFaults,
-    });
+    const header = { ...requestHeader(this.#context), sequence: this.#statusSequence, lastScrub };
+    const statusOf = (osd: OsdId, { scrubbedFaults, scrubProgress }: PgDamage) => {
+      const status = { scrubErrors, scrubbedFaults, scrubProgress };
+      if (!pass?.options.isDeep || pass.options.isReportOnly) return status;
+      const faults = pass.faults.get(osd) ?? scrubbedFaults;
+      return pass.next === undefined
+        ? { ...status, scrubbedFaults: faults, scrubProgress: undefined }
+        : { ...status, scrubProgress: { next: pass.next, faults } };
+    };
     await Promise.all([
       writer.write([local.updateDamage(statusOf(host.self, local.damage))]),
       ...peers.map((peer) => {
@@ -165,16 +243,13 @@ export class ScrubScheduler {
     interval.throwIfEnded();
   }
 
-  /** Records the current time as the last scrub time. A new PG also counts as just scrubbed. */
-  async #recordScrubTime({ isDeep }: Pick<ScrubOptions, "isDeep">): Promise<void> {
-    const { host, local, writer } = this.#context;
+  #scrubTimesAfter({ isDeep }: ScrubOptions): PgInfo["lastScrub"] {
+    const { host, local } = this.#context;
     const nowMs = Math.max(1, Math.floor(host.clock.wallMs()));
-    const { deepMs } = local.info.lastScrub;
-    const lastScrub = { shallowMs: nowMs, deepMs: isDeep ? nowMs : deepMs };
-    await writer.updateInfo({ lastScrub });
+    return { shallowMs: nowMs, deepMs: isDeep ? nowMs : local.info.lastScrub.deepMs };
   }
 
-  #findDueScrub(): ScrubOptions | undefined {
+  #findDueScrub(hasSavedPass: boolean): ScrubOptions | undefined {
     const { host, local } = this.#context;
     const { scrubInterval, deepScrubInterval } = host.settings;
     const { flags } = host.map;
@@ -185,11 +260,11 @@ export class ScrubScheduler {
     const isDue = (lastMs: number, intervalMs: number): boolean =>
       intervalMs > 0 && (lastMs > nowMs || nowMs - lastMs >= intervalMs * this.#jitter);
     const { listed, unlistedCount } = local.damage.scrubErrors;
-    const isUrgent = this.hasUnverifiedCopy || (listed.length === 0 && unlistedCount > 0);
-    if ((isUrgent || isDue(deepMs, deepScrubInterval)) && !flags.has("nodeep-scrub")) {
-      return { isDeep: true, breaksTies: false };
-    }
-    return isDue(shallowMs, scrubInterval) ? { isDeep: false, breaksTies: false } : undefined;
+    const isUnfinished = hasSavedPass || this.#unfinishedPass?.options === DEEP;
+    const isSuspect = this.hasUnverifiedCopy || (listed.length === 0 && unlistedCount > 0);
+    const isDeepDue = isUnfinished || isSuspect || isDue(deepMs, deepScrubInterval);
+    if (isDeepDue && !flags.has("nodeep-scrub")) return DEEP;
+    return isDue(shallowMs, scrubInterval) ? SHALLOW : undefined;
   }
 
   /** A per-PG factor from 0.75 to 1.25, so that PGs created together are not scrubbed together. */

@@ -3,8 +3,8 @@
  * that chunk blocked. Each member summarizes its objects in the chunk as a scrub map.
  *
  * Copies that are provably wrong are repaired automatically; other differences are reported as
- * inconsistent. A shallow scrub compares versions, sizes, attributes and omap. A deep scrub also
- * compares data.
+ * inconsistent. A shallow scrub compares versions, sizes and attributes. A deep scrub also compares
+ * data and omap entries.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, successorOf, utf8 } from "../../../cluster/base/bytes.ts";
@@ -19,10 +19,11 @@ import {
 } from "../../../cluster/message/object-version.ts";
 import { xxh64, xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
 import { MAX_SCAN_OBJECTS, type ScrubbedObject } from "../../message/peer-messages.ts";
+import { OPERATION_COST_BYTES } from "../../scheduler/background.ts";
 import type { ListedObject, ObjectStore, OpenObject, Position } from "../../store/object-store.ts";
 import { type PositionRange, positionsOfPg } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import { findChunkEnd, MAX_CHUNK_BYTES } from "../backend/chunk.ts";
+import { countChunkObjects, MAX_CHUNK_OBJECTS, positionAfter } from "../backend/chunk.ts";
 import { requestHeader } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import type { ActiveContext } from "../recovery/recovery.ts";
@@ -31,9 +32,11 @@ import { type InconsistentObject, MAX_LISTED_INCONSISTENT } from "../state/pg-da
 
 /** Maximum total size of the names in a scrub map, so that the map fits in one message. */
 const MAX_NAME_BYTES = 2 << 20;
+/** A scrub saves its progress and lets other PGs take a turn after this long. */
+export const SCRUB_SLICE_MS = 30_000;
 
 export interface ScrubOptions {
-  /** Also compare object data. */
+  /** Also compare object data and omap entries. */
   readonly isDeep: boolean;
   /** Break ties in favour of the newest version, and then of the primary (`kelp pg repair`). */
   readonly breaksTies: boolean;
@@ -44,17 +47,20 @@ export interface ScrubOptions {
 interface ScrubResult {
   readonly inconsistent: readonly InconsistentObject[];
   readonly inconsistentCount: number;
+  /** Where the next slice starts. Undefined at the end of the PG. */
+  readonly next?: Position | undefined;
 }
 
 export class Scrub {
   readonly #context: ActiveContext;
+  #requestSequence = 0;
 
   constructor(context: ActiveContext) {
     this.#context = context;
   }
 
-  /** Returns undefined if a member goes down during the scrub. */
-  async run(options: ScrubOptions): Promise<ScrubResult | undefined> {
+  /** Scrubs one slice, by default the first. Returns undefined if a member goes down. */
+  async run(options: ScrubOptions, start?: Position): Promise<ScrubResult | undefined> {
     const { host, local, interval, peers } = this.#context;
     assert(
       peers.every((peer) => peer.isComplete),
@@ -63,17 +69,21 @@ export class Scrub {
     const all = positionsOfPg(local.pg, interval.mapping.pgNum);
     let inconsistentCount = 0;
     const inconsistent: InconsistentObject[] = [];
-    let from: Position = all.from;
-    for (;;) {
-      const range = { pool: local.pg.pool, from, until: all.until };
-      const maxBytes = options.isDeep ? MAX_CHUNK_BYTES : Number.POSITIVE_INFINITY;
-      const next = await findChunkEnd(host.store, range, maxBytes);
-      const chunk = { from, until: next ?? all.until };
-      const found = await this.scrubChunk(chunk, options);
+    const deadlineMs = host.clock.nowMs() + SCRUB_SLICE_MS;
+    for (let from = start ?? all.from; ; ) {
+      const range = { pool: local.pg.pool, from, until: all.until, limit: MAX_CHUNK_OBJECTS };
+      const listed = await host.store.list(range);
+      const count = countChunkObjects(listed, () => options.isDeep) ?? range.limit;
+      const next = positionAfter(listed, count);
+      const found = await this.scrubChunk({ from, until: next ?? all.until }, options);
+      // Only the last object of a deep scrub's chunk can have an omap.
+      const omapBytes = listed[count - 1]?.omapBytes ?? 0;
+      if (options.isDeep && omapBytes > 0) host.charge("scrub", omapBytes);
       if (found === undefined) return undefined;
       inconsistentCount += found.length;
       inconsistent.push(...found.slice(0, MAX_LISTED_INCONSISTENT - inconsistent.length));
-      if (next === undefined) return { inconsistentCount, inconsistent };
+      if (next === undefined || host.clock.nowMs() >= deadlineMs)
+        return { inconsistentCount, inconsistent, next };
       from = next;
     }
   }
@@ -91,7 +101,7 @@ export class Scrub {
       const maps = await this.#collectMaps(chunk, isDeep);
       if (maps === undefined) return undefined;
       // Charge only the bytes actually read: small PGs hold far less than a full chunk.
-      if (isDeep) host.charge("scrub", totalSize(maps.get(host.self)));
+      if (isDeep) host.charge("scrub", dataReadCost(maps.get(host.self)));
       const names = new Map([...maps.values()].flatMap((map) => [...map]));
       const inconsistent: InconsistentObject[] = [];
       for (const [name, { hash }] of names) {
@@ -119,7 +129,8 @@ export class Scrub {
   ): Promise<Map<OsdId, Map<string, ScrubbedObject>> | undefined> {
     const { host, local, interval, peers, writeBlocker } = this.#context;
     assert(writeBlocker.isBlocking, "writes must be blocked while a chunk is scrubbed");
-    const header = requestHeader(this.#context);
+    this.#requestSequence += 1;
+    const header = { ...requestHeader(this.#context), sequence: this.#requestSequence };
     const request = { type: "scrub", ...header, from, until, isDeep } as const;
     const own = buildScrubMap(host, local, { from, until }, isDeep);
     const others = peers.map(async ({ osd }) => {
@@ -181,16 +192,18 @@ function byName(objects: readonly ScrubbedObject[]): Map<string, ScrubbedObject>
   return new Map(objects.map((object) => [object.name, object]));
 }
 
-function totalSize(objects: ReadonlyMap<string, ScrubbedObject> | undefined): number {
-  let size = 0;
-  for (const object of objects?.values() ?? []) size += object.size;
-  return size;
+/** Objects are scrubbed in hash order, so even the smallest costs a seek on a hard disk. */
+function dataReadCost(objects: ReadonlyMap<string, ScrubbedObject> | undefined): number {
+  let cost = 0;
+  for (const { size } of objects?.values() ?? [])
+    if (size > 0) cost += Math.max(size, OPERATION_COST_BYTES);
+  return cost;
 }
 
 const READ_BYTES = 1 << 20;
 const OMAP_PAGE = { limit: 1_000, maxBytes: 4 << 20 } as const;
 
-/** Summarizes one object. A deep scrub also reads and checksums its data. */
+/** Summarizes one object. A deep scrub also reads and checksums its data and omap. */
 export async function scrubObject(
   store: ObjectStore,
   { key, version: listed }: Pick<ListedObject, "key" | "version">,
@@ -215,7 +228,7 @@ export async function scrubObject(
       const { version, size } = head;
       const dataDigest = isDeep ? await computeDataDigest(store, object, size) : undefined;
       if (dataDigest === "corrupt") return { ...corrupt, version, size };
-      const metadataDigest = await computeMetadataDigest(store, object);
+      const metadataDigest = await computeMetadataDigest(store, object, isDeep);
       return { name, hash, version, size, metadataDigest, dataDigest, isCorrupt: false };
     } finally {
       object.close();
@@ -240,12 +253,17 @@ async function computeDataDigest(
   return digest;
 }
 
-/** Digest of the attributes, in any order, and the omap. */
-async function computeMetadataDigest(store: ObjectStore, object: OpenObject): Promise<bigint> {
+/** Digest of the attributes, in any order, and for a deep scrub also of the omap. */
+async function computeMetadataDigest(
+  store: ObjectStore,
+  object: OpenObject,
+  isDeep: boolean,
+): Promise<bigint> {
   let digest = 0n;
   for (const [name, value] of object.head?.attributes ?? []) {
     digest = BigInt.asUintN(64, digest + xxh64OfChunks([utf8(name), Uint8Array.of(0), value]));
   }
+  if (!isDeep) return digest;
   let from: Uint8Array = EMPTY_BYTES;
   for (;;) {
     const entries = await store.getRange(object, { from, ...OMAP_PAGE });

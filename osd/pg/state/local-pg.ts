@@ -32,7 +32,6 @@ export const infoCodec = versioned(1, pgInfo);
 export const entryCodec = versioned(1, logEntry);
 export const missingCodec = versioned(1, missingObject);
 export const duplicateCodec = versioned(1, duplicate);
-export const damageCodec = versioned(1, pgDamage);
 
 /** Minimum number of entries trimmed at once, because each trim also rewrites the info. */
 const TRIM_STEP = 64;
@@ -117,7 +116,7 @@ export class LocalPg {
 
   updateDamage(changes: Partial<PgDamage>): Write {
     this.#damage = { ...this.#damage, ...changes };
-    return { type: "put", key: this.#keys.damage, value: encode(damageCodec, this.#damage) };
+    return { type: "put", key: this.#keys.damage, value: encode(pgDamage, this.#damage) };
   }
 
   acceptLostLog(): Write {
@@ -241,9 +240,9 @@ export class LocalPg {
     const damage = this.#damage;
     for (const part of damage === NO_DAMAGE ? [] : [this, ...children]) {
       const listed = damage.scrubErrors.listed.filter((each) => part.owns(each));
-      records.push(
-        part.updateDamage({ ...damage, scrubErrors: { ...damage.scrubErrors, listed } }),
-      );
+      const scrubErrors = { ...damage.scrubErrors, listed };
+      // The position of an unfinished scrub may be outside the part's range.
+      records.push(part.updateDamage({ ...damage, scrubErrors, scrubProgress: undefined }));
     }
     for (const child of children) {
       for (const entry of entries) records.push(child.#putEntry(entry));

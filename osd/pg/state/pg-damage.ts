@@ -1,8 +1,9 @@
-/** An OSD's persistent record of damage to a PG. A PG that was never damaged has none. */
+/** An OSD's persistent record of damage to a PG, and of the deep scrub that is looking for more. */
 import { epochCodec, osdIdCodec } from "../../../cluster/map/osd-info.ts";
 import { objectVersion } from "../../../cluster/message/object-version.ts";
 import {
   bool,
+  bytes,
   encode,
   list,
   optional,
@@ -13,6 +14,7 @@ import {
   u53,
   u64,
 } from "../../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../../cluster/wire/versioned.ts";
 import { MAX_ACTING } from "./pg-info.ts";
 
 /** Limits of a PG's list of inconsistent objects. Further ones are only counted. */
@@ -25,7 +27,7 @@ export const scrubbedObject = record({
   hash: u32,
   version: objectVersion,
   size: u53,
-  /** Covers the attributes and the omap. */
+  /** Covers the attributes, and in a deep scrub also the omap. */
   metadataDigest: u64,
   /** Set only by a deep scrub. */
   dataDigest: optional(u64),
@@ -60,14 +62,23 @@ export const lostLog = record({
 });
 export type LostLog = TypeOf<typeof lostLog>;
 
-export const pgDamage = record({
-  lostLog: optional(lostLog),
-  /** Counts the signs that this copy of the PG may have undetected damage, such as corrupt reads. */
-  faults: u53,
-  /** The value of `faults` at the start of the last complete deep scrub with repair. */
-  scrubbedFaults: u53,
-  scrubErrors,
-});
+/**
+ * An unfinished deep scrub with repair has compared this copy's objects before `next`. `faults` is
+ * the copy's fault count at the start of that scrub (invariant O13).
+ */
+export const scrubProgress = record({ next: bytes, faults: u53 });
+
+export const pgDamage = extendedRecord(
+  {
+    lostLog: optional(lostLog),
+    /** Counts the signs that this copy of the PG may have undetected damage, such as corrupt reads. */
+    faults: u53,
+    /** The value of `faults` at the start of the last complete deep scrub with repair. */
+    scrubbedFaults: u53,
+    scrubErrors,
+  },
+  { scrubProgress: optional(scrubProgress) },
+);
 export type PgDamage = TypeOf<typeof pgDamage>;
 
 export const NO_DAMAGE: PgDamage = {
@@ -88,12 +99,18 @@ export function countScrubErrors({ listed, unlistedCount }: ScrubErrors): number
 /** Returns the union, within the limits of the list. The last entry for an object is kept. */
 export function mergeScrubErrors(sources: readonly ScrubErrors[]): ScrubErrors {
   const all = new Map(sources.flatMap(({ listed }) => listed.map((each) => [each.object, each])));
-  let bytes = 0;
+  let size = 0;
   const listed = [...all.values()].slice(0, MAX_LISTED_INCONSISTENT).filter((each) => {
-    bytes += encode(inconsistentObject, each).byteLength;
-    return bytes <= MAX_LISTED_BYTES;
+    size += encode(inconsistentObject, each).byteLength;
+    return size <= MAX_LISTED_BYTES;
   });
   const count = Math.max(all.size, ...sources.map(countScrubErrors));
   const hasUnlisted = sources.some(({ unlistedCount }) => unlistedCount > 0);
   return { listed, unlistedCount: Math.max(count - listed.length, Number(hasUnlisted)) };
+}
+
+/** Like `mergeScrubErrors`, for two ranges of a PG, whose unlisted errors are different objects. */
+export function addScrubErrors(left: ScrubErrors, right: ScrubErrors): ScrubErrors {
+  const sum = mergeScrubErrors([left, right].map(({ listed }) => ({ listed, unlistedCount: 0 })));
+  return { ...sum, unlistedCount: sum.unlistedCount + left.unlistedCount + right.unlistedCount };
 }

@@ -59,6 +59,8 @@ export const pgCounts: Codec<PgCounts> = {
   minSize: storedCounts.minSize ?? 0,
 };
 
+export const scrubTimes = record({ shallowMs: u53, deepMs: u53 });
+
 export const pgInfo = record({
   /** Version of the newest log entry. */
   lastUpdate: objectVersion,
@@ -81,7 +83,7 @@ export const pgInfo = record({
   /** Totals of the PG at `lastUpdate`, including objects that this OSD is missing. */
   counts: pgCounts,
   /** Times of the last scrubs by the primary's wall clock; 0 for never. Shown by `pg info`. */
-  lastScrub: record({ shallowMs: u53, deepMs: u53 }),
+  lastScrub: scrubTimes,
   /**
    * The pg_num that defines the PG's range on this OSD, even after the pool is deleted. It is 0 in
    * infos that predate splitting, until the PG's next interval.

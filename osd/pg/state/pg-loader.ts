@@ -15,7 +15,6 @@ import type { LogEntry } from "../../types/log-entry.ts";
 import { type Duplicate, DuplicateTable } from "./duplicates.ts";
 import {
   addToCounts,
-  damageCodec,
   duplicateCodec,
   entryCodec,
   infoCodec,
@@ -23,7 +22,7 @@ import {
   missingCodec,
 } from "./local-pg.ts";
 import { MissingSet } from "./missing-set.ts";
-import { NO_DAMAGE } from "./pg-damage.ts";
+import { NO_DAMAGE, pgDamage } from "./pg-damage.ts";
 import { EMPTY_PG_INFO, NOTHING_BACKFILLED, type PgInfo } from "./pg-info.ts";
 import { ALL_PG_KEYS, PG_KEY_KINDS, parsePgKey } from "./pg-keys.ts";
 import { PgLog } from "./pg-log.ts";
@@ -90,7 +89,7 @@ class PgLoader {
     else if (kind === PG_KEY_KINDS.entry) this.#entries.push(decode(entryCodec, bytes));
     else if (kind === PG_KEY_KINDS.missing) this.#missing.set(decode(missingCodec, bytes));
     else if (kind === PG_KEY_KINDS.duplicate) this.#duplicates.push(decode(duplicateCodec, bytes));
-    else if (kind === PG_KEY_KINDS.damage) this.#damage = decode(damageCodec, bytes);
+    else if (kind === PG_KEY_KINDS.damage) this.#damage = decode(pgDamage, bytes);
   }
 
   /** Returns undefined if the metadata is damaged. */

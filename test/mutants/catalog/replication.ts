@@ -273,6 +273,22 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/pg/damage.test.ts", title: "writes last and wins" },
   },
   {
+    name: "replication/resumed-scrub-covers-later-faults",
+    invariant: "O13: a resumed scrub covers only the faults from before its start.",
+    file: "osd/pg/scrub/scrub-scheduler.ts",
+    find: "damage.scrubProgress.faults",
+    replace: "damage.faults",
+    killedBy: { test: "test/osd/pg/scrub/scrub.test.ts", title: "had a fault after the start" },
+  },
+  {
+    name: "replication/resumed-scrub-forgets-errors",
+    invariant: "O13: a resumed scrub keeps the errors of its earlier slices.",
+    file: "osd/pg/scrub/scrub-scheduler.ts",
+    find: "DEEP, faults, found,",
+    replace: "DEEP, faults, found: NO_DAMAGE.scrubErrors,",
+    killedBy: { test: "test/osd/pg/scrub/scrub.test.ts", title: "keeps the errors" },
+  },
+  {
     name: "replication/shallow-scrub-clears-errors",
     invariant: "O13: only a deep comparison clears a scrub error.",
     file: "osd/pg/scrub/scrub-scheduler.ts",

@@ -114,7 +114,12 @@ class Osds {
         },
       },
       this.interval,
-      { pg: { pool: poolId(1), seed }, kind: "backfill", osds: osds.map(osdId), isUrgent },
+      {
+        pg: { pool: poolId(1), seed },
+        kind: "backfill",
+        osds: osds.map(osdId),
+        isUrgent: () => isUrgent,
+      },
     );
     await this.interval.sleep(WORK_MS);
     this.done.push(`1.${seed}`);

@@ -1,9 +1,13 @@
 import { setImmediate as flushMicrotasks } from "node:timers/promises";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { epoch, poolId } from "../../../../cluster/base/ids.ts";
+import { epoch } from "../../../../cluster/base/ids.ts";
 import { ObjectLocks } from "../../../../cluster/base/object-locks.ts";
-import { findChunkEnd, MAX_CHUNK_BYTES, WriteBlocker } from "../../../../osd/pg/backend/chunk.ts";
+import {
+  countChunkObjects,
+  MAX_CHUNK_BYTES,
+  WriteBlocker,
+} from "../../../../osd/pg/backend/chunk.ts";
 import { Interval, IntervalEnded } from "../../../../osd/pg/backend/interval.ts";
 import { PgWriter } from "../../../../osd/pg/backend/pg-writer.ts";
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
@@ -152,25 +156,13 @@ test("ObjectLocks grants every request in FIFO order and keeps writers exclusive
   );
 });
 
-const RANGE = { pool: poolId(1), from: Uint8Array.of(0), until: undefined };
-
-/** A store of `count` objects of the given size, at one-byte positions. */
-function storeOf(count: number, size: number) {
-  const all = Array.from(
-    { length: count },
-    (_, index) =>
-      ({ position: Uint8Array.of(index), size }) as Partial<ListedObject> as ListedObject,
-  );
-  return { list: async ({ limit }: { readonly limit: number }) => all.slice(0, limit) };
-}
-
 test.each([
   ["covers the rest of the range if few small objects remain", 31, 1, undefined],
-  ["ends after 32 objects", 40, 1, [31, 0]],
-  ["ends after the object that reaches the size limit", 10, MAX_CHUNK_BYTES / 2, [1, 0]],
-])("a chunk %s", async (_, count, size, end) => {
-  const found = await findChunkEnd(storeOf(count, size), RANGE, MAX_CHUNK_BYTES);
-  expect(found && [...found]).toEqual(end);
+  ["ends after 32 objects", 40, 1, 32],
+  ["ends after the object that reaches the size limit", 10, MAX_CHUNK_BYTES / 2, 2],
+])("a chunk %s", (_, length, size, count) => {
+  const listed = Array.from({ length }, () => ({ size }) as ListedObject);
+  expect(countChunkObjects(listed, () => true)).toBe(count);
 });
 
 const objectWithHash = (hash: number): ObjectRef => ({ object: "o", hash });

@@ -128,3 +128,26 @@ test.each(["Recovery", "Backfill"] as const)(
     expect(await cluster.dataOn(second, "a")).toBe("one");
   },
 );
+
+test.each([
+  [200, 3],
+  [900, 5],
+])("backfill passes %i unchanged objects in %i chunks", async (length, expected) => {
+  const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
+  await cluster.putAll(
+    Array.from({ length }, (_, index) => `o${index}`),
+    "old",
+  );
+  const [, , target] = cluster.acting as ThreeOsds;
+  cluster.stop(target);
+  await cluster.put("o7", "new");
+  await cluster.overflowLog();
+  let chunkCount = 0;
+  cluster.shouldDrop = ({ type }) => {
+    if (type === "backfillProgress") chunkCount += 1;
+    return false;
+  };
+  await cluster.restart(target);
+  await cluster.untilClean();
+  expect([chunkCount, await cluster.dataOn(target, "o7")]).toEqual([expected, "new"]);
+});

@@ -31,10 +31,11 @@ function createScheduler(
     reserve: async () => () => {},
   };
   const writer = {
+    write: async () => {},
     updateInfo: async (changes: object) => void local.updateInfo(changes),
   } as Partial<PgWriter>;
-  const context: object = { host, local, writer, peers: [] };
-  return { scheduler: new ScrubScheduler(context as ActiveContext), local };
+  const context: object = { host, local, writer, peers: [], interval: { throwIfEnded: () => {} } };
+  return { scheduler: new ScrubScheduler(context as ActiveContext), local, host };
 }
 
 /**
@@ -81,4 +82,22 @@ test("a scrub that is requested during another one runs afterwards", async () =>
   scheduler.request({ isDeep: false, breaksTies: false });
   for (let round = 0; round < 3; round++) await scheduler.runDue();
   expect(run.mock.calls.map(([{ isDeep }]) => isDeep)).toEqual([false, true]);
+});
+
+test("a periodic scrub yields its reservation after each slice, and a requested one has priority", async () => {
+  const { scheduler, host } = createScheduler(40 * HOUR_MS, { shallowMs: 1, deepMs: 1 });
+  const reserve = vi.spyOn(host as PgHost, "reserve");
+  run.mockImplementation(async (_, start) => {
+    const slice = (start?.[0] ?? 0) + 1;
+    const next = slice < 3 ? Uint8Array.of(slice) : undefined;
+    return { inconsistent: [], inconsistentCount: 0, next };
+  });
+  for (let round = 0; round < 2; round++) await scheduler.runDue();
+  const isUrgent = reserve.mock.lastCall?.[2].isUrgent;
+  expect(isUrgent?.()).toBe(false);
+  scheduler.request({ isDeep: false, breaksTies: false });
+  expect(isUrgent?.()).toBe(true);
+  await scheduler.runDue();
+  expect(run.mock.calls.map(([, start]) => start?.[0] ?? 0)).toEqual([0, 1, 0, 1, 2]);
+  expect(reserve).toHaveBeenCalledTimes(3);
 });

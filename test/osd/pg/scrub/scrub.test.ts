@@ -4,7 +4,12 @@ import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
 import { messageSize } from "../../../../cluster/net/transport.ts";
 import { osdRegistry, type ScrubbedObject } from "../../../../osd/message/peer-messages.ts";
-import { buildScrubMap, compareCopies, scrubObject } from "../../../../osd/pg/scrub/scrub.ts";
+import {
+  buildScrubMap,
+  compareCopies,
+  SCRUB_SLICE_MS,
+  scrubObject,
+} from "../../../../osd/pg/scrub/scrub.ts";
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { createMemoryObjectStore } from "../../store/memory-object-store.ts";
 import { hashOf, v } from "../entries.ts";
@@ -119,6 +124,101 @@ describe("a scrub", () => {
   });
 });
 
+/** Creates objects that each fill a chunk of a deep scrub. */
+async function putOmapObjects(cluster: PgCluster, count: number): Promise<string[]> {
+  const names = Array.from({ length: count }, (_, index) => `o${index}`);
+  const entries = [{ key: Uint8Array.of(1), value: new Uint8Array(1_000) }];
+  for (const name of names) await cluster.execute(name, [{ type: "setOmapValues", entries }]);
+  return names;
+}
+
+describe("an interrupted deep scrub", () => {
+  /** Runs a scrub until it has saved its progress, with two chunks left. */
+  async function interrupt(cluster: PgCluster, objectCount: number): Promise<void> {
+    let chunkCount = 0;
+    cluster.admit = () => {
+      chunkCount += 1;
+      return cluster.sleep(chunkCount < objectCount - 1 ? 0 : SCRUB_SLICE_MS);
+    };
+    await cluster.runCommand("deep-scrub");
+    await cluster.until("the second slice", () => chunkCount === objectCount);
+    cluster.admit = async () => {};
+  }
+
+  /** Restarts all OSDs, and returns the number of chunks that they then scrub. */
+  async function resume(cluster: PgCluster, emptyOsd?: OsdId): Promise<number> {
+    const osds = cluster.acting;
+    cluster.stopAtOnce(osds);
+    const chunks = new Set<number>();
+    cluster.shouldDrop = (message) => {
+      if (message.type === "scrub") chunks.add(message.sequence);
+      return false;
+    };
+    for (const osd of osds) await cluster.restart(osd, { isEmpty: osd === emptyOsd });
+    await cluster.untilClean();
+    await cluster.advance(3_000);
+    return chunks.size;
+  }
+
+  test.each([4, 16])("of %i objects scrubs only the rest, and tells all members", async (count) => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    await putOmapObjects(cluster, count);
+    await interrupt(cluster, count);
+    expect(await resume(cluster)).toBe(2);
+    for (const osd of cluster.acting)
+      expect(cluster.pgOn(osd)?.local.info.lastScrub.deepMs).toBeGreaterThan(SCRUB_SLICE_MS);
+  });
+
+  test("does not verify a copy that had a fault after the start (O13)", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    await putOmapObjects(cluster, 4);
+    await interrupt(cluster, 4);
+    cluster.pgOn(cluster.acting[1] as OsdId)?.replica?.recordDamage(true);
+    await cluster.advance(50);
+    expect(await resume(cluster)).toBe(2 + 5);
+    expect(pgStatus(cluster).states).toBe("active+clean");
+  });
+
+  test("starts over if a member was not part of it (O13)", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, second, third] = cluster.acting as ThreeOsds;
+    await putOmapObjects(cluster, 4);
+    await interrupt(cluster, 4);
+    cluster.pgOn(second)?.replica?.recordDamage(true);
+    await cluster.advance(50);
+    expect(await resume(cluster, third)).toBe(5);
+  });
+
+  test("keeps the errors that it has found (O13)", async () => {
+    const cluster = await PgCluster.start({ osds: 2, size: 2 });
+    for (const name of await putOmapObjects(cluster, 4))
+      await tamper(cluster, cluster.acting[1] as OsdId, name, "bad");
+    await interrupt(cluster, 4);
+    await resume(cluster);
+    expect(pgStatus(cluster).scrubErrors).toBe(4);
+  });
+});
+
+test("a replica reads an omap once, even if that outlasts the request's timeout", async () => {
+  const cluster = await PgCluster.start({ osds: 2, size: 2 });
+  await putOmapObjects(cluster, 1);
+  const { store } = cluster.osd(cluster.acting[1] as OsdId);
+  const getRange = store.getRange.bind(store);
+  const reads = vi
+    .spyOn(store, "getRange")
+    .mockImplementation((...args) => cluster.sleep(20_000).then(() => getRange(...args)));
+  expect(await scrub(cluster, "deep-scrub")).toMatchObject({ inconsistentCount: 0 });
+  expect(reads).toHaveBeenCalledTimes(1);
+});
+
+test.each([1, 8])("a deep scrub is charged for %i omaps and as many seeks", async (count) => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  for (const name of await putOmapObjects(cluster, count)) await cluster.put(`${name}.data`, "x");
+  await scrub(cluster, "deep-scrub");
+  const { chargedBytes } = cluster.osd(cluster.acting[0] as OsdId);
+  expect(chargedBytes).toBe(count * (1_001 + (64 << 10)));
+});
+
 const OBJECT: ObjectSpec = {
   data: Buffer.from("abc"),
   attributes: { x: "1", y: "2" },
@@ -130,8 +230,8 @@ test.each<readonly [string, ObjectSpec, boolean, boolean]>([
   ["identical objects", OBJECT, true, true],
   ["reordered attributes", { ...OBJECT, attributes: { y: "2", x: "1" } }, true, true],
   ["a different attribute", { ...OBJECT, attributes: { x: "1", y: "3" } }, false, false],
-  ["a different omap entry", { ...OBJECT, omapEntries: { k: "1", l: "3" } }, false, false],
-  ["a missing omap entry", { ...OBJECT, omapEntries: { k: "1" } }, false, false],
+  ["a different omap entry", { ...OBJECT, omapEntries: { k: "1", l: "3" } }, true, false],
+  ["a missing omap entry", { ...OBJECT, omapEntries: { k: "1" } }, true, false],
   ["different data", { ...OBJECT, data: Buffer.from("abd") }, true, false],
   ["a different version", { ...OBJECT, version: v("1'2") }, false, false],
 ])("shallow and deep digests for %s", async (_, other, isSame, isSameDeep) => {
@@ -167,7 +267,7 @@ test("a large omap is read in pages of bounded size, and all of it is compared",
     };
     await putObject(store, "o", { omapEntries });
     const getRange = vi.spyOn(store, "getRange");
-    const { metadataDigest } = await scrubObject(store, LISTED, false);
+    const { metadataDigest } = await scrubObject(store, LISTED, true);
     expect(getRange.mock.settledResults.map(({ value }) => value.length)).toEqual([5, 2]);
     return metadataDigest;
   };
