@@ -54,6 +54,11 @@ const newOsd = json.partial({
     maxLength: 1024,
     description: "An empty directory on the host. Not for kelp up.",
   }),
+  metadataDisk: json.string({
+    maxLength: 1024,
+    description:
+      "A directory on an SSD of the host for the journal and metadata. OSDs can share it.",
+  }),
 });
 
 export const addOsd = defineOperation({
@@ -62,12 +67,12 @@ export const addOsd = defineOperation({
   allow: ["apiAdmin"],
   input: newOsd,
   output: osdResultView,
-  async run(context, { host, disk }) {
-    const agent = await findAgentForNewOsd(context, { host, disk });
+  async run(context, { host, disk, metadataDisk }) {
+    const agent = await findAgentForNewOsd(context, { host, disk, metadataDisk });
     const { osd, text } =
       disk === undefined || host === undefined
         ? await runAgentCommand(agent, { type: "addOsd", host })
-        : requireDone(await addDisk(context.session, agent, { host, disk }), agent);
+        : requireDone(await addDisk(context.session, agent, { host, disk, metadataDisk }), agent);
     return { osd, text };
   },
   async dryRun(context, input) {
@@ -121,8 +126,10 @@ export async function locateOsd(context: OperationContext, id: number) {
 
 async function findAgentForNewOsd(
   { session: { client, keyring } }: OperationContext,
-  { host, disk }: Shape<typeof newOsd>,
+  { host, disk, metadataDisk }: Shape<typeof newOsd>,
 ) {
+  if (metadataDisk !== undefined && disk === undefined)
+    throw usageError("a metadata disk needs a data disk");
   if (disk !== undefined && host === undefined) throw usageError("a disk needs a host");
   if (disk !== undefined && !(await readJoinedHosts(client)).has(host ?? ""))
     throw new OperationError("NOT_FOUND", `host ${host} has not joined the cluster`);

@@ -29,7 +29,7 @@ import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
-import { claimDirectory } from "../../osd/daemon/data-directory.ts";
+import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { addressOf, LAYER, listListeners, portOf, serverLineOf } from "../layout/daemons.ts";
 import { saveCredential, writeConfigFiles } from "../layout/data-directory.ts";
 import { openKeyring } from "../layout/keyring.ts";
@@ -41,6 +41,7 @@ import {
   type JoinedLayout,
   keyPath,
   layoutPath,
+  listMetadataDisks,
   osdPorts,
   osdsOf,
   tlsDirectory,
@@ -66,6 +67,11 @@ const RENEWAL_INTERVAL_MS = 10_000;
 /** Time allowed for closing the session; the monitors may be unreachable. */
 const SESSION_CLOSE_TIMEOUT_MS = 1_000;
 const DELETE = { recursive: true, force: true } as const;
+
+interface OsdDisks {
+  readonly disk: string;
+  readonly metadataDisk?: string | undefined;
+}
 
 export interface HostAgentOptions extends DaemonAgentOptions<JoinedLayout> {
   readonly version: string;
@@ -128,7 +134,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       case "addOsd":
         return refuse("an OSD on a host needs a disk; specify --host and --disk");
       case "checkDisk":
-        return await this.enqueue(async () => done(await this.#checkDisk(message.disk)));
+        return await this.enqueue(async () => done((await this.#checkDisks(message)).disk));
       case "addDisk":
         return await this.enqueue(() => this.#addDisk(message));
       case "checkServer":
@@ -155,17 +161,23 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     }
   }
 
-  #checkDisk(disk: string): Promise<string> {
-    const others = this.layout.daemons.flatMap((entry) => entry.disk ?? []);
-    return checkDisk(disk, { directory: this.options.directory, others });
+  /** Returns the real paths. */
+  async #checkDisks(requested: OsdDisks): Promise<OsdDisks> {
+    const { directory } = this.options;
+    const dataDisks = this.layout.daemons.flatMap((entry) => entry.disk ?? []);
+    const others = [...dataDisks, ...listMetadataDisks(this.layout)];
+    const disk = await checkDisk(requested.disk, { directory, others });
+    if (requested.metadataDisk === undefined) return { disk };
+    const context = { directory, others: [...dataDisks, disk], isMetadata: true };
+    return { disk, metadataDisk: await checkDisk(requested.metadataDisk, context) };
   }
 
   async #addDisk(message: Extract<AgentMessage, { type: "addDisk" }>) {
     const { osd } = message;
     const { name } = this.layout.member;
     if (this.findOsd(osd) !== undefined) return refuse(`${name} already has an osd.${osd}`);
-    const disk = await this.#checkDisk(message.disk);
-    await this.saveLayout(await installOsd(this.options.directory, this.layout, disk, message));
+    const disks = await this.#checkDisks(message);
+    await this.saveLayout(await installOsd(this.options.directory, this.layout, disks, message));
     return this.launch(`osd.${osd}`, `osd.${osd} added on ${name}`, osd);
   }
 
@@ -364,12 +376,17 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
 export async function installOsd(
   directory: string,
   layout: JoinedLayout,
-  disk: string,
+  { disk, metadataDisk }: OsdDisks,
   { osd, uuid, credential }: EnrolledOsd,
 ): Promise<JoinedLayout> {
   const name = `osd.${osd}`;
   const port = await findOsdPort(layout);
   await saveCredential(directory, name, credential);
-  await claimDirectory(disk, layout.cluster, layout.blobStore, uuid);
-  return withDaemon(layout, { name, host: layout.member.name, disk }, osdPorts(osd, port));
+  const identity = await claimDirectory(disk, layout.cluster, layout.blobStore, uuid);
+  const metadata = metadataDisk && (await attachMetadataDevice(disk, identity, metadataDisk));
+  return withDaemon(
+    layout,
+    { name, host: layout.member.name, disk, metadata },
+    osdPorts(osd, port),
+  );
 }

@@ -73,6 +73,7 @@ import {
   kindOf,
   LAYOUT_FORMAT,
   type Layout,
+  listMetadataDisks,
   RESTORE_ADVICE,
 } from "../layout/layout.ts";
 import { lockDirectory } from "../layout/lock.ts";
@@ -93,6 +94,7 @@ export interface SetupOptions {
   readonly directory: string;
   readonly address?: string | undefined;
   readonly disk?: readonly string[] | undefined;
+  readonly metadataDisk?: string | undefined;
   readonly name?: string | undefined;
   /** The S3 port. */
   readonly port?: number | undefined;
@@ -266,6 +268,15 @@ async function planSetup(
   for (const [index, uuid] of deriveStores(applicant).entries()) {
     disks.push(await checkDisk(resolve(paths[index] ?? ""), { directory, others: disks, uuid }));
   }
+  let { metadataDisk } = options;
+  if (metadataDisk !== undefined) {
+    if (disks.length === 0) throw usageError("--metadata-disk needs --disk");
+    metadataDisk = await checkDisk(resolve(metadataDisk), {
+      directory,
+      others: disks,
+      isMetadata: true,
+    });
+  }
   const daemons = SERVICE_ROLES.flatMap((role) =>
     roles.includes(role) ? { name: `${role}.${name}` } : [],
   );
@@ -287,7 +298,15 @@ async function planSetup(
     listeners,
     adviseOnPort,
   );
-  return { directory, marker, applicant, disks, draft, isResumed: saved !== undefined };
+  return {
+    directory,
+    marker,
+    applicant,
+    disks,
+    metadataDisk,
+    draft,
+    isResumed: saved !== undefined,
+  };
 }
 
 function adviseOnPort(listener: string): string {
@@ -330,7 +349,7 @@ async function completeSetup(
   plan: SetupPlan,
   admit: (undo: () => Promise<void>) => Promise<Grant & Pick<HostMembership, "serverLines">>,
 ): Promise<JoinedLayout> {
-  const { directory, marker, applicant, disks, isResumed } = plan;
+  const { directory, marker, applicant, disks, metadataDisk, isResumed } = plan;
   const isNew = !existsSync(directory);
   const lock = new AbortController();
   await createDirectory(directory);
@@ -351,7 +370,8 @@ async function completeSetup(
       await saveCredential(directory, `${kind}.${applicant.name}`, pem);
     let layout = withMembership(plan, grant);
     for (const [index, disk] of disks.entries()) {
-      layout = await installOsd(directory, layout, disk, assertDefined(osds[index], "an OSD"));
+      const osd = assertDefined(osds[index], "an OSD");
+      layout = await installOsd(directory, layout, { disk, metadataDisk }, osd);
     }
     await writeLayout(directory, layout);
     await rm(marker);
@@ -367,7 +387,10 @@ async function requireSameHost(layout: JoinedLayout, options: SetupOptions): Pro
   const { name } = member;
   const current = { name, address, blobStore, port: portOf(layout, `gateway.${name}`) };
   const paths = (options.disk ?? []).map((path) => realpath(path).catch(() => path));
+  const { metadataDisk } = options;
   const isSame =
+    (metadataDisk === undefined ||
+      listMetadataDisks(layout).includes(await realpath(metadataDisk).catch(() => metadataDisk))) &&
     Object.entries(current).every(
       ([key, value]) => (options[key as keyof typeof current] ?? value) === value,
     ) &&

@@ -1,6 +1,6 @@
 /** The kinds of daemon that an agent runs, and how a layout becomes their command lines. */
 import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { DEFAULT_NBD_PORT } from "../../block/nbd/protocol.ts";
 import type { SharedRole } from "../../cluster/coordination/credential-store.ts";
 import { AGENT_PORT } from "../../cluster/coordination/host-store.ts";
@@ -89,13 +89,16 @@ export const DAEMON_KINDS: Readonly<Record<KindName, KindDefinition>> = {
     ports: {},
     role: "osd",
     memoryBytes: MIN_OSD_MEMORY,
-    options: ({ name, host, disk }, layout, directory) => ({
+    options: ({ name, host, disk, metadata }, layout, directory) => ({
       ...commonOptions(name, layout, directory),
       "heartbeat-listen":
         `${name} heartbeat` in layout.ports && addressOf(layout, `${name} heartbeat`),
       osd: idOf(name),
       host,
       dir: disk ?? join(directory, name),
+      "metadata-dir": metadata && dirname(metadata),
+      // The OSDs of `kelp up` share one disk, and their classes are free for experiments.
+      class: disk === undefined && "none",
       // A disk is initialized when it is added, so an empty one is not mounted.
       existing: disk !== undefined,
       "blob-store": disk === undefined && layout.blobStore,

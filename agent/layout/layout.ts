@@ -10,9 +10,10 @@
  *   log/osd.0.log  a daemon's log
  */
 import { isIP } from "node:net";
-import { isAbsolute, join } from "node:path";
+import { basename, dirname, isAbsolute, join } from "node:path";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
+import { isMetadataName } from "../../osd/store/metadata-device.ts";
 
 export const LAYOUT_FORMAT = 2;
 export const LOOPBACK = "127.0.0.1";
@@ -33,6 +34,8 @@ export interface DaemonEntry {
   readonly host?: string | undefined;
   /** The mount point of an OSD on a joined host. */
   readonly disk?: string | undefined;
+  /** The OSD's own directory on a metadata disk. */
+  readonly metadata?: string | undefined;
 }
 
 /** A joined host's place in its cluster. */
@@ -93,6 +96,10 @@ export function osdsOf(layout: Layout) {
     id: Number(idOf(osd.name)),
     host: osd.host ?? "",
   }));
+}
+
+export function listMetadataDisks({ daemons }: Pick<Layout, "daemons">): string[] {
+  return [...new Set(daemons.flatMap(({ metadata }) => (metadata ? dirname(metadata) : [])))];
 }
 
 export function findEntry({ daemons }: Layout, name: string): DaemonEntry | undefined {
@@ -176,7 +183,7 @@ function isValidMembership(member: HostMembership) {
 }
 
 function isValidEntry(entry: DaemonEntry, layout: Layout) {
-  const { name, address, isStopped = false, host, disk } = entry;
+  const { name, address, isStopped = false, host, disk, metadata } = entry;
   const isOsd = kindOf(name) === "osd";
   const isNumbered = isOsd || kindOf(name) === "mon" || !isJoined(layout);
   return (
@@ -186,6 +193,7 @@ function isValidEntry(entry: DaemonEntry, layout: Layout) {
     isOptional(address, isIP) &&
     typeof isStopped === "boolean" &&
     isText(host) === isOsd &&
+    isOptional(metadata, (path) => isAbsolute(path) && isMetadataName(basename(path))) &&
     (isOsd && isJoined(layout) ? isAbsolute(disk ?? "") : disk === undefined)
   );
 }

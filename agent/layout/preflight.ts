@@ -2,13 +2,14 @@
 
 import { randomInt } from "node:crypto";
 import { constants } from "node:fs";
-import { access, realpath, stat } from "node:fs/promises";
+import { access, readdir, realpath, stat } from "node:fs/promises";
 import { createServer } from "node:net";
 import { isAbsolute } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { errorWithHint, isSystemError, usageError } from "../../cluster/base/operation-error.ts";
 import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
-import { readIdentity } from "../../osd/daemon/data-directory.ts";
+import { LOST_AND_FOUND, readIdentity } from "../../osd/daemon/data-directory.ts";
+import { isMetadataName } from "../../osd/store/metadata-device.ts";
 import { addressOf, ipOf, portOf } from "./daemons.ts";
 import { type Layout, LOOPBACK, MAX_PORT } from "./layout.ts";
 
@@ -110,6 +111,12 @@ export interface DiskContext {
   readonly others: readonly string[];
   /** The UUID that an interrupted setup may have written to the disk. */
   readonly uuid?: string | undefined;
+  /** True for a metadata disk, which may already hold the metadata of other OSDs. */
+  readonly isMetadata?: boolean;
+}
+
+export function holdsOnlyMetadata(names: readonly string[]): boolean {
+  return names.every((name) => isMetadataName(name) || name === LOST_AND_FOUND);
 }
 
 /** Returns the disk's real path. A missing directory is an error, since it may be unmounted. */
@@ -125,6 +132,10 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
     const other = context.others.find((each) => contains(each, path) || contains(path, each));
     if (other !== undefined) throw problem(`it repeats or overlaps disk ${other}`);
     if (contains(path, context.directory)) throw problem(`it contains ${context.directory}`);
+    if (context.isMetadata) {
+      if (holdsOnlyMetadata(await readdir(path))) return path;
+      throw problem("it holds other files; use a directory of its own");
+    }
     const identity = await readIdentity(path);
     if (identity === undefined || identity.uuid === context.uuid) return path;
     throw problem("it holds the data of another OSD");

@@ -56,14 +56,17 @@ export async function enrollOsd(
 export async function addDisk(
   access: ControllerAccess,
   agent: AgentEndpoint,
-  { host, disk }: { readonly host: string; readonly disk: string },
+  {
+    host,
+    ...disks
+  }: { readonly host: string; readonly disk: string; readonly metadataDisk?: string | undefined },
 ): Promise<AgentMessage | undefined> {
-  const check = await requestAgent(agent, { type: "checkDisk", disk }, AGENT_TIMEOUT_MS);
+  const check = await requestAgent(agent, { type: "checkDisk", ...disks }, AGENT_TIMEOUT_MS);
   if (check?.type !== "agentDone") return check;
   const enrolled = await enrollOsd(access, host, randomUUID());
   const response = await requestAgent(
     agent,
-    { type: "addDisk", disk, ...enrolled },
+    { type: "addDisk", ...disks, ...enrolled },
     AGENT_TIMEOUT_MS,
   );
   if (response?.type === "agentDone") return response;

@@ -15,7 +15,7 @@ import { type ByteReader, readSizedBytes, readVarint } from "./snappy.ts";
 export const KEY_TRAILER_SIZE = 8;
 /** LevelDB deletes this manifest as the last step of creating a database. */
 const INITIAL_MANIFEST = "MANIFEST-000001";
-/** A manifest grows for as long as its database is open, so it is read in chunks of whole blocks. */
+/** A manifest can be large, so it is read in chunks of whole blocks. */
 const MANIFEST_CHUNK_BYTES = 256 << 10;
 
 /** An inclusive key range. Keys are latin1 strings, which sort like bytes and take less memory. */
@@ -122,6 +122,16 @@ export async function readDatabaseFiles(directory: string): Promise<DatabaseFile
     throw corruptFileError(directory, `log ${log} is missing, or ${manifestName} is truncated`);
   }
   return { ...manifest, names, manifestName, hasCurrent: named !== undefined };
+}
+
+/** Returns the size of an open database's manifest, or 0 if it cannot be found. */
+export async function measureManifest(directory: string): Promise<number> {
+  try {
+    const name = await readFile(join(directory, "CURRENT"), "latin1");
+    return (await stat(join(directory, name.trim()))).size;
+  } catch {
+    return 0;
+  }
 }
 
 /** Whether a directory holds no database files, or only those of an interrupted creation. */

@@ -22,6 +22,7 @@ import {
   writeFile,
 } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { ClusterError } from "../base/error.ts";
 import { ignoreMissing } from "./durable-directory.ts";
 import { writeDurableFile } from "./durable-file.ts";
@@ -47,6 +48,8 @@ const SLICE_BYTES = [32 << 20, 128 << 20, 512 << 20];
 const MAX_SLICE_BYTES = 1 << 30;
 /** Without `verifyFiles`, a start checks the indexes of only this many of the newest tables. */
 const MAX_INDEX_CHECKS = 128;
+/** Pause before each index check that runs in the background. */
+const DEFERRED_CHECK_PAUSE_MS = 200;
 /** The read trace is a ring of slots, each with a length byte and the start of a key. */
 const TRACE_FILE = "READ-TRACE";
 const TRACE_SLOTS = 32;
@@ -80,15 +83,21 @@ interface FileDamage {
 export class TableRepairer {
   /** Set once a table of the open database is known to be damaged. Reopening repairs it. */
   failure: ClusterError | undefined;
+  hasDeferredChecks = false;
   readonly #directory: string;
   readonly #hints: RepairHints = { crashCount: 1, damagedTables: [] };
+  readonly #maxStartupChecks: number;
+  readonly #deferredTables: TableFile[] = [];
+  readonly #closed = new AbortController();
+  #checkingDeferred: Promise<void> | undefined;
   #shouldTrace = false;
   #trace: FileHandle | undefined;
   #traceSlot = 0;
   #saving: Promise<void> = Promise.resolve();
   #investigating: Promise<void> | undefined;
 
-  constructor(directory: string) {
+  constructor(directory: string, maxStartupChecks = Number.POSITIVE_INFINITY) {
+    this.#maxStartupChecks = maxStartupChecks;
     this.#directory = directory;
   }
 
@@ -116,6 +125,11 @@ export class TableRepairer {
     for (const [age, table] of tables.reverse().entries()) {
       const usualDepth = depth ?? (age < MAX_INDEX_CHECKS ? "indexes" : undefined);
       const tableDepth = suspects.has(table) ? "all" : usualDepth;
+      if (tableDepth === "indexes" && age >= this.#maxStartupChecks) {
+        this.#deferredTables.push(table);
+        this.hasDeferredChecks = true;
+        continue;
+      }
       const problem = tableDepth && (await verifyTableFile(directory, table, tableDepth));
       if (problem !== undefined) damage.push({ table, problem });
     }
@@ -136,6 +150,27 @@ export class TableRepairer {
     const path = join(this.#directory, TRACE_FILE);
     if (this.#shouldTrace) this.#trace = await open(path, "w");
     else await rm(path, { force: true });
+    this.#checkingDeferred = this.#checkDeferredTables().catch(() => undefined);
+  }
+
+  /** Fails only after the last table, so that one restart repairs all of them. */
+  async #checkDeferredTables(): Promise<void> {
+    let firstProblem: string | undefined;
+    for (const table of this.#deferredTables.splice(0)) {
+      await delay(DEFERRED_CHECK_PAUSE_MS, undefined, { signal: this.#closed.signal, ref: false });
+      const problem = await verifyTableFile(this.#directory, table, "indexes");
+      // A compaction may have deleted the table.
+      if (!problem || !(await ignoreMissing(stat(join(this.#directory, table.name))))) continue;
+      firstProblem ??= problem;
+      this.#hints.damagedTables.push(table.name);
+      await this.#saveHints();
+    }
+    if (firstProblem !== undefined) this.#fail(firstProblem);
+  }
+
+  #fail(problem: string): void {
+    const message = `the store in ${this.#directory}: ${problem}; start the OSD again to repair it`;
+    this.failure = new ClusterError("STORE_FAILED", message);
   }
 
   /** Records a key before LevelDB reads it. */
@@ -176,6 +211,8 @@ export class TableRepairer {
   }
 
   async close(): Promise<void> {
+    this.#closed.abort();
+    await this.#checkingDeferred;
     await this.#investigating;
     await this.#trace?.close();
     if (this.failure === undefined) this.#hints.crashCount = 0;
@@ -190,8 +227,7 @@ export class TableRepairer {
       if (!(await readDatabaseFiles(directory)).tables.has(table.name)) continue;
       this.#hints.damagedTables.push(table.name);
       await this.#saveHints();
-      const message = `the store in ${directory}: ${problem}; start the OSD again to repair it`;
-      this.failure = new ClusterError("STORE_FAILED", message);
+      this.#fail(problem);
       return;
     }
   }

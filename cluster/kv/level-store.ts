@@ -1,6 +1,11 @@
 /**
  * The KvStore implementation on LevelDB. Reads go straight to the database, and batches go through
  * a group commit so that they share syncs. LevelDB's errors are translated to ClusterErrors.
+ *
+ * LevelDB appends to its manifest and its LOG for as long as a database is open, and reads the whole
+ * manifest at the next start. The store therefore reopens the database between two writes once the
+ * manifest has grown. Reads wait for that and start before the next write, so their snapshots are
+ * those of the time of the call.
  */
 import { randomBytes } from "node:crypto";
 import { realpath, rm } from "node:fs/promises";
@@ -17,9 +22,10 @@ import {
 import { writeDurableFile } from "./durable-file.ts";
 import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
 import { checkFiles, type VerifyDepth } from "./level-check.ts";
-import { isUnused, readDatabaseFiles } from "./level-manifest.ts";
+import { isUnused, measureManifest, readDatabaseFiles } from "./level-manifest.ts";
 import { readLastRun, TableRepairer } from "./level-repair.ts";
 import type { KeyRange, KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
+import { SyncReadGate } from "./sync-read-gate.ts";
 
 export interface LevelStoreOptions {
   /** Only one process can open it at a time. */
@@ -39,6 +45,17 @@ export interface LevelStoreOptions {
   readonly compression?: boolean;
   /** Verifies every table to this depth before opening. Off by default. */
   readonly verifyFiles?: VerifyDepth | undefined;
+  /**
+   * With `beforeRepair` and "indexes", verifies only this many of the newest tables before opening.
+   * The others are verified in the background, which may set `tableFailure`.
+   */
+  readonly maxStartupChecks?: number | undefined;
+  /** Tables kept open, from 64 to the default of 990. */
+  readonly maxOpenTables?: number;
+  /** The database is reopened when its manifest has doubled, and grown by this much more. */
+  readonly manifestGrowthBytes?: number;
+  /** False disables `getNow`, for a disk on which even one cache miss would block for too long. */
+  readonly allowSyncReads?: boolean;
   /**
    * Enables the repair of damaged files (level-repair.ts), which needs `compression: false`. Each
    * repair may drop records, and starts when the returned promise resolves.
@@ -73,6 +90,11 @@ export const TABLE_RECORD_OVERHEAD_BYTES = 16;
 /** Greater than every key that does not start with 0xff. */
 export const END_KEY: Uint8Array = Uint8Array.of(0xff);
 const WRITE_BUFFER_BYTES = 4 << 20;
+/** LevelDB subtracts this from `maxOpenFiles` to size its table cache. */
+const NON_TABLE_FILES = 10;
+/** The history of about 8,000 tables. */
+const MANIFEST_GROWTH_BYTES = 1 << 20;
+const GROUPS_PER_MANIFEST_CHECK = 256;
 
 /**
  * `sync` is deliberately an inherited property. `level` copies own options into every operation,
@@ -92,20 +114,47 @@ export class LevelStore implements KvStore {
   readonly #lockPath: string;
   readonly #repairer: TableRepairer | undefined;
   readonly #commit = new GroupCommit((writes, sync) => this.#write(writes, sync));
+  readonly #syncReads = new SyncReadGate();
+  readonly #allowsSyncReads: boolean;
+  readonly #manifestGrowthBytes: number;
+  #maxManifestBytes: number | undefined;
+  #groupsUntilManifestCheck = 0;
+  #reopening: Promise<void> | undefined;
+  /** Open iterators and manual compactions. They may take any time, so they postpone a reopen. */
+  #pinCount = 0;
+  /** Calls of `getRange` in flight. A reopen waits for them. */
+  #rangeReadCount = 0;
+  #onRangeReadsDone: (() => void) | undefined;
   #recordsWritten = 0;
   #closing: Promise<void> | undefined;
 
-  constructor(directory: string, database: Database, lockPath: string, repairer?: TableRepairer) {
-    this.#directory = directory;
+  constructor(
+    options: LevelStoreOptions,
+    database: Database,
+    lockPath: string,
+    repairer?: TableRepairer,
+  ) {
+    this.#directory = options.directory;
+    this.#allowsSyncReads = options.allowSyncReads ?? true;
+    this.#manifestGrowthBytes = options.manifestGrowthBytes ?? MANIFEST_GROWTH_BYTES;
     this.#database = database;
     this.#lockPath = lockPath;
     this.#repairer = repairer;
     heldLocks.add(lockPath);
   }
 
-  /** Set once a failed read has been traced to a table, which the next open repairs. */
+  get directory(): string {
+    return this.#directory;
+  }
+
+  /** Set once a table is known to be damaged. The next `openLevelStore` repairs it. */
   get tableFailure(): ClusterError | undefined {
     return this.#repairer?.failure;
+  }
+
+  /** Whether `maxStartupChecks` left tables unverified when the store was opened. */
+  get hasDeferredChecks(): boolean {
+    return this.#repairer?.hasDeferredChecks === true;
   }
 
   get statistics(): CommitStatistics {
@@ -124,22 +173,29 @@ export class LevelStore implements KvStore {
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
+    if (this.#reopening !== undefined) await this.#reopening;
     this.#requireOpen();
     this.#repairer?.traceRead(key);
     return this.#read(this.#database.get(key), [key]);
   }
 
-  readonly getNow = (key: Uint8Array): Uint8Array | undefined => {
+  get getNow(): KvStore["getNow"] {
+    const isAllowed = this.#allowsSyncReads && this.#reopening === undefined;
+    return isAllowed && this.#syncReads.isOpen ? this.#getNow : undefined;
+  }
+
+  readonly #getNow = (key: Uint8Array): Uint8Array | undefined => {
     this.#requireOpen();
     this.#repairer?.traceRead(key);
     try {
-      return this.#database.getSync(key);
+      return this.#syncReads.measure(() => this.#database.getSync(key));
     } catch (error) {
       throw this.#readError(error, [key]);
     }
   };
 
   async getMany(keys: readonly Uint8Array[]): Promise<(Uint8Array | undefined)[]> {
+    if (this.#reopening !== undefined) await this.#reopening;
     this.#requireOpen();
     for (const key of keys) this.#repairer?.traceRead(key);
     return this.#read(this.#database.getMany([...keys]), keys);
@@ -150,12 +206,19 @@ export class LevelStore implements KvStore {
    * end of the range, so on a corrupt store a scan that stops early may silently miss entries.
    */
   iterate(options: ScanOptions): AsyncIterableIterator<KeyValue> {
-    return this.#entries(this.#iterator(options, READ_AHEAD_BYTES), options);
+    const open = () => this.#iterator(options, READ_AHEAD_BYTES);
+    const iterator = this.#reopening?.then(open) ?? Promise.resolve(open());
+    // The first call of `next` reports a failure.
+    iterator.catch(() => undefined);
+    this.#pinCount += 1;
+    return this.#entries(iterator, options);
   }
 
   async getRange(options: ScanOptions): Promise<KeyValue[]> {
+    if (this.#reopening !== undefined) await this.#reopening;
     const { limit = Number.POSITIVE_INFINITY } = options;
     const iterator = this.#iterator(options, RANGE_BYTES);
+    this.#rangeReadCount += 1;
     try {
       const found: KeyValue[] = [];
       while (found.length < limit) {
@@ -167,6 +230,8 @@ export class LevelStore implements KvStore {
       }
       return found;
     } finally {
+      this.#rangeReadCount -= 1;
+      if (this.#rangeReadCount === 0) this.#onRangeReadsDone?.();
       await iterator.close();
     }
   }
@@ -177,6 +242,7 @@ export class LevelStore implements KvStore {
   }
 
   async approximateSize(from: Uint8Array, to: Uint8Array): Promise<number> {
+    if (this.#reopening !== undefined) await this.#reopening;
     this.#requireOpen();
     return this.#read(this.#database.approximateSize(from, to), [from, to]);
   }
@@ -190,9 +256,8 @@ export class LevelStore implements KvStore {
    * Writes the memtable to a table, which frees its log. Also unlinks obsolete tables that a read
    * still pinned when their compaction ended.
    */
-  async flush(): Promise<void> {
-    this.#requireOpen();
-    await this.#database.compactRange(EMPTY_BYTES, EMPTY_BYTES);
+  flush(): Promise<void> {
+    return this.#compactRange(EMPTY_BYTES, EMPTY_BYTES);
   }
 
   /**
@@ -210,7 +275,18 @@ export class LevelStore implements KvStore {
     );
     await this.batch(tombstones, { durable: false });
     await this.#repairer?.recordCompaction({ gte: from, lte: to });
-    await this.#database.compactRange(from, to);
+    await this.#compactRange(from, to);
+  }
+
+  async #compactRange(from: Uint8Array, to: Uint8Array): Promise<void> {
+    if (this.#reopening !== undefined) await this.#reopening;
+    this.#requireOpen();
+    this.#pinCount += 1;
+    try {
+      await this.#database.compactRange(from, to);
+    } finally {
+      this.#pinCount -= 1;
+    }
   }
 
   close(): Promise<void> {
@@ -241,7 +317,11 @@ export class LevelStore implements KvStore {
   }
 
   /** An iterator that is never started is freed when the store closes. */
-  async *#entries(iterator: EntryIterator, range: KeyRange): AsyncIterableIterator<KeyValue> {
+  async *#entries(
+    opening: Promise<EntryIterator>,
+    range: KeyRange,
+  ): AsyncIterableIterator<KeyValue> {
+    const iterator = await opening;
     try {
       for (;;) {
         const page = await this.#read(iterator.nextv(READ_AHEAD_ENTRIES), range);
@@ -252,6 +332,7 @@ export class LevelStore implements KvStore {
         }
       }
     } finally {
+      this.#pinCount -= 1;
       await iterator.close();
     }
   }
@@ -279,12 +360,50 @@ export class LevelStore implements KvStore {
       write.type === "put" ? write : ({ type: "del", key: write.key } as const),
     );
     try {
+      this.#groupsUntilManifestCheck -= 1;
+      const isReopenDue = this.#groupsUntilManifestCheck < 0 && (await this.#prepareReopen());
       await this.#database.batch(operations, sync ? SYNCED : UNSYNCED);
       // The bundled LevelDB 1.20 calls plain fsync(2) on macOS.
       if (sync && needsDriveCacheFlush()) await syncDirectory(this.#directory);
+      if (isReopenDue && writes.length > 0 && this.#pinCount === 0) {
+        this.#reopening = this.#reopen();
+        await this.#reopening;
+      }
     } catch (error) {
       throw storeError(error, "write to", this.#directory);
     }
+  }
+
+  /**
+   * If the manifest is too large, empties the log so that a reopen has almost nothing to replay. A
+   * write must succeed afterwards, because a reopen would hide a failed compaction (invariant R5).
+   */
+  async #prepareReopen(): Promise<boolean> {
+    if (this.#pinCount > 0) return false;
+    this.#groupsUntilManifestCheck = GROUPS_PER_MANIFEST_CHECK;
+    const bytes = await measureManifest(this.#directory);
+    this.#maxManifestBytes ??= 2 * bytes + this.#manifestGrowthBytes;
+    if (bytes <= this.#maxManifestBytes) return false;
+    await this.#database.compactRange(EMPTY_BYTES, EMPTY_BYTES);
+    return true;
+  }
+
+  /** After a failure, `#reopening` stays rejected, so all later reads fail too. */
+  async #reopen(): Promise<void> {
+    try {
+      if (this.#rangeReadCount > 0)
+        await new Promise<void>((resolve) => (this.#onRangeReadsDone = resolve));
+      await this.#database.close();
+      // LevelDB would accept a truncated manifest (invariant R8).
+      await readDatabaseFiles(this.#directory);
+      await this.#database.open({ createIfMissing: false });
+      await syncDirectory(this.#directory);
+    } catch (error) {
+      throw storeError(error, "reopen", this.#directory);
+    }
+    this.#maxManifestBytes = undefined;
+    this.#groupsUntilManifestCheck = 0;
+    this.#reopening = undefined;
   }
 
   #requireOpen(): void {
@@ -298,7 +417,7 @@ export async function openLevelStore(options: LevelStoreOptions): Promise<LevelS
   try {
     if (create) await createDirectory(directory);
     const isNew = create && (await isUnused(directory));
-    const repairer = options.beforeRepair && new TableRepairer(directory);
+    const repairer = options.beforeRepair && new TableRepairer(directory, options.maxStartupChecks);
     if (isNew) {
       await requireUnlocked(directory);
       // After a crash, CURRENT may name an initial manifest that LevelDB did not sync.
@@ -309,7 +428,7 @@ export async function openLevelStore(options: LevelStoreOptions): Promise<LevelS
       await repairer?.start();
       // LevelDB does not sync its rename of CURRENT.
       await syncDirectory(directory);
-      return new LevelStore(directory, database, await realpath(join(directory, "LOCK")), repairer);
+      return new LevelStore(options, database, await realpath(join(directory, "LOCK")), repairer);
     } catch (error) {
       await database.close();
       throw error;
@@ -354,7 +473,7 @@ async function openDatabase(
   options: LevelStoreOptions,
   createIfMissing: boolean,
 ): Promise<Database> {
-  const { directory, cacheBytes, tableBytes, compression } = options;
+  const { directory, cacheBytes, tableBytes, compression, maxOpenTables } = options;
   const database = new Level<Uint8Array, Uint8Array>(directory, {
     createIfMissing,
     keyEncoding: "view",
@@ -362,6 +481,7 @@ async function openDatabase(
     ...(cacheBytes !== undefined && { cacheSize: cacheBytes }),
     writeBufferSize: options.writeBufferBytes ?? WRITE_BUFFER_BYTES,
     ...(tableBytes !== undefined && { maxFileSize: tableBytes }),
+    ...(maxOpenTables !== undefined && { maxOpenFiles: maxOpenTables + NON_TABLE_FILES }),
     ...(compression !== undefined && { compression }),
   });
   await database.open();

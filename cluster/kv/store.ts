@@ -47,8 +47,8 @@ export interface KvStore {
   /** The caller owns the bytes that this and all other reads return. */
   get(key: Uint8Array): Promise<Uint8Array | undefined>;
   /**
-   * A synchronous `get`, which blocks the process on a cache miss. Use it for keys that are usually
-   * cached, where a thread pool round trip costs ten times as much as the lookup.
+   * A synchronous `get`, which saves a thread pool round trip that costs several times as much as a
+   * cached lookup. It is undefined while reads may wait for the disk, so look it up for each read.
    */
   readonly getNow?: ((key: Uint8Array) => Uint8Array | undefined) | undefined;
   /** Returns one value per key, all from the same snapshot. */

@@ -66,7 +66,6 @@ const NONE_PENDING = new PendingWitnesses([]);
 
 /** Both databases must take a read's snapshot at the call. Submit one batch at a time. */
 export class WitnessedStore implements KvStore {
-  readonly getNow: KvStore["getNow"];
   readonly #records: KvStore;
   readonly #witnesses: KvStore;
   #sequence: number;
@@ -76,9 +75,13 @@ export class WitnessedStore implements KvStore {
     this.#records = records;
     this.#witnesses = witnesses;
     this.#sequence = sequence;
-    const [getRecord, getWitness] = [records.getNow, witnesses.getNow];
-    if (getRecord !== undefined && getWitness !== undefined)
-      this.getNow = (key) => this.#pending.confirm(key, getRecord(key), getWitness(key));
+  }
+
+  get getNow(): KvStore["getNow"] {
+    const getRecord = this.#records.getNow;
+    const getWitness = this.#witnesses.getNow;
+    if (getRecord === undefined || getWitness === undefined) return undefined;
+    return (key) => this.#pending.confirm(key, getRecord(key), getWitness(key));
   }
 
   /** Builds the witnesses of a store that has never had any. Returns undefined if they are lost. */

@@ -63,11 +63,17 @@ export const agentRegistry = createRegistry(
     /** Stops a daemon gracefully and starts it again. The response waits until it is ready. */
     restartDaemon: { id: 0x0609, body: messageBody({ name: str }) },
     /** Checks that `addDisk` would accept the directory. */
-    checkDisk: { id: 0x060a, body: messageBody({ disk: str }) },
+    checkDisk: { id: 0x060a, body: messageBody({ disk: str, metadataDisk: optional(str) }) },
     /** Runs an OSD whose ID and credential the sender has obtained. */
     addDisk: {
       id: 0x060b,
-      body: messageBody({ disk: str, osd: osdIdCodec, uuid: str, credential: str }),
+      body: messageBody({
+        disk: str,
+        metadataDisk: optional(str),
+        osd: osdIdCodec,
+        uuid: str,
+        credential: str,
+      }),
     },
     /** Stops the daemons of a host that has no OSDs left, and deletes its keys. */
     leaveCluster: { id: 0x060c, body: messageBody({}) },

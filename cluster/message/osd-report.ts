@@ -63,6 +63,8 @@ export type PgStat = TypeOf<typeof pgStat>;
 const osdStat = record({
   totalBytes: u53,
   usedBytes: u53,
+  /** The device of the journal and metadata, if it is a separate one. */
+  metadata: optional(record({ totalBytes: u53, usedBytes: u53 })),
   /** Identifies the file system. In-memory OSDs omit this field and the next two. */
   diskId: optional(str),
   /**
@@ -200,3 +202,11 @@ export const CONTROLLER_RESPONSES = {
 } as const;
 
 export type BootMessage = TypeOf<typeof OSD_REPORTS.boot.body>;
+
+export type OsdSpace = Pick<OsdStat, "totalBytes" | "usedBytes" | "metadata">;
+
+/** The utilization of an OSD's data device or its metadata device, whichever is fuller. */
+export function peakUtilization({ totalBytes, usedBytes, metadata }: OsdSpace): number {
+  const utilization = totalBytes === 0 ? 0 : usedBytes / totalBytes;
+  return metadata === undefined ? utilization : Math.max(utilization, peakUtilization(metadata));
+}

@@ -9,13 +9,14 @@
  * an empty one (invariant C6).
  */
 import { randomUUID } from "node:crypto";
-import { readdir, readFile, rm } from "node:fs/promises";
+import { readdir, readFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError, configError, messageOf } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
+import { linkMetadata, metadataPathOf } from "../store/metadata-device.ts";
 
 export const IDENTITY_FILE = "osd.json";
 const STORE_DIRECTORY = "store";
@@ -24,7 +25,7 @@ const FORMATS: Readonly<Record<BlobStoreKind, number>> = { leveldb: 1, files: 2 
 const MAX_FORMAT = 2;
 const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;
 /** Created by mkfs on a new file system. */
-const LOST_AND_FOUND = "lost+found";
+export const LOST_AND_FOUND = "lost+found";
 
 export interface DataIdentity {
   readonly cluster: string;
@@ -82,6 +83,23 @@ export async function claimDirectory(
     `${directory} holds ${owner} of cluster ${identity.cluster}, but the coordinator serves cluster ${cluster}; ` +
       "specify the matching coordinator or another directory",
   );
+}
+
+/** Throws unless the mount point exists. Creating it could hide that the device is not mounted. */
+export async function requireMetadataMount(mount: string): Promise<void> {
+  if ((await stat(mount).catch(() => undefined))?.isDirectory()) return;
+  throw configError(`${mount} is not a directory; mount the metadata device first`);
+}
+
+/** Puts the journal and metadata in a directory below `mount`, and returns that directory. */
+export async function attachMetadataDevice(
+  directory: string,
+  { uuid, osd }: DataIdentity,
+  mount: string,
+): Promise<string> {
+  const target = metadataPathOf(mount, uuid);
+  await linkMetadata(storeDirectory(directory), target, osd === undefined);
+  return target;
 }
 
 /** Durably records the OSD ID. The store must already exist. */

@@ -80,7 +80,8 @@ export class Failsafe {
     if (this.#isFull && !wasFull) this.#options.notifyPeers();
   }
 
-  #headroomOf({ totalBytes, usedBytes }: StoreSpace): number {
-    return (totalBytes * (1 + this.#options.fullRatio())) / 2 - usedBytes;
+  #headroomOf({ totalBytes, usedBytes, metadata }: StoreSpace): number {
+    const bytes = (totalBytes * (1 + this.#options.fullRatio())) / 2 - usedBytes;
+    return metadata === undefined ? bytes : Math.min(bytes, this.#headroomOf(metadata));
   }
 }

@@ -14,7 +14,14 @@ import { openObjectStore } from "../store/kv-object-store.ts";
 import { openLevelObjectStore } from "../store/level-object-store.ts";
 import type { ObjectStore } from "../store/object-store.ts";
 import { requireBaseline } from "./baseline.ts";
-import { claimDirectory, type DataIdentity, recordOsd, storeDirectory } from "./data-directory.ts";
+import {
+  attachMetadataDevice,
+  claimDirectory,
+  type DataIdentity,
+  recordOsd,
+  requireMetadataMount,
+  storeDirectory,
+} from "./data-directory.ts";
 
 export interface OsdDisk {
   /** Name for log and error messages. */
@@ -35,12 +42,17 @@ export function directoryDisk(
   directory: string,
   memory = memoryBudget(),
   requestedKind?: BlobStoreKind,
+  metadataMount?: string,
 ): OsdDisk {
   return {
     name: directory,
     async claim(cluster) {
       await requireBaseline(directory);
-      return await claimDirectory(directory, cluster, requestedKind);
+      if (metadataMount !== undefined) await requireMetadataMount(metadataMount);
+      const identity = await claimDirectory(directory, cluster, requestedKind);
+      if (metadataMount !== undefined)
+        await attachMetadataDevice(directory, identity, metadataMount);
+      return identity;
     },
     open: ({ osd, blobStore }, log) =>
       openLevelObjectStore({

@@ -44,6 +44,8 @@ export interface CompactionTarget {
   readonly meta: LevelStore;
   /** Has the same keys as `meta`, and is compacted with it. */
   readonly witness: LevelStore;
+  /** Replaces `freeBytes` for `meta` and `witness`, which may be on another device. */
+  readonly metaFreeBytes?: (neededBytes: number) => Promise<number>;
   readonly extents: CompactableBlobStore;
   readonly segments?: SegmentBlobStore | undefined;
   /** Free space on the file system, including the reserve. May release the ballast file. */
@@ -72,10 +74,7 @@ export class Compactor {
 
   constructor(target: CompactionTarget, ledger: GarbageLedger, allocator: IdAllocator) {
     this.#target = target;
-    this.#meta = new MetaCompactor({
-      ...target,
-      hasSpaceFor: (bytes, options) => this.#hasSpaceFor(bytes, options),
-    });
+    this.#meta = new MetaCompactor({ metaFreeBytes: target.freeBytes, ...target });
     this.ledger = ledger;
     this.#allocator = allocator;
   }

@@ -156,7 +156,12 @@ export class KvObjectStore implements ObjectStore {
     this.#allocator = allocator;
     this.#space = options.space;
     const read = (recordKey: Uint8Array) => this.#guardedRead(() => meta.get(recordKey));
-    const records = { read, readNow: meta.getNow };
+    const records = {
+      read,
+      get readNow() {
+        return meta.getNow;
+      },
+    };
     this.#objects = new OpenObjects(records, cacheBytes);
     const fail = (error: unknown): unknown => this.#fail(error);
     this.#compactor = compactor;

@@ -2,6 +2,7 @@
  * The on-disk object store of an OSD: the LevelDB databases `meta/`, `witness/` and `extent/`, and
  * the file `journal`, all in one directory. With `--blob-store files`, large extents are in
  * `segments/` and their locations in a fourth database, `segment-index/`.
+ * Everything except the extents can be on a second device (metadata-device.ts).
  *
  * LevelDB does not verify what it reads. Each metadata record is therefore verified against its
  * witness, and each extent against the record that references it (invariant R4).
@@ -23,9 +24,11 @@ import type { BlobStore, BlobStoreKind } from "../blob/blob-store.ts";
 import { LevelBlobStore } from "../blob/kv-blob-store.ts";
 import { SegmentBlobStore } from "../blob/segment-blob-store.ts";
 import { SegmentDirectory } from "../blob/segment-files.ts";
+import { detectDeviceClass } from "./device-class.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
+import { advanceGeneration, locateMetadata } from "./metadata-device.ts";
 
 /**
  * Compression is off because object data is usually compressed already. Keys ascend, so small
@@ -39,15 +42,22 @@ export const EXTENT_STORE_OPTIONS = {
   // rewrites all of it in one compaction. The table size therefore bounds the temporary space.
   tableBytes: 4 << 20,
 } as const;
+/**
+ * LevelDB maps at most 1,000 tables per process, and copies the index and filter of any further one
+ * to the heap. The limits on open tables stay below that, so the kernel can evict all of it.
+ */
 const SEGMENT_INDEX_OPTIONS = {
   compression: false,
   writeBufferBytes: 1 << 20,
   verifyFiles: "indexes",
+  tableBytes: 8 << 20,
+  maxOpenTables: 128,
 } as const;
 const META_STORE_OPTIONS = {
   compression: false,
   writeBufferBytes: 32 << 20,
   tableBytes: 32 << 20,
+  maxOpenTables: 304,
   verifyFiles: "indexes",
 } as const;
 
@@ -56,6 +66,8 @@ const REPAIRS_FILE = "repairs";
 /** Exists from before a repair of the segment index until its derived records have been rebuilt. */
 const REBUILD_FILE = "rebuild-index";
 const MAX_OPEN_ATTEMPTS = 4;
+/** Table indexes per database that a start waits for. The rest are verified in the background. */
+const MAX_STARTUP_CHECKS = 16;
 
 export interface StoreMemory {
   /** Size of the object cache. */
@@ -79,6 +91,8 @@ export interface LevelObjectStoreOptions {
 }
 
 export interface LevelStores {
+  /** Holds the journal and the metadata. It differs from the store's directory on a second device. */
+  readonly metadataDirectory: string;
   readonly meta: LevelStore;
   readonly witness: LevelStore;
   /** All extents, wherever they are kept. Closing it closes `extents` and `segments`. */
@@ -103,13 +117,20 @@ async function openWith<T>(
   options: LevelObjectStoreOptions,
   finish: (stores: LevelStores) => Promise<T>,
 ): Promise<T> {
-  await new DiskSpace(options.directory).releaseBallastIfFull();
+  const directory = await locateMetadata(options.directory);
+  for (const each of [options.directory, directory])
+    await new DiskSpace(each).releaseBallastIfFull();
+  const allowSyncReads = (await detectDeviceClass(directory)) !== "hdd";
   for (let attempt = 1; ; attempt++) {
-    const opener = new StoreOpener(options);
+    const maxStartupChecks = attempt === 1 ? MAX_STARTUP_CHECKS : undefined;
+    const opener = new StoreOpener(options, { directory, allowSyncReads, maxStartupChecks });
     try {
       return await finish(await opener.open());
     } catch (error) {
       await opener.close();
+      // A table index that has not been verified yet may hide a record that a start needs.
+      const hasUnverifiedTables = opener.databases.some((each) => each.hasDeferredChecks);
+      if (hasUnverifiedTables && isClusterError(error, "STORE_CORRUPT")) continue;
       if (attempt === MAX_OPEN_ATTEMPTS || findTableFailure(opener) === undefined) throw error;
     }
   }
@@ -124,28 +145,45 @@ class StoreOpener {
   readonly databases: LevelStore[] = [];
   readonly #options: LevelObjectStoreOptions;
   readonly #others: { close(): Promise<void> }[] = [];
+  /** Options of all metadata databases, with their parent directory. */
+  readonly #metadata: LevelStoreOptions;
 
-  constructor(options: LevelObjectStoreOptions) {
+  constructor(options: LevelObjectStoreOptions, metadata: LevelStoreOptions) {
+    this.#metadata = metadata;
     this.#options = options;
   }
 
   async open(): Promise<LevelStores> {
     const { directory, memory, blobStore, create = false } = this.#options;
     const writeBufferBytes = memory?.metaBufferBytes ?? META_STORE_OPTIONS.writeBufferBytes;
-    const witness = await this.#openDatabase("witness", {
+    const witness = await this.#openMetadata("witness", {
       ...META_STORE_OPTIONS,
       writeBufferBytes: writeBufferBytes / 4,
       // An older store has none. `meta/` records whether it must exist (witnessed-store.ts).
       create: true,
     });
     const meta = await this.#openMeta(writeBufferBytes, await WitnessedStore.isBuilt(witness));
+    const metadataDirectory = this.#metadata.directory;
+    await advanceGeneration(directory, metadataDirectory);
     const extents = new LevelBlobStore(await this.#openDatabase("extent", EXTENT_STORE_OPTIONS));
-    const journal = this.#track(await openJournalFile(join(directory, "journal"), { create }));
+    const journal = this.#track(
+      await openJournalFile(join(metadataDirectory, "journal"), { create }),
+    );
     const segments = blobStore === "files" ? await this.#openSegments(extents) : undefined;
     const { databases } = this;
     const fileRepairCount = await readRepairCount(directory);
     const blobs = segments ?? extents;
-    return { meta, witness, blobs, extents, segments, journal, databases, fileRepairCount };
+    return {
+      metadataDirectory,
+      meta,
+      witness,
+      blobs,
+      extents,
+      segments,
+      journal,
+      databases,
+      fileRepairCount,
+    };
   }
 
   async close(): Promise<void> {
@@ -158,9 +196,9 @@ class StoreOpener {
    */
   async #openMeta(writeBufferBytes: number, hasWitness: boolean): Promise<LevelStore> {
     const options = { ...META_STORE_OPTIONS, writeBufferBytes };
-    if (hasWitness || this.#options.verifyAll) return await this.#openDatabase("meta", options);
+    if (hasWitness || this.#options.verifyAll) return await this.#openMetadata("meta", options);
     const verified = { ...options, verifyFiles: "all", beforeRepair: undefined } as const;
-    return await this.#openDatabase("meta", verified).catch((cause: unknown) => {
+    return await this.#openMetadata("meta", verified).catch((cause: unknown) => {
       if (!isClusterError(cause, "STORE_CORRUPT")) throw cause;
       const message = `${cause.message}; kelp osd fsck --repair can rebuild a damaged table`;
       throw new ClusterError("STORE_CORRUPT", message, { cause });
@@ -170,7 +208,7 @@ class StoreOpener {
   async #openSegments(smallBlobs: BlobStore): Promise<SegmentBlobStore> {
     const { directory, create = false } = this.#options;
     const files = this.#track(await SegmentDirectory.open(join(directory, "segments"), { create }));
-    const index = await this.#openDatabase("segment-index", SEGMENT_INDEX_OPTIONS);
+    const index = await this.#openMetadata("segment-index", SEGMENT_INDEX_OPTIONS);
     const marker = join(directory, REBUILD_FILE);
     const isIndexRepaired = (await ignoreMissing(stat(marker))) !== undefined;
     const name = `the segment index in ${directory}`;
@@ -179,6 +217,11 @@ class StoreOpener {
     );
     if (isIndexRepaired) await rm(marker);
     return segments;
+  }
+
+  #openMetadata(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
+    const directory = join(this.#metadata.directory, name);
+    return this.#openDatabase(name, { ...this.#metadata, ...options, directory });
   }
 
   async #openDatabase(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
@@ -226,6 +269,8 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
   const { directory, memory } = options;
   return openWith(options, async (stores) => {
     const disk = new DiskSpace(directory);
+    const { meta, witness, journal, metadataDirectory } = stores;
+    const metadataDisk = metadataDirectory === directory ? disk : new DiskSpace(metadataDirectory);
     const diskId = await identifyDisk(directory);
     return await openObjectStore({
       ...stores,
@@ -234,10 +279,22 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
       async space() {
         const failure = findTableFailure(stores);
         if (failure !== undefined) throw failure;
-        const storeBytes = (await measureStores(stores)) + stores.journal.size;
-        return { diskId, ...(await disk.measure(storeBytes)) };
+        const storeBytes = (await measureStores(stores)) + journal.size;
+        if (metadataDisk === disk) return { diskId, ...(await disk.measure(storeBytes)) };
+        const metadataBytes =
+          (await meta.tableBytes()) + (await witness.tableBytes()) + journal.size;
+        const metadata = await metadataDisk.measure(metadataBytes);
+        return {
+          diskId,
+          metadata,
+          ...(await disk.measure(Math.max(0, storeBytes - metadataBytes))),
+        };
       },
-      compaction: { ...stores, freeBytes: (neededBytes) => disk.makeRoom(neededBytes) },
+      compaction: {
+        ...stores,
+        freeBytes: (neededBytes) => disk.makeRoom(neededBytes),
+        metaFreeBytes: (neededBytes) => metadataDisk.makeRoom(neededBytes),
+      },
     });
   });
 }

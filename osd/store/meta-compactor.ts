@@ -1,10 +1,13 @@
 /**
  * Returns the space of deleted metadata to the file system, because LevelDB compacts only in
- * response to writes. The database is measured at startup and after enough writes, one key range
- * ("window") at a time. A window is compacted only if enough of it is garbage.
+ * response to writes. After enough writes, the database is scanned one key range ("window") at a
+ * time. A window is compacted only if enough of it is garbage. The scan's state is saved in a file,
+ * so a restart neither starts nor repeats the scan of a large database.
  */
 
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import {
@@ -21,6 +24,8 @@ const MIN_GARBAGE_BYTES = MIB;
 /** A window is compacted when this share of it is garbage. */
 const GARBAGE_SHARE = 0.15;
 const URGENT_GARBAGE_SHARE = 0.015;
+/** Free space that a compaction needs in addition to its expected output. */
+const SPARE_BYTES = 16 * MIB;
 /** Worst-case output of a metadata compaction: one 32 MiB table and the ten that it overlaps. */
 const MAX_META_OUTPUT_BYTES = 384 * MIB;
 
@@ -29,6 +34,11 @@ const MAX_META_OUTPUT_BYTES = 384 * MIB;
  * cost of scans proportional to the writes, however large the database is.
  */
 const META_WRITES_PER_RECORD = 0.5;
+
+/** Keeps a long scan from delaying the cleaning of extents. */
+const WINDOWS_PER_RUN = 4;
+/** A hint in the database's directory. Without it, a scan starts from the first key. */
+const STATE_FILE = "SCAN-STATE";
 
 const ANCHORS_PER_WINDOW = 128;
 /**
@@ -41,8 +51,8 @@ export interface MetaCompactionTarget {
   readonly meta: LevelStore;
   /** Has the same keys as `meta`, and is compacted with it. */
   readonly witness: LevelStore;
-  /** Whether the disk has room for a compaction's output. */
-  readonly hasSpaceFor: (outputBytes: number, options: ReclaimOptions) => Promise<boolean>;
+  /** Free space on the databases' file system. May release its ballast file. */
+  readonly metaFreeBytes: (neededBytes: number) => Promise<number>;
 }
 
 interface MeasuredWindow {
@@ -60,52 +70,113 @@ interface MetaWindow {
   readonly anchors: readonly Uint8Array[];
 }
 
+interface ScanState {
+  /** The next key of the scan in progress, in hexadecimal. */
+  cursor: string | undefined;
+  /** Live records that the latest scan has seen. */
+  recordCount: number;
+  /** Writes since the latest scan started. */
+  writeCount: number;
+}
+
+const newScan = (): ScanState => ({ cursor: "", recordCount: 0, writeCount: 0 });
+
 export class MetaCompactor {
   readonly #target: MetaCompactionTarget;
-  #recordsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
-  #metaBytes = 0;
-  #metaRecordCount = 0;
+  readonly #windowBytes: number;
+  readonly #statePath: string;
+  #state: ScanState | undefined;
+  #countedWrites = 0;
+  #isMarkedDue = false;
+  /** The free space that a postponed compaction needs. */
+  #awaitedBytes: number | undefined;
 
-  constructor(target: MetaCompactionTarget) {
+  constructor(target: MetaCompactionTarget, windowBytes = WINDOW_BYTES) {
     this.#target = target;
+    this.#windowBytes = windowBytes;
+    this.#statePath = join(target.meta.directory, STATE_FILE);
   }
 
-  /** Makes the next run measure the database even if it has not changed. */
+  /** Requests a scan even if the database has not changed. */
   markDue(): void {
-    this.#recordsWrittenAtLastScan = Number.NEGATIVE_INFINITY;
+    this.#isMarkedDue = true;
   }
 
   async run(options: ReclaimOptions): Promise<void> {
-    const { meta, witness } = this.#target;
-    const writeCount = meta.recordsWritten - this.#recordsWrittenAtLastScan;
-    if (!options.isUrgent && writeCount < META_WRITES_PER_RECORD * this.#metaRecordCount) return;
-    // Each write makes at most one record obsolete, and large values are not in this database.
-    const estimate = writeCount * MAX_INLINE_VALUE_BYTES;
-    if (estimate < garbageThreshold(Math.max(this.#metaBytes, WINDOW_BYTES), options)) return;
-    this.#recordsWrittenAtLastScan = meta.recordsWritten;
-    this.#metaRecordCount = 0;
-    await meta.flush();
-    const totalBytes = await meta.tableBytes();
-    for (let from: Uint8Array = EMPTY_BYTES; from !== END_KEY; ) {
-      const start = from;
-      const window = await skipIfUnreadable(measureMetaWindow(meta, start), options.log);
-      if (window === undefined) break;
-      const { to, liveBytes, anchors } = window;
-      this.#metaRecordCount += window.recordCount;
-      await options.throttle(liveBytes);
-      const isOnlyWindow = start === EMPTY_BYTES && to === END_KEY;
-      const outputBytes = isOnlyWindow ? liveBytes : Math.min(totalBytes, MAX_META_OUTPUT_BYTES);
-      const diskBytes = () => meta.approximateSize(start, to);
-      const compact = async () => {
-        for (const database of [meta, witness]) {
-          await database.compact(start, to, anchors);
-          await database.flush();
-        }
-      };
-      await this.#compact({ liveBytes, outputBytes, diskBytes, compact }, options);
-      from = to;
+    const { meta } = this.#target;
+    this.#state ??= await this.#loadState();
+    const state = this.#state;
+    const before = JSON.stringify(state);
+    state.writeCount += meta.recordsWritten - this.#countedWrites;
+    this.#countedWrites = meta.recordsWritten;
+    if (
+      state.cursor === "" ||
+      (state.cursor === undefined && (await this.#isDue(state, options)))
+    ) {
+      Object.assign(state, newScan());
+      this.#isMarkedDue = false;
+      this.#awaitedBytes = undefined;
+      await meta.flush();
     }
-    this.#metaBytes = await meta.tableBytes();
+    for (let count = 0; count < WINDOWS_PER_RUN && state.cursor !== undefined; count++) {
+      const window = await this.#reclaimWindow(Buffer.from(state.cursor, "hex"), options);
+      state.recordCount += window?.recordCount ?? 0;
+      state.cursor = window && window.to !== END_KEY ? toHex(window.to) : undefined;
+    }
+    const after = JSON.stringify(state);
+    if (after !== before) await writeFile(this.#statePath, after).catch(() => undefined);
+  }
+
+  /** The saved write count may be too low, so a database that takes one run is always scanned. */
+  async #loadState(): Promise<ScanState> {
+    if ((await this.#target.meta.tableBytes()) <= WINDOWS_PER_RUN * this.#windowBytes)
+      return newScan();
+    try {
+      const { cursor, recordCount, writeCount } = JSON.parse(
+        await readFile(this.#statePath, "utf8"),
+      );
+      const hasCounts = [recordCount, writeCount].every(Number.isSafeInteger);
+      const hasCursor = cursor === undefined || typeof cursor === "string";
+      return hasCounts && hasCursor ? { cursor, recordCount, writeCount } : newScan();
+    } catch {
+      return newScan();
+    }
+  }
+
+  async #isDue({ writeCount, recordCount }: ScanState, options: ReclaimOptions): Promise<boolean> {
+    if (this.#isMarkedDue) return true;
+    const awaited = this.#awaitedBytes;
+    if (awaited !== undefined && (await this.#target.metaFreeBytes(awaited)) >= awaited)
+      return true;
+    if (!options.isUrgent && writeCount < META_WRITES_PER_RECORD * recordCount) return false;
+    const bytes = Math.max(await this.#target.meta.tableBytes(), this.#windowBytes);
+    // Each write makes at most one record obsolete, and large values are not in this database.
+    return writeCount * MAX_INLINE_VALUE_BYTES >= garbageThreshold(bytes, options);
+  }
+
+  /** Returns undefined if the window is unreadable. */
+  async #reclaimWindow(from: Uint8Array, options: ReclaimOptions): Promise<MetaWindow | undefined> {
+    const { meta, witness } = this.#target;
+    const window = await skipIfUnreadable(
+      measureMetaWindow(meta, from, this.#windowBytes),
+      options.log,
+    );
+    if (window === undefined) return undefined;
+    const { to, liveBytes, anchors } = window;
+    await options.throttle(liveBytes);
+    const isOnlyWindow = from.byteLength === 0 && to === END_KEY;
+    const outputBytes = isOnlyWindow
+      ? liveBytes
+      : Math.min(await meta.tableBytes(), MAX_META_OUTPUT_BYTES);
+    const diskBytes = () => meta.approximateSize(from, to);
+    const compact = async () => {
+      for (const database of [meta, witness]) {
+        await database.compact(from, to, anchors);
+        await database.flush();
+      }
+    };
+    await this.#compact({ liveBytes, outputBytes, diskBytes, compact }, options);
+    return window;
   }
 
   /** Compacts a window if that is worthwhile and fits on the disk. Returns the garbage left. */
@@ -116,9 +187,18 @@ export class MetaCompactor {
       const garbage = Math.max(0, size - liveBytes);
       if (garbage < garbageThreshold(size, options) || attempt === MAX_ATTEMPTS) return garbage;
       await options.throttle(liveBytes);
-      if (!(await this.#target.hasSpaceFor(outputBytes, options))) return garbage;
+      if (!(await this.#hasSpaceFor(outputBytes + SPARE_BYTES, options))) return garbage;
       await window.compact();
     }
+  }
+
+  /** A compaction that runs out of space makes the store refuse all further writes. */
+  async #hasSpaceFor(bytes: number, { log }: ReclaimOptions): Promise<boolean> {
+    if ((await this.#target.metaFreeBytes(bytes)) >= bytes) return true;
+    if (this.#awaitedBytes === undefined)
+      log.warn(`metadata compaction postponed until ${bytes} bytes are free on the disk`);
+    this.#awaitedBytes = bytes;
+    return false;
   }
 }
 
@@ -129,14 +209,18 @@ function garbageThreshold(windowBytes: number, { isUrgent }: ReclaimOptions): nu
   );
 }
 
-/** Scans the metadata database from `from` until it has seen `WINDOW_BYTES` of live records. */
-async function measureMetaWindow(meta: LevelStore, from: Uint8Array): Promise<MetaWindow> {
+/** Scans the metadata database from `from` until it has seen `windowBytes` of live records. */
+async function measureMetaWindow(
+  meta: LevelStore,
+  from: Uint8Array,
+  windowBytes: number,
+): Promise<MetaWindow> {
   let liveBytes = 0;
   let recordCount = 0;
   const anchors: Uint8Array[] = [];
   for await (const [key, value] of meta.iterate({ gte: from, lt: END_KEY })) {
-    if (liveBytes >= WINDOW_BYTES) return { to: key, liveBytes, recordCount, anchors };
-    if (liveBytes >= anchors.length * (WINDOW_BYTES / ANCHORS_PER_WINDOW)) anchors.push(key);
+    if (liveBytes >= windowBytes) return { to: key, liveBytes, recordCount, anchors };
+    if (liveBytes >= anchors.length * (windowBytes / ANCHORS_PER_WINDOW)) anchors.push(key);
     liveBytes += key.byteLength + value.byteLength + TABLE_RECORD_OVERHEAD_BYTES;
     recordCount += 1;
   }

@@ -114,6 +114,8 @@ export interface OmapQuery {
 export interface StoreSpace {
   readonly totalBytes: number;
   readonly usedBytes: number;
+  /** The device of the journal and metadata, if it is a separate one. */
+  readonly metadata?: Pick<StoreSpace, "totalBytes" | "usedBytes">;
   /** Equal for stores on the same file system. */
   readonly diskId?: string;
   /** The part of `usedBytes` that this store occupies. */

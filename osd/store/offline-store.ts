@@ -31,6 +31,7 @@ import {
   openLevelObjectStore,
   openLevelStores,
 } from "./level-object-store.ts";
+import { locateMetadata } from "./metadata-device.ts";
 import type { ObjectStore } from "./object-store.ts";
 
 const COPIED_FILES = /^(?:journal|repairs|rebuild-index|CURRENT|LOG|MANIFEST-\d+|\d+\.log)$/;
@@ -114,6 +115,7 @@ function translateError(cause: unknown, copy: ScratchCopy | undefined): unknown 
 }
 
 export async function createScratchCopy(store: string): Promise<ScratchCopy> {
+  await locateMetadata(store); // Throws if a metadata device is missing or outdated.
   // A container may have no writable file system except for the OSD's disk.
   const directory = await mkdtemp(join(tmpdir(), "kelp-store-")).catch(() =>
     mkdtemp(`${store}.scratch-`),

@@ -93,21 +93,20 @@ const MAX_SYNC_READ_KEYS = 4;
 
 export class OmapStore {
   readonly #meta: ChecksummedStore;
-  readonly #getNow: ChecksummedStore["getNow"];
   /** Unapplied changes by omap ID. Omaps without any have no entry. */
   readonly pending = new Map<number, PendingOmap>();
 
   constructor(meta: ChecksummedStore) {
     this.#meta = meta;
-    this.#getNow = meta.getNow;
   }
 
   /** Returns undefined if the database has no synchronous reads or the read fails. */
   getOmapValueNow(omapId: number, key: Uint8Array): Pick<PendingEntry, "value"> | undefined {
     const pending = this.pending.get(omapId)?.get(key);
-    if (pending !== undefined || this.#getNow === undefined) return pending;
+    const { getNow } = this.#meta;
+    if (pending !== undefined || getNow === undefined) return pending;
     try {
-      return { value: this.#getNow(omapKey(omapId, key)) };
+      return { value: getNow(omapKey(omapId, key)) };
     } catch {
       return undefined; // The caller falls back to `getOmapValues`, which reports the error.
     }
@@ -130,7 +129,7 @@ export class OmapStore {
     keys: readonly Uint8Array[],
   ): Promise<(Uint8Array | undefined)[]> | (Uint8Array | undefined)[] {
     const recordKeys = keys.map((key) => omapKey(omapId, key));
-    const getNow = this.#getNow;
+    const { getNow } = this.#meta;
     // A few keys of an active object are usually cached or absent, so read them synchronously.
     if (getNow !== undefined && keys.length <= MAX_SYNC_READ_KEYS) return recordKeys.map(getNow);
     return this.#meta.getMany(recordKeys);

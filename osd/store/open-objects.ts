@@ -218,7 +218,7 @@ function extentMapBytes(extentMap: readonly Chunk[]): number {
 /** Reads encoded heads. Both functions throw on corruption. */
 export interface HeadReader {
   read(recordKey: Uint8Array): Promise<Uint8Array | undefined>;
-  /** Undefined if the metadata database has no synchronous reads. */
+  /** Undefined while the metadata database has no synchronous reads. */
   readonly readNow: ((recordKey: Uint8Array) => Uint8Array | undefined) | undefined;
 }
 
@@ -282,12 +282,11 @@ export class OpenObjects {
     return object;
   }
 
-  /**
-   * Reads the head synchronously. This blocks on a cache miss, but most heads are cached or absent.
-   */
   #tryLoadNow(object: StoredObject): boolean {
     try {
-      const record = this.#heads.readNow?.(object.recordKey);
+      const { readNow } = this.#heads;
+      if (readNow === undefined) return false;
+      const record = readNow(object.recordKey);
       if (record !== undefined) object.storedHead = decodeHead(record);
       return true;
     } catch {

@@ -44,6 +44,10 @@ type SetupFlags = FlagsOf<typeof addSetupOptions>;
 const addSetupOptions = optionGroup((command) =>
   command
     .option("--disk <path...>", "empty directories, one for each disk and OSD")
+    .option(
+      "--metadata-disk <path>",
+      "empty directory on an SSD for the journals and metadata of these OSDs",
+    )
     .option("--name <name>", "name of this host (default: its short host name)")
     .option("--port <port>", `S3 port (default: ${S3_PORT})`, integerParser(65_535))
     .addOption(blobStoreOption())

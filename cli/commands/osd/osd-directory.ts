@@ -10,11 +10,13 @@ import {
   toUsageError,
 } from "../../../cluster/base/operation-error.ts";
 import {
+  attachMetadataDevice,
   claimDirectory,
   type DataIdentity,
   readIdentity,
   recordOsd,
   removeIdentity,
+  requireMetadataMount,
   storeDirectory,
 } from "../../../osd/daemon/data-directory.ts";
 import type { FsckProgress } from "../../../osd/store/fsck.ts";
@@ -52,6 +54,10 @@ function declareMkfs(osd: Command) {
         "ID to a new disk.",
     )
     .option("--osd <osd>", "OSD ID to use: a destroyed OSD's or an unused one", parseOsd)
+    .option(
+      "--metadata-dir <path>",
+      "directory on an SSD for the journal and metadata; OSDs can share it",
+    )
     .addOption(blobStoreOption());
 }
 
@@ -96,11 +102,15 @@ function registerExtract(osd: Command): void {
 }
 
 async function runMkfs(flags: MkfsFlags): Promise<void> {
-  const { dir } = flags;
+  const { dir, metadataDir } = flags;
+  if (metadataDir !== undefined) await requireMetadataMount(metadataDir);
   await withContext({ ...flags, dir: undefined }, async (context) => {
     const isEmpty = (await readIdentity(dir)) === undefined;
     const identity = await claimDirectory(dir, context.session.cluster.id, flags.blobStore);
-    if (identity.osd !== undefined) checkOsdId(identity, flags);
+    if (identity.osd !== undefined) {
+      checkOsdId(identity, flags);
+      if (metadataDir !== undefined) await attachMetadataDevice(dir, identity, metadataDir);
+    }
     const osd = identity.osd ?? (await createOsd(context, identity, { ...flags, isEmpty }));
     const outcome = identity.osd === undefined ? "created" : "already exists";
     const host = (await context.map()).osds.get(osd)?.host;
@@ -122,13 +132,14 @@ function checkOsdId({ osd }: DataIdentity, { dir, osd: requestedId }: MkfsFlags)
 async function createOsd(
   context: CommandContext,
   identity: DataIdentity,
-  { dir, osd, isEmpty }: MkfsFlags & { readonly isEmpty: boolean },
+  { dir, osd, metadataDir, isEmpty }: MkfsFlags & { readonly isEmpty: boolean },
 ): Promise<OsdId> {
   try {
     const { json = "{}" } = await runOperation(context, changeMap, {
       command: { type: "osdNew", uuid: identity.uuid, osd },
     });
     const id = osdId(JSON.parse(json).osd);
+    if (metadataDir !== undefined) await attachMetadataDevice(dir, identity, metadataDir);
     const { blobStore } = identity;
     const { openLevelObjectStore } = await import("../../../osd/store/level-object-store.ts");
     const store = await openLevelObjectStore({

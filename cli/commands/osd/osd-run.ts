@@ -19,6 +19,7 @@ import { MIN_OSD_MEMORY, memoryBudget } from "../../../osd/config/osd-memory.ts"
 import { readIdentity } from "../../../osd/daemon/data-directory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
+import { detectDeviceClass } from "../../../osd/store/device-class.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { parseOsd, parseSize } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
@@ -72,7 +73,14 @@ function declareRun(osd: Command) {
         "this machine's host name",
       ),
     )
-    .option("--class <name>", "device class, e.g. hdd, ssd or nvme")
+    .option(
+      "--class <name>",
+      'device class of an OSD that has none yet, or "none" (default: hdd or ssd, if detected)',
+    )
+    .option(
+      "--metadata-dir <path>",
+      "directory on an SSD for the journal and metadata; OSDs can share it",
+    )
     .option(
       "--osd <osd>",
       "OSD ID for an empty directory (default: the lowest unused ID)",
@@ -107,6 +115,7 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
     await rejectLoopback({ ...location, flag: "--listen", address: listen });
     await rejectLoopback({ ...location, flag: "--heartbeat-listen", address: heartbeatListen });
   }
+  const deviceClass = flags.class ?? (await detectDeviceClass(dir)) ?? "none";
   const keyring = await openKeyring(location.keyFile);
   await runInForeground({ name: "osd", label: "the OSD", level: logLevel }, async (foreground) => {
     for (const warning of config.warnings) foreground.log.warn(warning);
@@ -114,7 +123,7 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
     tuneGarbageCollector(memory);
     const osd = await runOsd({
       ...foreground,
-      disk: directoryDisk(dir, memory, flags.blobStore),
+      disk: directoryDisk(dir, memory, flags.blobStore, flags.metadataDir),
       coordinator: location.coordinator,
       keyring,
       listen,
@@ -122,7 +131,7 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
       advertise,
       http,
       host,
-      deviceClass: flags.class ?? "",
+      deviceClass: deviceClass === "none" ? "" : deviceClass,
       osd: flags.osd,
       sessionTimeoutMs: sessionTimeout,
       config,

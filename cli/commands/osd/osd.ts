@@ -228,10 +228,14 @@ function registerOsdAgent(osd: Command): void {
   addChangeOptions(subcommand(osd, "add", "add an OSD to a host, or to the local cluster"))
     .option("--host <name>", "CRUSH host, new or existing (default: the host with the fewest OSDs)")
     .option("--disk <path>", "empty directory on that host; not for kelp up")
-    .action(async ({ host, disk, ...flags }) =>
+    .option(
+      "--metadata-disk <path>",
+      "directory on an SSD for the journal and metadata; OSDs can share it",
+    )
+    .action(async ({ host, disk, metadataDisk, ...flags }) =>
       flags.dryRun
-        ? printDryRun(flags, await performDryRun(flags, addOsd, { host, disk }))
-        : printResult(flags, await perform(flags, addOsd, { host, disk })),
+        ? printDryRun(flags, await performDryRun(flags, addOsd, { host, disk, metadataDisk }))
+        : printResult(flags, await perform(flags, addOsd, { host, disk, metadataDisk })),
     );
   addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
     .argument("<osd>", OSD, parseOsd)

@@ -192,9 +192,14 @@ function AddDiskDialog({ onClose }: { onClose: () => void }) {
   const hosts = [...new Set(live.osds.value?.rows.flatMap(({ host }) => host || []))];
   const host = useInput(hosts[0]);
   const disk = useInput();
+  const metadataDisk = useInput();
   const preview = usePreview("/previews/new-osd", { host: host.value });
   const submit = async () => {
-    const body = { host: host.value, disk: disk.value };
+    const body = {
+      host: host.value,
+      disk: disk.value,
+      metadataDisk: metadataDisk.value || undefined,
+    };
     showToast((await request<{ text: string }>("POST", "/osds", body)).text);
   };
   return (
@@ -216,6 +221,12 @@ function AddDiskDialog({ onClose }: { onClose: () => void }) {
       </Field>
       <Field label="Disk" hint="An empty directory on that host, such as /mnt/disk2.">
         <input required spellcheck={false} {...disk} />
+      </Field>
+      <Field
+        label="Metadata SSD"
+        hint="Optional. A directory for the journal and metadata of a hard disk. OSDs can share it."
+      >
+        <input spellcheck={false} {...metadataDisk} />
       </Field>
       <ImpactPreview preview={preview} />
     </FormDialog>

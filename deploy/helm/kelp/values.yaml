@@ -70,6 +70,8 @@ monitor:
 osd:
   replicas: 3
   storage: { size: 20Gi, className: "" }
+  # A size gives each OSD a second volume for its journal and metadata. Set it before installing.
+  metadataStorage: { size: "", className: "" }
   extraArgs: []
   antiAffinity: required
   resources: { requests: { cpu: 250m, memory: 512Mi } }

@@ -7,6 +7,7 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import { isInMaintenance } from "../../../cluster/map/osd-hosts.ts";
 import type { Fullness } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { peakUtilization } from "../../../cluster/message/osd-report.ts";
 import { type HealthCheck, MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
 import { itemNameOf, parentsOf } from "../edit/crush-ancestry.ts";
@@ -108,8 +109,9 @@ function* fullChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
     const details = osds.map((osd) => {
       const stat = osdStats.entries.get(osd)?.stat;
       if (stat === undefined) return `osd.${osd} is ${label}`;
-      const percent = Math.floor(100 * ratio(stat.usedBytes, stat.totalBytes));
-      return `osd.${osd} is ${label} at ${percent}%`;
+      const peak = peakUtilization(stat);
+      const device = peak > ratio(stat.usedBytes, stat.totalBytes) ? " of its metadata device" : "";
+      return `osd.${osd} is ${label} at ${Math.floor(100 * peak)}%${device}`;
     });
     yield healthCheck(code, {
       summary: formatQuantity(osds.length, `${fullness} osd`),

@@ -15,7 +15,8 @@ import { isSameList } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import type { OsdOrNone } from "../../../cluster/map/placement.ts";
 import type { ControllerMessageOf } from "../../../cluster/message/controller.ts";
-import type { OSD_REPORTS, OsdStat } from "../../../cluster/message/osd-report.ts";
+import type { OSD_REPORTS, OsdSpace } from "../../../cluster/message/osd-report.ts";
+import { peakUtilization } from "../../../cluster/message/osd-report.ts";
 import type { TypeOf } from "../../../cluster/wire/codec.ts";
 import { NONE } from "../../../crush/map/types.ts";
 import {
@@ -66,7 +67,7 @@ interface Sender {
 }
 
 export interface FullnessReport extends Sender {
-  readonly stat: Pick<OsdStat, "totalBytes" | "usedBytes">;
+  readonly stat: OsdSpace;
 }
 
 /**
@@ -178,9 +179,7 @@ export function handleFullness(pending: OsdMap, report: FullnessReport): EditRes
   const before = pending.osds.get(osd)?.fullness ?? "ok";
   // A total of 0 means that the disk size is unknown.
   const fullness =
-    stat.totalBytes > 0
-      ? fullnessAt(stat.usedBytes / stat.totalBytes, pending.ratios, before)
-      : before;
+    stat.totalBytes > 0 ? fullnessAt(peakUtilization(stat), pending.ratios, before) : before;
   return edit(withOsds(pending, [[osd, { fullness }]]), `osd.${osd} is ${fullness}`);
 }
 

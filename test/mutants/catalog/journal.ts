@@ -202,8 +202,8 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     name: "journal/sync-read-ignores-unapplied-entries",
     invariant: "An omap read sees the transactions that are submitted but not yet applied.",
     file: "osd/store/omap-store.ts",
-    find: "if (pending !== undefined || this.#getNow === undefined) return pending;",
-    replace: "if (this.#getNow === undefined) return pending;",
+    find: "if (pending !== undefined || getNow === undefined) return pending;",
+    replace: "if (getNow === undefined) return pending;",
     killedBy: {
       test: "test/osd/store/kv-object-store.test.ts",
       title: "getOmapValue returns the current value",

@@ -67,7 +67,7 @@ spec:
 
 {{- define "kelp.volumeClaim" -}}
 - metadata:
-    name: data
+    name: {{ .name | default "data" }}
   spec:
     accessModes: [ReadWriteOnce]
     {{- with .className }}

@@ -41,6 +41,9 @@ spec:
             - osd
             - run
             - --dir=/var/lib/kelp/osd
+            {{- if .Values.osd.metadataStorage.size }}
+            - --metadata-dir=/var/lib/kelp-metadata
+            {{- end }}
             - --host=$(NODE_NAME)
             # An OSD publishes its address at every boot, so it needs no DNS name.
             - --listen=$(POD_IP):6800
@@ -56,8 +59,14 @@ spec:
           {{- include "kelp.probes" "/readyz/recovered" | nindent 10 }}
           {{- include "kelp.container" (append $self "credential") | nindent 10 }}
             - { name: data, mountPath: /var/lib/kelp }
+            {{- if .Values.osd.metadataStorage.size }}
+            - { name: metadata, mountPath: /var/lib/kelp-metadata }
+            {{- end }}
   volumeClaimTemplates:
     {{- include "kelp.volumeClaim" .Values.osd.storage | nindent 4 }}
+    {{- if .Values.osd.metadataStorage.size }}
+    {{- include "kelp.volumeClaim" (merge (dict "name" "metadata") .Values.osd.metadataStorage) | nindent 4 }}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
