@@ -57,6 +57,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   pool: ({ pools }) => ({ ...soleValue(pools) }),
   "settings of pool": ({ poolSettings }) => ({ ...soleValue(poolSettings) }),
   "scaling of pool": ({ poolScaling }) => ({ ...soleValue(poolScaling) }),
+  "pinned rule of pool": () => ({ set: true }),
   "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
   feature: () => ({ enabled: true }),
   "maintenance of host": () => ({ set: true }),

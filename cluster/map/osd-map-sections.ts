@@ -150,6 +150,7 @@ export const SECTIONS: readonly Section[] = [
     name: "scaling of pool",
     ...keyedEntries(poolIdCodec, poolScaling),
   }),
+  field("pinnedPools", NOT_UNDOABLE, { id: 23, name: "pinned rule of pool", table: setTable(), key: poolIdCodec, value: noValue }),
   field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleEntry(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),
   field("ratios", UNDOABLE, { id: 7, name: "full ratios", ...singleEntry(ratios) }),

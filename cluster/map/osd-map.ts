@@ -75,6 +75,8 @@ export interface OsdMap {
   readonly lostPgs: PgTable<{ readonly epoch: Epoch; readonly pgNum: number }>;
   /** Former entries of `lostPgs`, which are kept while any data is still damaged. */
   readonly checkedLostPgs: OsdMap["lostPgs"];
+  /** Metadata pools whose rule an operator has chosen, so the controller leaves it alone. */
+  readonly pinnedPools: ReadonlySet<PoolId>;
   /** Blocklisted client addresses, with their wall-clock expiry times. */
   readonly blocklist: ReadonlyMap<string, number>;
 }
@@ -117,5 +119,6 @@ export const BLANK_MAP: OsdMap = {
   creating: EMPTY,
   lostPgs: EMPTY,
   checkedLostPgs: EMPTY,
+  pinnedPools: new Set(),
   blocklist: EMPTY,
 };

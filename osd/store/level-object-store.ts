@@ -83,6 +83,8 @@ export interface LevelObjectStoreOptions {
   readonly create?: boolean;
   /** Verifies, and if necessary repairs, every table in full. */
   readonly verifyAll?: boolean;
+  /** Verifies the indexes of all metadata tables before opening, not in the background. */
+  readonly verifyIndexes?: boolean;
   /** Called with a description of each damaged file before it is repaired. */
   readonly onRepair?: ((problem: string) => void) | undefined;
   readonly memory?: StoreMemory;
@@ -122,7 +124,7 @@ async function openWith<T>(
     await new DiskSpace(each).releaseBallastIfFull();
   const allowSyncReads = (await detectDeviceClass(directory)) !== "hdd";
   for (let attempt = 1; ; attempt++) {
-    const maxStartupChecks = attempt === 1 ? MAX_STARTUP_CHECKS : undefined;
+    const maxStartupChecks = attempt === 1 && !options.verifyIndexes ? MAX_STARTUP_CHECKS : undefined;
     const opener = new StoreOpener(options, { directory, allowSyncReads, maxStartupChecks });
     try {
       return await finish(await opener.open());

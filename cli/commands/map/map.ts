@@ -32,6 +32,7 @@ export function toMapJson(map: OsdMap): object {
     }),
     poolIdMax: map.poolIdMax,
     pools: listPools(map),
+    pinnedPools: [...map.pinnedPools],
     pgUpmap: pgTableToJson(map.pgUpmap, "osds"),
     pgUpmapItems: pgTableToJson(map.pgUpmapItems, "items"),
     pgTemp: pgTableToJson(map.pgTemp, "osds"),

@@ -43,7 +43,7 @@ export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
     read: ({ minSize }) => minSize,
   },
   crush_rule: {
-    description: "name of the CRUSH rule",
+    description: "name of the CRUSH rule, or auto",
     parse: (text) => ({ rule: text }),
     read: ({ rule }) => rule,
   },

@@ -6,6 +6,7 @@
  */
 
 import { hasSameContent } from "../../../cluster/map/incremental.ts";
+import { pinChosenRules } from "../edit/ssd-rules.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { withoutPgEntries } from "../../../cluster/map/pg-table.ts";
@@ -132,8 +133,10 @@ export function applyCommand(
   // The table guarantees that the handler matches the command type.
   const handler = HANDLERS[command.type] as Handler<CommandName>;
   const result = handler(pending, command, context);
-  if (result.type === "rejected" || result.map === pending) return result;
-  const map = dropOversizedMappings(result.map);
+  if (result.type === "rejected") return result;
+  const edited = pinChosenRules(pending, result.map, command);
+  if (edited === pending) return result;
+  const map = dropOversizedMappings(edited);
   const problems = findNewProblems(pending, map);
   if (problems.length > 0)
     return rejected("INVALID", `the resulting map would be invalid: ${formatList(problems)}`);

@@ -6,6 +6,7 @@
  */
 
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import { AUTOMATIC_RULE, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -92,7 +93,7 @@ export function findFirstRuleset(
   pool: Omit<PlacementPool, "rule">,
 ): number | undefined {
   return crush.rules.find(
-    (rule) => rule !== undefined && ruleIdOf(crush, { ...pool, rule: rule.ruleset }) !== undefined,
+    (rule, id) => rule !== undefined && !crush.ruleNames.get(id)?.endsWith(SSD_RULE_SUFFIX) && ruleIdOf(crush, { ...pool, rule: rule.ruleset }) !== undefined,
   )?.ruleset;
 }
 
@@ -245,7 +246,7 @@ export function poolRename(pending: OsdMap, { from, to }: CommandOf<"poolRename"
 export function poolSet(
   pending: OsdMap,
   command: PoolSet,
-  { settings: config }: CommandContext,
+  { settings: config }: Pick<CommandContext, "settings">,
 ): CommandResult {
   const pool = findPool(pending, command.name);
   if (isRejection(pool)) return pool;
@@ -256,7 +257,7 @@ export function poolSet(
       `no setting specified; settings: ${SETTABLE.map(settingName).join(", ")}`,
     );
   }
-  const settings = settingsAfter(pending, pool, command);
+  const settings = settingsAfter(pending, pool, command, config.poolDefaultRule);
   if (isRejection(settings)) return settings;
   const map = withSettings(pending, pool.id, settings);
   if (settings.size > pool.settings.size && pgsPerOsd(map) > config.pgsPerOsdMax) {
@@ -286,7 +287,7 @@ function settingName(field: (typeof SETTABLE)[number]): string {
   return field.replace(/[A-Z]/, (letter) => `_${letter.toLowerCase()}`);
 }
 
-function settingsAfter(pending: OsdMap, pool: Pool, command: PoolSet): PoolSettings | Rejection {
+function settingsAfter(pending: OsdMap, pool: Pool, command: PoolSet, defaultRule: string | undefined): PoolSettings | Rejection {
   const { settings: current } = pool;
   const { size = current.size, application = current.application, confirm } = command;
   const { nodelete = current.nodelete, quotaBytes = current.quotaBytes } = command;
@@ -299,7 +300,7 @@ function settingsAfter(pending: OsdMap, pool: Pool, command: PoolSet): PoolSetti
   const rule =
     command.rule === undefined
       ? current.rule
-      : findRuleset(pending.crush, command.rule, {
+      : chooseRuleset(pending, command.rule === AUTOMATIC_RULE ? defaultRule : command.rule, {
           ...placementPool(pool.id, pool.info, current),
           size,
         });

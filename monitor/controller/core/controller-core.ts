@@ -206,6 +206,8 @@ function onElected(
     isBalancing: false,
     lastBalanceAtMs: nowMs,
     lastPgMove: undefined,
+    nextSsdCheckAtMs: nowMs,
+    ssdMoveAtMs: new Map(),
     nextPeriodicAtMs: nowMs,
     nextTrimAtMs: nowMs,
     isWakeScheduled: false,

@@ -199,6 +199,9 @@ export interface LeaderState {
   /** When the balancer interval last elapsed. Initially the time of the election. */
   lastBalanceAtMs: number;
   lastPgMove: PgMove | undefined;
+  nextSsdCheckAtMs: number;
+  /** The earliest time at which each metadata pool may move to SSDs. */
+  readonly ssdMoveAtMs: Map<PoolId, number>;
   /** When the once-a-second tasks (health, quotas, balancing, trimming) run next. */
   nextPeriodicAtMs: number;
   nextTrimAtMs: number;

@@ -1,6 +1,7 @@
 /** Periodic work: mark-downs, mark-outs, probes, health, quotas, splits, balancing and trimming. */
 
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import { placeMetadataPools } from "./ssd-placement.ts";
 import { epoch, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { Tick } from "../../../cluster/runtime/core.ts";
@@ -73,6 +74,7 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
   }
   updateHealth(state, leader, summary, nowMs);
   scalePools(state, leader, summary, nowMs);
+  placeMetadataPools(state, leader, summary, nowMs);
   maybeBalance(state, leader, summary, nowMs);
   maybeTrim(state, leader, nowMs);
 }

@@ -152,7 +152,7 @@ export function ratio(part: number, total: number): number {
   return total === 0 ? 0 : part / total;
 }
 
-function deviceClassOf({ itemClasses, classNames }: CrushMap, osd: OsdId): string {
+export function deviceClassOf({ itemClasses, classNames }: CrushMap, osd: OsdId): string {
   return classNames.get(itemClasses.get(osd) ?? Number.NaN) ?? "";
 }
 

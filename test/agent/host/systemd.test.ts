@@ -1,5 +1,8 @@
 /** Root installs the unit from a host.json that the unprivileged service can write. */
 import { expect, test } from "vitest";
+import { randomUUID } from "node:crypto";
+import { mkdir } from "node:fs/promises";
+import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
 import {
   formatDashboardUnits,
   formatServerUnits,
@@ -35,4 +38,16 @@ test("S8: a host that may get a monitor later holds the dashboard's port for it"
   expect(unitsOf(true)).toContain("ListenStream=[fd00::4]:9080\n");
   expect(unitsOf(true)).toContain("BindsTo=kelp.socket\nAfter=kelp.socket\n");
   expect(unitsOf(false)).not.toContain("kelp.socket");
+});
+
+test("a metadata disk is writable, and changes its owner only if it holds nothing else", async () => {
+  const mount = temporaryDirectory();
+  const metadata = metadataPathOf(mount, randomUUID());
+  const layout = { ...layoutOf(), daemons: [{ name: "osd.0", metadata }] };
+  expect(formatUnit(["kelp"], "/kelp", layout)).toContain(`ReadWritePaths=/kelp -${mount}\n`);
+  expect(listOsdDisks(layout)).toEqual([]);
+  await mkdir(metadata);
+  expect(listOsdDisks(layout)).toEqual([mount]);
+  await mkdir(`${mount}/other`);
+  expect(listOsdDisks(layout)).toEqual([]);
 });

@@ -102,6 +102,16 @@ describe("a damaged table", () => {
     expect(await countIntact()).toBe(36);
   });
 
+  test("is found in the background if a start does not check its index", async () => {
+    await flipBit(table.path, table.size - 120);
+    const options = { verifyFiles: "indexes", maxStartupChecks: 0 } as const;
+    const store = await open(options);
+    expect(repairCount).toBe(0);
+    await vi.waitUntil(() => store.tableFailure, { timeout: 10_000 });
+    await store.close();
+    expect([await countIntact(options), repairCount]).toEqual([40, 1]);
+  });
+
   test("is repaired after a failed compaction", async () => {
     await breakFirstBlock();
     const store = await open();

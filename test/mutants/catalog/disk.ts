@@ -79,4 +79,10 @@ export const DISK_MUTANTS: readonly Mutant[] = [
       title: "Recovery waits for a target",
     },
   },
+  {
+ name: "disk/accepts-outdated-metadata-device", invariant: "R14: a store opens only with its current metadata device.", file: "osd/store/metadata-device.ts", find: "accepted.includes(await readGenerationText(metadata))", replace: "accepted.length > 0", killedBy: { test: "test/osd/store/metadata-device.long.test.ts", title: "outdated copy" } },
+  {
+ name: "disk/fills-metadata-device", invariant: "R10: the limit applies to both devices.", file: "osd/daemon/failsafe.ts", find: "Math.min(bytes,", replace: "Math.max(bytes,", killedBy: { test: "test/osd/daemon/failsafe.test.ts", title: "metadata device" } },
+  {
+ name: "disk/skips-deferred-index-checks", invariant: "R9: every metadata table's index is verified after a start.", file: "cluster/kv/level-repair.ts", find: "this.#deferredTables.push(table);", replace: "", killedBy: { test: "test/cluster/kv/level-repair.test.ts", title: "in the background" } },
 ];

@@ -34,3 +34,9 @@ test("counts writes against the limit while a measurement is slow", () => {
   failsafe.recordWrite(1);
   expect(failsafe.isFull(self)).toBe(true);
 });
+
+test("applies the limit to a metadata device too", async () => {
+  const { failsafe } = createFailsafe(async () => ({ metadata: spaceOf(951), ...spaceOf(0) }));
+  await failsafe.measure();
+  expect(failsafe.isFull(self)).toBe(true);
+});

@@ -1,0 +1,99 @@
+import { cp, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { osdId } from "../../../cluster/base/ids.ts";
+import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
+import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
+import { fsckDirectory, openStoreCopy } from "../../../osd/store/offline-store.ts";
+import { expectBytes, keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
+import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
+import { hashFiles } from "../../support/corrupt-file.ts";
+import { expectRejection } from "../../support/expect-rejection.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+const DATA = patternOf(100_000, 1);
+
+async function createOsd(mount: string | undefined, blobStore?: BlobStoreKind) {
+  const root = temporaryDirectory();
+  const disk = directoryDisk(root, undefined, blobStore, mount);
+  const identity = await disk.claim("cluster");
+  const created = await disk.open(identity);
+  await writeFull(created, await created.open(keyOf("a")), DATA);
+  for (let step = 0; step < 4; step++) await created.space();
+  await created.close();
+  await disk.record(identity, osdId(0));
+  /** Starts the OSD, reads its object, and returns its space. */
+  const restart = async (newMount?: string) => {
+    const again = directoryDisk(root, undefined, undefined, newMount);
+    const store = await again.open(await again.claim("cluster"));
+    try {
+      expectBytes(await store.read(await store.open(keyOf("a")), 0, DATA.length), DATA);
+      return await store.space();
+    } finally {
+      await store.close();
+    }
+  };
+  return { directory: storeDirectory(root), metadata: metadataPathOf(mount ?? "", identity.uuid), restart };
+}
+
+test.each(BLOB_STORE_KINDS)("restarts and offline tools find the device (%s)", async (blobStore) => {
+  const { directory, metadata, restart } = await createOsd(temporaryDirectory(), blobStore);
+  expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
+  const before = await hashFiles(metadata);
+  for await (const finding of fsckDirectory({ directory, blobStore })) expect.fail(finding.text);
+  const copy = await openStoreCopy({ directory, blobStore });
+  expect((await copy.store.open(keyOf("a"))).head?.size).toBe(DATA.length);
+  await copy.close();
+  expect(await hashFiles(metadata)).toEqual(before);
+  await restart();
+});
+
+test("refuses an unmounted or swapped device, and follows one that has moved", async () => {
+  const [mount, moved] = [temporaryDirectory(), temporaryDirectory()];
+  const { directory, restart } = await createOsd(mount);
+  await rename(mount, moved);
+  await mkdir(mount);
+  await expectRejection(restart(mount), "STORE_FAILED");
+  await expectRejection(openStoreCopy({ directory }), "STORE_FAILED");
+  expect(await readdir(mount)).toEqual([]);
+  await createOsd(mount);
+  await expectRejection(restart(mount), "STORE_FAILED");
+  await restart(moved);
+  await rm(join(directory, "metadata"));
+  await expectRejection(restart(), "CONFIG_INVALID");
+  await restart(moved);
+});
+
+test("refuses an outdated copy of either device", async () => {
+  const [mount, copy] = [temporaryDirectory(), temporaryDirectory()];
+  const { directory, restart } = await createOsd(mount);
+  await cp(mount, copy, { recursive: true });
+  await restart(copy);
+  await expectRejection(restart(mount), "STORE_FAILED");
+  await writeFile(join(directory, "generation"), "1\n");
+  await expectRejection(restart(), "STORE_FAILED");
+});
+
+test.each([1, 2])("starts after a crash that left the data device at generation %i", async (generation) => {
+  const { directory, metadata, restart } = await createOsd(temporaryDirectory());
+  await writeFile(join(metadata, "generation"), "2 pending\n");
+  await writeFile(join(directory, "generation"), `${generation}\n`);
+  await restart();
+});
+
+test("an existing OSD does not take a new, empty device", async () => {
+  const { restart } = await createOsd(undefined);
+  await expectRejection(restart(temporaryDirectory()), "CONFIG_INVALID");
+  expect((await restart()).metadata).toBeUndefined();
+});
+
+test.runIf(canMountTmpfs())("starts with a full device, and reports it", async () => {
+  const disk = SmallDisk.mount(64 << 20);
+  onTestFinished(() => disk.unmount());
+  const { restart } = await createOsd(disk.directory);
+  await expect(writeFile(join(disk.directory, "filler"), Buffer.alloc(64 << 20))).rejects.toThrow();
+  const { usedBytes = 0, totalBytes = 0 } = (await restart()).metadata ?? {};
+  expect(usedBytes).toBeGreaterThan(totalBytes);
+});
