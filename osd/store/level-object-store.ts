@@ -124,7 +124,8 @@ async function openWith<T>(
     await new DiskSpace(each).releaseBallastIfFull();
   const allowSyncReads = (await detectDeviceClass(directory)) !== "hdd";
   for (let attempt = 1; ; attempt++) {
-    const maxStartupChecks = attempt === 1 && !options.verifyIndexes ? MAX_STARTUP_CHECKS : undefined;
+    const maxStartupChecks =
+      attempt === 1 && !options.verifyIndexes ? MAX_STARTUP_CHECKS : undefined;
     const opener = new StoreOpener(options, { directory, allowSyncReads, maxStartupChecks });
     try {
       return await finish(await opener.open());

@@ -54,7 +54,11 @@ export interface StoreCopy {
 export async function openStoreCopy({ directory, blobStore }: StoreLocation): Promise<StoreCopy> {
   const copy = await createScratchCopy(directory);
   try {
-    const store = await openLevelObjectStore({ directory: copy.directory, blobStore, verifyIndexes: true });
+    const store = await openLevelObjectStore({
+      directory: copy.directory,
+      blobStore,
+      verifyIndexes: true,
+    });
     return { store, close: () => store.close().finally(copy.remove) };
   } catch (error) {
     await copy.remove();

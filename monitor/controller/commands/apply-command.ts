@@ -6,13 +6,13 @@
  */
 
 import { hasSameContent } from "../../../cluster/map/incremental.ts";
-import { pinChosenRules } from "../edit/ssd-rules.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { withoutPgEntries } from "../../../cluster/map/pg-table.ts";
 import { validateMap } from "../../../cluster/map/validate.ts";
 import type { Command, CommandName, CommandOf } from "../../../cluster/message/command.ts";
 import { rejected } from "../edit/edit.ts";
+import { pinChosenRules } from "../edit/ssd-rules.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import {
   crushCreateRule,

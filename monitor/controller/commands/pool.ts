@@ -6,7 +6,6 @@
  */
 
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { AUTOMATIC_RULE, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -23,6 +22,7 @@ import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { type CrushMap, RULE_TYPE } from "../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
+import { AUTOMATIC_RULE, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { formatChoices, isRejection } from "./format.ts";
 import { rejectUnknownRule } from "./lookup.ts";
@@ -93,7 +93,10 @@ export function findFirstRuleset(
   pool: Omit<PlacementPool, "rule">,
 ): number | undefined {
   return crush.rules.find(
-    (rule, id) => rule !== undefined && !crush.ruleNames.get(id)?.endsWith(SSD_RULE_SUFFIX) && ruleIdOf(crush, { ...pool, rule: rule.ruleset }) !== undefined,
+    (rule, id) =>
+      rule !== undefined &&
+      !crush.ruleNames.get(id)?.endsWith(SSD_RULE_SUFFIX) &&
+      ruleIdOf(crush, { ...pool, rule: rule.ruleset }) !== undefined,
   )?.ruleset;
 }
 
@@ -287,7 +290,12 @@ function settingName(field: (typeof SETTABLE)[number]): string {
   return field.replace(/[A-Z]/, (letter) => `_${letter.toLowerCase()}`);
 }
 
-function settingsAfter(pending: OsdMap, pool: Pool, command: PoolSet, defaultRule: string | undefined): PoolSettings | Rejection {
+function settingsAfter(
+  pending: OsdMap,
+  pool: Pool,
+  command: PoolSet,
+  defaultRule: string | undefined,
+): PoolSettings | Rejection {
   const { settings: current } = pool;
   const { size = current.size, application = current.application, confirm } = command;
   const { nodelete = current.nodelete, quotaBytes = current.quotaBytes } = command;

@@ -1,7 +1,6 @@
 /** Periodic work: mark-downs, mark-outs, probes, health, quotas, splits, balancing and trimming. */
 
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { placeMetadataPools } from "./ssd-placement.ts";
 import { epoch, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { Tick } from "../../../cluster/runtime/core.ts";
@@ -21,6 +20,7 @@ import { updateHealth } from "./health-updates.ts";
 import { hasCapacity, propose } from "./pending-map.ts";
 import { isScaling, scalePools } from "./pg-scaling.ts";
 import { pendingViewOf, proposeEdit } from "./propose-edit.ts";
+import { placeMetadataPools } from "./ssd-placement.ts";
 
 const PERIODIC_INTERVAL_MS = 1_000;
 const TRIM_INTERVAL_MS = 10_000;

@@ -70,16 +70,24 @@ export function placeMetadataPools(
 function planMove(context: PoolContext, leader: LeaderState, summary: PgSummary): Edit | undefined {
   const { map, pool, name } = context;
   const { degraded, misplaced } = summary.sums;
-  if (summary.unreportedCount + degraded + misplaced > 0 || map.flags.has("norebalance")) return undefined;
-  const classes = Array.from(osdFractions(map, pool).keys(), (osd) => deviceClassOf(map.crush, osd));
+  if (summary.unreportedCount + degraded + misplaced > 0 || map.flags.has("norebalance"))
+    return undefined;
+  const classes = Array.from(osdFractions(map, pool).keys(), (osd) =>
+    deviceClassOf(map.crush, osd),
+  );
   if (!classes.includes("hdd") || !classes.includes("ssd")) return undefined;
   const moved = withSsdRule(context);
-  if (moved === undefined || !hasRoom({ ...context, map: moved }, leader, summary)) return undefined;
+  if (moved === undefined || !hasRoom({ ...context, map: moved }, leader, summary))
+    return undefined;
   return edit(moved, `moving pool "${name}" to SSDs`);
 }
 
 /** Whether every PG gets all its replicas, on OSDs that are up and have room for them. */
-function hasRoom({ map, pool, settings }: PoolContext, leader: LeaderState, summary: PgSummary): boolean {
+function hasRoom(
+  { map, pool, settings }: PoolContext,
+  leader: LeaderState,
+  summary: PgSummary,
+): boolean {
   const pgs = mapPgs(map, pool);
   if (pgs.some(({ length }) => length !== map.poolSettings.get(pool)?.size)) return false;
   const pgCounts = new Map<OsdId, number>();
@@ -91,7 +99,9 @@ function hasRoom({ map, pool, settings }: PoolContext, leader: LeaderState, summ
   const bytesPerPg = (SPACE_FACTOR * (summary.pools.get(pool)?.sums.bytes ?? 0)) / pgs.length;
   return groupByDisk(leader.osds, pgCounts.keys()).every(({ osds, newest: { stat } }) => {
     const addedBytes = osds.reduce((sum, osd) => sum + (pgCounts.get(osd) ?? 0) * bytesPerPg, 0);
-    return peakUtilization(stat) + addedBytes / stat.totalBytes <= MAX_LOAD_SHARE * map.ratios.nearfull;
+    return (
+      peakUtilization(stat) + addedBytes / stat.totalBytes <= MAX_LOAD_SHARE * map.ratios.nearfull
+    );
   });
 }
 
@@ -105,7 +115,8 @@ function planRetreat(context: PoolContext): Edit | undefined {
   const gainedReplicas = mapPgs(moved, pool).flat().length - replicas.length;
   const full = replicas.find((osd) => map.osds.get(osd)?.fullness !== "ok");
   if (gainedReplicas < 0 || (gainedReplicas === 0 && full === undefined)) return undefined;
-  const reason = gainedReplicas > 0 ? "too few are left for all replicas" : `osd.${full} is nearly full`;
+  const reason =
+    gainedReplicas > 0 ? "too few are left for all replicas" : `osd.${full} is nearly full`;
   return edit(moved, `moving pool "${name}" off SSDs: ${reason}`);
 }
 
@@ -128,7 +139,9 @@ function withSsdRule(context: PoolContext): OsdMap | undefined {
   if (crushCreateRule(map, plain).type === "rejected") return undefined;
   const ssdRule = { ...plain, name: name + SSD_RULE_SUFFIX, deviceClass: "ssd" };
   const created = crushCreateRule(map, ssdRule);
-  return created.type === "edit" ? withRule({ ...context, map: created.map }, ssdRule.name) : undefined;
+  return created.type === "edit"
+    ? withRule({ ...context, map: created.map }, ssdRule.name)
+    : undefined;
 }
 
 /** Drops the pool's upmap items, which could put two replicas on one host under another rule. */

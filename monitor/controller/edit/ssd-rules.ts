@@ -1,7 +1,11 @@
 /** Which pools the controller may move to SSDs, and the rules that it uses (invariant C16). */
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { FS_APPLICATION, FS_POOL_NAME, GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
+import {
+  FS_APPLICATION,
+  FS_POOL_NAME,
+  GATEWAY_POOL_NAMES,
+} from "../../../cluster/map/pool-info.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 
 /** Appended to a rule's name to name the controller's copy of it, which takes only SSDs. */

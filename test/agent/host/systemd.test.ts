@@ -1,8 +1,8 @@
 /** Root installs the unit from a host.json that the unprivileged service can write. */
-import { expect, test } from "vitest";
+
 import { randomUUID } from "node:crypto";
 import { mkdir } from "node:fs/promises";
-import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
+import { expect, test } from "vitest";
 import {
   formatDashboardUnits,
   formatServerUnits,
@@ -11,6 +11,7 @@ import {
 } from "../../../agent/host/systemd.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
+import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 const layoutOf = (...disks: string[]) => ({

@@ -19,7 +19,9 @@ async function openGrownStore() {
   const counter = { value: 0 };
   const write = async (count: number) => {
     for (const end = counter.value + count; counter.value < end; counter.value++)
-      await store.batch([{ type: "put", key, value: utf8(`${counter.value + 1}`) }], { durable: false });
+      await store.batch([{ type: "put", key, value: utf8(`${counter.value + 1}`) }], {
+        durable: false,
+      });
   };
   await write(1);
   for (let flush = 0; flush < 20; flush++) await store.flush();

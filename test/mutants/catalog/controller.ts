@@ -63,7 +63,22 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/cluster/map/undo.test.ts", title: "cannot be undone twice" },
   },
   {
- name: "controller/moves-pinned-pool", invariant: "C16: the controller keeps an operator's rule.", file: "monitor/controller/core/ssd-placement.ts", find: "map.pinnedPools.has(pool) || ", replace: "", killedBy: { test: "test/monitor/controller/core/ssd-placement.test.ts", title: "keeps a rule" } },
+    name: "controller/moves-pinned-pool",
+    invariant: "C16: the controller keeps an operator's rule.",
+    file: "monitor/controller/core/ssd-placement.ts",
+    find: "map.pinnedPools.has(pool) || ",
+    replace: "",
+    killedBy: { test: "test/monitor/controller/core/ssd-placement.test.ts", title: "keeps a rule" },
+  },
   {
- name: "controller/moves-to-too-few-ssds", invariant: "C16: a move to SSDs keeps every replica.", file: "monitor/controller/core/ssd-placement.ts", find: "length !== map.poolSettings.get(pool)?.size", replace: "length === 0", killedBy: { test: "test/monitor/controller/core/ssd-placement.test.ts", title: "moves only the index pool" } },
+    name: "controller/moves-to-too-few-ssds",
+    invariant: "C16: a move to SSDs keeps every replica.",
+    file: "monitor/controller/core/ssd-placement.ts",
+    find: "length !== map.poolSettings.get(pool)?.size",
+    replace: "length === 0",
+    killedBy: {
+      test: "test/monitor/controller/core/ssd-placement.test.ts",
+      title: "moves only the index pool",
+    },
+  },
 ];

@@ -30,18 +30,27 @@ test("classifies partitions, stacked devices and virtual disks", async () => {
     mounts.push(`2 1 ${number} / ${root}/my\\040mounts/${name} rw shared:1 - any ${source} rw`);
   };
   for (const [minor, [path, files]] of Object.entries(DEVICES).entries()) {
-    for (const [file, text] of Object.entries(files)) writeFileSync(prepare(`sys/devices/${path}/${file}`), `${text}\n`);
+    for (const [file, text] of Object.entries(files))
+      writeFileSync(prepare(`sys/devices/${path}/${file}`), `${text}\n`);
     for (const link of [`sys/class/block/${basename(path)}`, `sys/dev/block/8:${minor}`])
       symlinkSync(join(root, "sys/devices", path), prepare(link));
     mount(basename(path), `8:${minor}`, "/dev/root");
   }
   for (const [device, members] of Object.entries(MEMBERS)) {
-    for (const name of members) symlinkSync(join(root, "sys/class/block", name), prepare(`sys/devices/${device}/slaves/${name}`));
+    for (const name of members)
+      symlinkSync(
+        join(root, "sys/class/block", name),
+        prepare(`sys/devices/${device}/slaves/${name}`),
+      );
   }
   mount("btrfs", "0:41", "/dev/mapper/vg-fast");
   writeFileSync(prepare("proc/self/mountinfo"), `${mounts.join("\n")}\n`);
   const classesOf = async (...names: string[]) =>
-    new Set(await Promise.all(names.map((name) => detectDeviceClass(join(root, "my mounts", name, "osd"), root))));
+    new Set(
+      await Promise.all(
+        names.map((name) => detectDeviceClass(join(root, "my mounts", name, "osd"), root)),
+      ),
+    );
   expect(await classesOf("sda", "sda1", "md0", "dm-1")).toEqual(new Set(["hdd"]));
   expect(await classesOf("nvme0n1", "dm-0", "btrfs")).toEqual(new Set(["ssd"]));
   expect(await classesOf("sdb", "vda", "loop0", "overlay")).toEqual(new Set([undefined]));

@@ -18,8 +18,16 @@ test("a restart resumes a scan, and starts one only if the saved state is lost",
   const countWindows = async () => {
     const meta = await openLevelStore(options);
     const scan = vi.spyOn(meta, "iterate");
-    const compactor = new MetaCompactor({ meta, witness: meta, metaFreeBytes: async () => 0 }, WINDOW_BYTES);
-    await compactor.run({ isUrgent: false, isIdle: () => true, log: SILENT_LOG, throttle: async () => {} });
+    const compactor = new MetaCompactor(
+      { meta, witness: meta, metaFreeBytes: async () => 0 },
+      WINDOW_BYTES,
+    );
+    await compactor.run({
+      isUrgent: false,
+      isIdle: () => true,
+      log: SILENT_LOG,
+      throttle: async () => {},
+    });
     await meta.close();
     return scan.mock.calls.length;
   };

@@ -35,20 +35,27 @@ async function createOsd(mount: string | undefined, blobStore?: BlobStoreKind) {
       await store.close();
     }
   };
-  return { directory: storeDirectory(root), metadata: metadataPathOf(mount ?? "", identity.uuid), restart };
+  return {
+    directory: storeDirectory(root),
+    metadata: metadataPathOf(mount ?? "", identity.uuid),
+    restart,
+  };
 }
 
-test.each(BLOB_STORE_KINDS)("restarts and offline tools find the device (%s)", async (blobStore) => {
-  const { directory, metadata, restart } = await createOsd(temporaryDirectory(), blobStore);
-  expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
-  const before = await hashFiles(metadata);
-  for await (const finding of fsckDirectory({ directory, blobStore })) expect.fail(finding.text);
-  const copy = await openStoreCopy({ directory, blobStore });
-  expect((await copy.store.open(keyOf("a"))).head?.size).toBe(DATA.length);
-  await copy.close();
-  expect(await hashFiles(metadata)).toEqual(before);
-  await restart();
-});
+test.each(BLOB_STORE_KINDS)(
+  "restarts and offline tools find the device (%s)",
+  async (blobStore) => {
+    const { directory, metadata, restart } = await createOsd(temporaryDirectory(), blobStore);
+    expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
+    const before = await hashFiles(metadata);
+    for await (const finding of fsckDirectory({ directory, blobStore })) expect.fail(finding.text);
+    const copy = await openStoreCopy({ directory, blobStore });
+    expect((await copy.store.open(keyOf("a"))).head?.size).toBe(DATA.length);
+    await copy.close();
+    expect(await hashFiles(metadata)).toEqual(before);
+    await restart();
+  },
+);
 
 test("refuses an unmounted or swapped device, and follows one that has moved", async () => {
   const [mount, moved] = [temporaryDirectory(), temporaryDirectory()];
@@ -76,12 +83,15 @@ test("refuses an outdated copy of either device", async () => {
   await expectRejection(restart(), "STORE_FAILED");
 });
 
-test.each([1, 2])("starts after a crash that left the data device at generation %i", async (generation) => {
-  const { directory, metadata, restart } = await createOsd(temporaryDirectory());
-  await writeFile(join(metadata, "generation"), "2 pending\n");
-  await writeFile(join(directory, "generation"), `${generation}\n`);
-  await restart();
-});
+test.each([1, 2])(
+  "starts after a crash that left the data device at generation %i",
+  async (generation) => {
+    const { directory, metadata, restart } = await createOsd(temporaryDirectory());
+    await writeFile(join(metadata, "generation"), "2 pending\n");
+    await writeFile(join(directory, "generation"), `${generation}\n`);
+    await restart();
+  },
+);
 
 test("an existing OSD does not take a new, empty device", async () => {
   const { restart } = await createOsd(undefined);

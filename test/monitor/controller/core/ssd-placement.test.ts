@@ -12,7 +12,10 @@ import { ControllerHarness } from "./controller-harness.ts";
 
 const pool = poolId(1);
 const name = GATEWAY_POOL_NAMES.index;
-const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 2 }, { pools: [{ name, pgNum: 8 }, { pgNum: 8 }] });
+const MAP = buildOsdMap(
+  { racks: 1, hosts: 3, osds: 2 },
+  { pools: [{ name, pgNum: 8 }, { pgNum: 8 }] },
+);
 
 /** Three hosts with two OSDs each. */
 class MixedCluster extends ControllerHarness {
@@ -29,21 +32,22 @@ class MixedCluster extends ControllerHarness {
   }
 
   setClass(osd: number, deviceClass: string): void {
-    this.execute({ type: "crushRemoveDeviceClass", osds: [osdId(osd)] });
-    this.execute({ type: "crushSetDeviceClass", osds: [osdId(osd)], deviceClass });
+    this.apply({ type: "crushRemoveDeviceClass", osds: [osdId(osd)] });
+    this.apply({ type: "crushSetDeviceClass", osds: [osdId(osd)], deviceClass });
   }
 
-  execute(command: Command): void {
-    const callId = this.sendCommand(command);
-    this.publishAll();
-    expect(this.responseTo(callId)).toMatchObject({ type: "commandDone" });
+  apply(command: Command): void {
+    expect(this.execute(command)).toMatchObject({ type: "commandDone" });
   }
 
   /** Runs a check at the start and at the end of a period, and returns `isOnSsds`. */
   after(periodMs: number): boolean {
     for (const skippedMs of [10_000, periodMs]) {
       this.nowMs += skippedMs;
-      const reports = fullReports(this.map, () => ({ bytes: this.bytesPerPg, sequence: this.nowMs }));
+      const reports = fullReports(this.map, () => ({
+        bytes: this.bytesPerPg,
+        sequence: this.nowMs,
+      }));
       const stat = osdStat({ totalBytes: 1_000, usedBytes: 100, ...this.stat });
       for (const osd of this.map.osds.keys()) {
         const pgs = reports.find((each) => each.osd === osd)?.pgs ?? [];
@@ -85,24 +89,24 @@ test("needs ample room to move a pool, but keeps it there until an SSD is nearly
 test("restores redundancy when an SSD is out, and returns only a day later", () => {
   const cluster = new MixedCluster();
   expect(cluster.after(SETTLE_MS)).toBe(true);
-  cluster.execute({ type: "osdOut", osds: [osdId(4)] });
+  cluster.apply({ type: "osdOut", osds: [osdId(4)] });
   expect(cluster.after(0)).toBe(false);
-  cluster.execute({ type: "osdIn", osds: [osdId(4)] });
+  cluster.apply({ type: "osdIn", osds: [osdId(4)] });
   expect([cluster.after(SETTLE_MS), cluster.after(RETURN_DELAY_MS)]).toEqual([false, true]);
 });
 
 test("stays when a whole host is out, because hard disks would add no replica", () => {
   const cluster = new MixedCluster();
   cluster.after(SETTLE_MS);
-  cluster.execute({ type: "osdOut", osds: [osdId(4), osdId(5)] });
+  cluster.apply({ type: "osdOut", osds: [osdId(4), osdId(5)] });
   expect(cluster.after(SETTLE_MS)).toBe(true);
 });
 
 test("keeps a rule that the operator has set or restored, even the default one", () => {
   const cluster = new MixedCluster();
-  cluster.execute({ type: "poolSet", name, rule: MAP.crush.ruleNames.get(0), confirm: false });
+  cluster.apply({ type: "poolSet", name, rule: MAP.crush.ruleNames.get(0), confirm: false });
   expect(cluster.after(SETTLE_MS)).toBe(false);
-  cluster.execute({ type: "poolSet", name, rule: "auto", confirm: false });
+  cluster.apply({ type: "poolSet", name, rule: "auto", confirm: false });
   expect(cluster.after(SETTLE_MS)).toBe(true);
   const undone = pinChosenRules(cluster.map, MAP, { type: "undo", epoch: cluster.map.epoch });
   expect([...undone.pinnedPools]).toEqual([pool]);
