@@ -155,6 +155,21 @@ test("an added disk gets the host's kind of blob store", async () => {
   expect(await readIdentity(diskOf(4))).toMatchObject({ blobStore: "files" });
 });
 
+test("OSDs share a metadata disk, and osd rm frees its part even without the data disk", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  const ssd = join(root, "ssd");
+  for (const directory of [diskOf(4), diskOf(5), ssd]) await mkdir(directory);
+  const add = async (osd: number, metadataDisk: string) =>
+    (await kelp.run("osd", "add", "--host", "h3", "--disk", diskOf(osd), "--metadata-disk", metadataDisk)).exitCode;
+  for (const unusable of [diskOf(3), diskOf(4), `${ssd}/missing`]) expect(await add(4, unusable)).not.toBe(0);
+  expect([await add(4, ssd), await add(5, ssd), readdirSync(ssd).length]).toEqual([0, 0, 2]);
+  await rename(diskOf(4), join(root, "failed"));
+  await kelp.reportStats();
+  await kelp.out("osd", "rm", "4");
+  expect(readdirSync(ssd)).toEqual([`osd-${(await readIdentity(diskOf(5)))?.uuid}`]);
+});
+
 test("osd kill is recorded even if the agent does not confirm it", async () => {
   await addHost("h3", ["osd"]);
   expect(await kelp.run("osd", "kill", "3")).toMatchObject({ exitCode: 75 });
