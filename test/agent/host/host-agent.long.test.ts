@@ -161,8 +161,20 @@ test("OSDs share a metadata disk, and osd rm frees its part even without the dat
   const ssd = join(root, "ssd");
   for (const directory of [diskOf(4), diskOf(5), ssd]) await mkdir(directory);
   const add = async (osd: number, metadataDisk: string) =>
-    (await kelp.run("osd", "add", "--host", "h3", "--disk", diskOf(osd), "--metadata-disk", metadataDisk)).exitCode;
-  for (const unusable of [diskOf(3), diskOf(4), `${ssd}/missing`]) expect(await add(4, unusable)).not.toBe(0);
+    (
+      await kelp.run(
+        "osd",
+        "add",
+        "--host",
+        "h3",
+        "--disk",
+        diskOf(osd),
+        "--metadata-disk",
+        metadataDisk,
+      )
+    ).exitCode;
+  for (const unusable of [diskOf(3), diskOf(4), `${ssd}/missing`])
+    expect(await add(4, unusable)).not.toBe(0);
   expect([await add(4, ssd), await add(5, ssd), readdirSync(ssd).length]).toEqual([0, 0, 2]);
   await rename(diskOf(4), join(root, "failed"));
   await kelp.reportStats();

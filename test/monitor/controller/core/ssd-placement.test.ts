@@ -37,7 +37,9 @@ class MixedCluster extends ControllerHarness {
   }
 
   apply(command: Command): void {
-    expect(this.execute(command)).toMatchObject({ type: "commandDone" });
+    const callId = this.sendCommand(command);
+    this.publishAll();
+    expect(this.responseTo(callId)).toMatchObject({ type: "commandDone" });
   }
 
   /** Runs a check at the start and at the end of a period, and returns `isOnSsds`. */
