@@ -9,6 +9,8 @@
  * encryption block size.
  */
 export const MIN_TRANSFER_BYTES = 256 << 10;
+/** An object of up to this size is transferred without reserving memory. */
+export const MAX_UNRESERVED_BYTES = 64 << 10;
 /** Covers a typical request or response document with 1,000 entries. */
 const BULK_BYTES = 1 << 20;
 

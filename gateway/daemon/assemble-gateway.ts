@@ -21,6 +21,7 @@ import { CLUSTER_TIMEOUT_MS, withRequestTimeout } from "../store/operation.ts";
 import type { GatewayPools } from "../store/pools.ts";
 import { Quotas } from "../store/quotas.ts";
 import { ReadTracker } from "../store/read-tracker.ts";
+import { Reservations } from "../store/reservations.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { createSwiftServices, type SwiftGateway } from "../swift/gateway.ts";
 import type { KeystoneConfig } from "../swift/keystone-config.ts";
@@ -66,9 +67,13 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
   const buckets = new Buckets({ ...index, listing, clock, newId, delivery: notifier });
   const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
   const readers = new ReadTracker({ client, clock, pool: pools.index, name, log });
+  const reservations = new Reservations({ ...index, clock, log, newId });
+  const close = async () => reservations.stop();
+  options.shutdown.register({ name: "reservations", phase: "drain", close });
   const objects = new ObjectService({
     ...shared,
     stripes,
+    reservations,
     readers,
     reportDamage: roots.reportDamage,
     keys: new KeyStore({ ...index, clock, keyring, randomBytes }),

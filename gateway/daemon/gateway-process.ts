@@ -43,6 +43,7 @@ import { continueAudit } from "../jobs/index-audit.ts";
 import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
+import { RESERVATION_SWEEP_INTERVAL_MS, sweepReservations } from "../jobs/reservation-sweep.ts";
 import { UsageReporter } from "../jobs/usage-reporter.ts";
 import { openIssuers } from "../oidc/issuers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
@@ -215,6 +216,13 @@ function createJobs(
           signal,
         );
       },
+    },
+    {
+      name: "reservation sweep",
+      intervalMs: RESERVATION_SWEEP_INTERVAL_MS,
+      failureCode: "GC_FAILED",
+      run: (signal, alerts) =>
+        sweepReservations({ client, pool, stripes, buckets: gateway.buckets, alerts }, signal),
     },
     {
       name: "lifecycle",

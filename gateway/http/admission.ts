@@ -5,7 +5,7 @@
  * A principal's memory has three thresholds, as fractions of what the other principals leave.
  * Transfers borrow larger chunks up to the first, new requests are admitted up to the second, and
  * admitted requests can grow up to the third. Under pressure, transfers therefore slow down before
- * new ones wait, and new ones wait before running ones fail. Inline objects reserve nothing: the
+ * new ones wait, and new ones wait before running ones fail. Small objects reserve nothing: the
  * connection limit bounds their memory.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -35,7 +35,7 @@ const MEMORY = { resource: "memory", share: 0.8, maxOwnStallMs: 30_000 };
 const ANONYMOUS_SHARE = 0.75;
 const BORROW_SHARE = 0.6;
 const GROWTH_SHARE = 0.9;
-/** Memory that a connection may use without a charge. It covers an inline object and its headers. */
+/** Memory that a connection may use without a charge. It covers a small object and its headers. */
 const UNCHARGED_BYTES = 80 << 10;
 /** A client that transfers less than this is stalled. */
 const MIN_PROGRESS_BYTES = 64 << 10;

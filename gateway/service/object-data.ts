@@ -4,7 +4,8 @@
  * A small body is stored inline in the index. A larger one is written as stripes (objects in the
  * data pool). Before that, the gateway adds an intent to the index: a record of the uncommitted
  * upload, with an upper bound on its stripe count. If the gateway crashes, garbage collection finds
- * the stripes through that intent (invariant G4).
+ * the stripes through that intent (invariant G4). A body that fits in memory is written as one
+ * stripe, usually under a reserved ID, which needs no intent (invariant G26).
  */
 
 import { indexClass, MAX_INLINE_BYTES } from "../../client/class/bucket-index/index-class.ts";
@@ -24,14 +25,16 @@ import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
 import type { Quotas, ReserveQuota } from "../store/quotas.ts";
+import type { Reservations } from "../store/reservations.ts";
 import {
+  createOwnedStripe,
   readStripes,
   removeStripes,
   type StripePool,
   stripesIdInPool,
   writeStripe,
 } from "../store/stripes.ts";
-import { MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
+import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
 import type { User } from "../users/user.ts";
 import { type DataKey, encryptedSize } from "./data-key.ts";
 
@@ -47,6 +50,7 @@ const INTENT_GROWTH = 4;
 
 export interface DataOptions {
   readonly stripes: StripePool;
+  readonly reservations: Reservations;
   readonly quotas: Quotas;
   /** Finds the owner of a bucket, whose quota applies. */
   readonly users: { byId(id: string): Pick<User, "id" | "quota"> | undefined };
@@ -123,31 +127,84 @@ interface WrittenStripes {
   readonly size: number;
 }
 
+/** A whole body in memory, as plaintext. */
+interface BufferedBody {
+  readonly type: "buffered";
+  readonly chunks: readonly Uint8Array[];
+}
+
 /**
- * Stores a whole object, inline if it is small. `size` is undefined if it is not known yet.
- * `dataKey` encrypts stripes; inline data is returned as plaintext.
+ * Reads a whole object. A large one is stored as stripes, encrypted with `dataKey`; a small one is
+ * returned for `commitBuffered`. `size` is undefined if it is not known yet.
  */
-export async function storeBody(
+export async function receiveBody(
   write: PendingWrite,
   source: ByteSource,
   size: number | undefined,
   dataKey?: DataKey,
-): Promise<ObjectData> {
+): Promise<BufferedBody | ObjectData> {
   await write.reserve(size ?? 0);
   // Wait for memory before reading, so that a waiting upload buffers nothing.
-  if ((size ?? Infinity) > MAX_INLINE_BYTES) await write.ticket.reserve(0, MIN_TRANSFER_BYTES);
-  const first = await source.next(MAX_INLINE_BYTES + 1);
-  if (sizeOf(first) <= MAX_INLINE_BYTES) {
+  if ((size ?? Infinity) > MAX_UNRESERVED_BYTES) await write.ticket.reserve(0, MIN_TRANSFER_BYTES);
+  const maxBytes = size !== undefined && size <= MIN_TRANSFER_BYTES ? size : MAX_UNRESERVED_BYTES;
+  const first = await source.next(maxBytes + 1);
+  if (sizeOf(first) <= maxBytes) {
     const delay = write.ticket.pace(sizeOf(first));
     if (delay !== undefined) await delay;
-    return { type: "inline", bytes: concatBytes(...first) };
+    return { type: "buffered", chunks: first };
   }
-  const { id, size: storedBytes } = await storeStripes(write, source, { first, size, dataKey });
-  return { type: "striped", segments: [{ stripes: id, size: storedBytes, part: 0 }] };
+  return toObjectData(await storeStripes(write, source, { first, size, dataKey }));
+}
+
+interface BufferedWrite extends Pick<BufferedBody, "chunks"> {
+  /** Encrypts a stripe. Inline data is passed to the commit as plaintext. */
+  readonly dataKey: DataKey | undefined;
+  readonly isConditional: boolean;
+}
+
+type Commit<T> = (data: ObjectData, reservedAtMs?: number) => Promise<T>;
+
+/** Makes one attempt to commit a buffered body, either inline or as a new stripe. */
+export function commitBuffered<T>(write: PendingWrite, body: BufferedWrite, commit: Commit<T>) {
+  if (sizeOf(body.chunks) > MAX_INLINE_BYTES) return commitStripe(write, body, commit);
+  return commit({ type: "inline", bytes: concatBytes(...body.chunks) });
+}
+
+async function commitStripe<T>(
+  { options, bucket, key, pool, intents }: PendingWrite,
+  { chunks, dataKey, isConditional }: BufferedWrite,
+  commit: Commit<T>,
+): Promise<T> {
+  // Conditions fail routinely, and only an intent lets the gateway delete a rejected stripe at once.
+  const reserved = isConditional ? undefined : options.reservations.take(bucket.id, pool);
+  const id = reserved?.id ?? stripesIdInPool(options.newId(), pool);
+  const data = toObjectData({ id, size: sizeOf(chunks) });
+  const stored =
+    dataKey?.encrypt({ stripes: id, part: 0 }, { offset: 0, isEnd: true }, chunks) ?? chunks;
+  if (reserved === undefined) {
+    const intent = { stripes: { id, count: 1 }, isRenewal: false };
+    await bucket.index.callByKey(indexClass.intend, key, intent);
+    intents.push({ id, writes: [] });
+    await writeStripe(options.stripes, { id, index: 0, offset: 0 }, stored);
+    return await commit(data);
+  }
+  try {
+    await createOwnedStripe(options.stripes, { id, owner: { bucket, key } }, stored);
+    const result = await commit(data, reserved.reservedAtMs);
+    reserved.settle(true);
+    return result;
+  } catch (error) {
+    reserved.settle(false);
+    throw error;
+  }
+}
+
+function toObjectData({ id, size }: WrittenStripes): ObjectData {
+  return { type: "striped", segments: [{ stripes: id, size, part: 0 }] };
 }
 
 interface StripedBody {
-  /** Bytes that `storeBody` has already read. Undefined for a multipart part. */
+  /** Bytes that `receiveBody` has already read. Undefined for a multipart part. */
   readonly first?: readonly Uint8Array[];
   readonly size: number | undefined;
   readonly dataKey?: DataKey | undefined;
@@ -160,7 +217,7 @@ export async function storeStripes(
   source: ByteSource,
   body: StripedBody,
 ): Promise<WrittenStripes> {
-  // `storeBody` has already reserved the quota of a whole object.
+  // `receiveBody` has already reserved the quota of a whole object.
   if (body.first === undefined) await write.reserve(body.size ?? 0);
   await write.ticket.reserve(MIN_TRANSFER_BYTES);
   return await writeStripes(write, source, body).finally(() =>
@@ -229,10 +286,15 @@ export interface Hasher {
   update(bytes: Uint8Array): unknown;
 }
 
-/** `data` must have been unsealed, if it is encrypted. */
+/** Plaintext inline data, or a verified manifest and the key of its stripes. */
+export interface UnsealedData {
+  readonly data: ObjectData;
+  readonly dataKey?: DataKey | undefined;
+}
+
 export function readRange(
   pool: StripePool,
-  { data, dataKey }: { readonly data: ObjectData; readonly dataKey?: DataKey | undefined },
+  { data, dataKey }: UnsealedData,
   range: ByteRange,
   ticket: Ticket,
 ): Uint8Array | AsyncGenerator<Uint8Array> {

@@ -38,8 +38,8 @@ import type { KeyStore } from "../store/key-store.ts";
 import type { EventSource } from "../store/notification-rules.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
-import type { StripePool } from "../store/stripes.ts";
-import { MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
+import { readSmallRange, type StripePool } from "../store/stripes.ts";
+import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
 import type { DataKey } from "./data-key.ts";
 import {
   checkBinding,
@@ -48,7 +48,6 @@ import {
   type EncryptionRequest,
   hasDefaultEncryption,
   masterKeyName,
-  type ObjectCipher,
   openDataKey,
   openWithCustomerKey,
   sealData,
@@ -58,11 +57,13 @@ import {
 import {
   type ByteSource,
   CopyReader,
+  commitBuffered,
   type DataOptions,
   type Hasher,
   readRange,
-  storeBody,
+  receiveBody,
   storeStripes,
+  type UnsealedData,
   withQuota,
 } from "./object-data.ts";
 import { checkNotManifest, hasObjectLock, withDefaultRetention } from "./object-lock.ts";
@@ -241,10 +242,17 @@ export class ObjectService {
     };
     const selection = await select().catch(abort);
     readers.pin(read, selection.data);
-    const content = needsKeyCheck(selection)
+    const content: UnsealedData = needsKeyCheck(selection)
       ? await this.#unseal(selection).catch(abort)
       : selection;
-    const body = readRange(this.#stripesOf(selection, select), content, selection.range, ticket);
+    const { data, dataKey } = content;
+    const pool = this.#stripesOf(selection, select);
+    if (data.type === "striped" && isSmall(data.segments)) {
+      const body = await readSmallRange(pool, data.segments, selection.range, dataKey).catch(abort);
+      readers.end(read);
+      return { selection, body };
+    }
+    const body = readRange(pool, content, selection.range, ticket);
     return { selection, body: body instanceof Uint8Array ? body : readers.endAfter(read, body) };
   }
 
@@ -290,23 +298,32 @@ export class ObjectService {
     const pending = { options, ticket: guard.ticket, bucket: guard.boundBucket, key, pool };
     return withQuota(pending, 1, async (write) => {
       const creating = this.#createCipher(write.bucket, target);
-      const cipher = creating && (await creating);
-      const data = await storeBody(write, body.source, body.size, cipher?.dataKey);
+      let cipher = creating && (await creating);
+      const received = await receiveBody(write, body.source, body.size, cipher?.dataKey);
       const newVersion = await describe();
       await write.reserve(newVersion.size);
-      let sealed: { data: ObjectData; envelope?: Envelope } = cipher
-        ? sealData(cipher, data)
-        : { data };
+      let envelope: Envelope | undefined;
       const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
         // Default encryption may have been enabled since the write began (invariant G15).
-        const late = sealed.envelope ? undefined : this.#createCipher(current, target);
-        if (late !== undefined) sealed = sealLate(await late, data);
-        const entry = this.#toIndexEntry(target, newVersion, current, sealed.envelope);
-        const input = { data: sealed.data, ...entry };
-        return options.buckets.mutate(current, indexClass.put, key, input, guard);
+        const late = cipher ? undefined : this.#createCipher(current, target);
+        if (late !== undefined) cipher = await late;
+        const commitData = (data: ObjectData, reservedAtMs?: number) => {
+          const sealed = cipher && sealData(cipher, data);
+          envelope = sealed?.envelope;
+          const entry = this.#toIndexEntry(target, newVersion, current, envelope);
+          const input = { data: sealed?.data ?? data, reservedAtMs, ...entry };
+          return options.buckets.mutate(current, indexClass.put, key, input, guard);
+        };
+        if (received.type === "buffered") {
+          const isConditional = newVersion.condition !== undefined;
+          const buffered = { chunks: received.chunks, dataKey: cipher?.dataKey, isConditional };
+          return commitBuffered(write, buffered, commitData);
+        }
+        if (late !== undefined) throw storedUnencrypted();
+        return commitData(received);
       });
       this.#splitIfNeeded(write.bucket, key, splitNeed);
-      return { newVersion, version, modifiedAtMs, envelope: sealed.envelope };
+      return { newVersion, version, modifiedAtMs, envelope };
     });
   }
 
@@ -526,15 +543,17 @@ function withEnvelope(metadata: ObjectMetadata, envelope: Envelope | undefined):
   return metadata.envelope === envelope ? metadata : { ...metadata, envelope };
 }
 
+function isSmall([first, second]: readonly Segment[]): boolean {
+  return second === undefined && (first?.size ?? 0) <= MAX_UNRESERVED_BYTES;
+}
+
 function needsKeyCheck({ metadata, customerKey }: ReadableContent): boolean {
   return metadata.envelope !== undefined || customerKey !== undefined;
 }
 
-/** Encrypts inline data at commit time. Throws for stripes, which are already stored. */
-function sealLate(cipher: ObjectCipher, data: ObjectData) {
-  if (data.type === "inline") return sealData(cipher, data);
+function storedUnencrypted(): ServiceError {
   const message = "Default encryption was enabled during the upload. Send the object again.";
-  throw new ServiceError("WRITE_NOT_ENCRYPTED", message);
+  return new ServiceError("WRITE_NOT_ENCRYPTED", message);
 }
 
 function checkUploadEncrypted(bucket: Bucket, { envelope }: UploadTarget): void {

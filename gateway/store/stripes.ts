@@ -13,13 +13,24 @@ import {
   type Stripes,
 } from "../../client/class/bucket-index/index-values.ts";
 import { type ByteRange, splitRange } from "../../client/striping.ts";
+import { concatBytes, sizeOf } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import { decode, encode, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";
 import { MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
-import { failureToError, isNotFound, type OsdClient, removeObject } from "./operation.ts";
+import {
+  attributesOf,
+  failureToError,
+  isNotFound,
+  type OsdClient,
+  operateIfExists,
+  operateOrThrow,
+  removeObject,
+} from "./operation.ts";
 
 export interface StripePool {
   readonly client: OsdClient;
@@ -59,6 +70,43 @@ const PLAINTEXT: StripeFormat = {
   toStoredRange: (range) => range,
   decode: (_, stored) => [stored],
 };
+
+const OWNER_XATTR = "owner";
+/** The object for which a stripe with a reserved ID was written (invariant G26). */
+export const stripeOwner = versioned(
+  1,
+  record({ bucket: record({ tenant: str, name: str, id: str }), key: str }),
+);
+export type StripeOwner = TypeOf<typeof stripeOwner>;
+
+/** Creates the only stripe of an object, atomically with the record of its owner. */
+export async function createOwnedStripe(
+  { client, pool }: StripePool,
+  { id, owner }: { readonly id: string; readonly owner: StripeOwner },
+  data: readonly Uint8Array[],
+): Promise<void> {
+  const address = { pool: poolOfStripes(id) ?? pool, object: stripeName(id, 0) };
+  const attributes = new Map([[OWNER_XATTR, encode(stripeOwner, owner)]]);
+  const steps = [
+    { type: "writeFull", length: sizeOf(data) },
+    { type: "setAttributes", attributes },
+  ] as const;
+  await operateOrThrow(client, address, steps, { data });
+}
+
+/** Returns undefined if the stripe or its pool does not exist. */
+export async function readStripeOwner({ client, pool }: StripePool, id: string) {
+  const address = { pool: poolOfStripes(id) ?? pool, object: stripeName(id, 0) };
+  const steps = [{ type: "stat" }, { type: "getAttributes" }] as const;
+  const results = await operateIfExists(client, address, steps).catch((error: unknown) => {
+    if (!isClusterError(error, "POOL_MISSING")) throw error;
+  });
+  const [stat, attributes] = results ?? [];
+  if (stat?.type !== "stat") return undefined;
+  const stored = attributesOf(attributes).get(OWNER_XATTR);
+  if (stored !== undefined) return { owner: decode(stripeOwner, stored), size: stat.size };
+  throw new ServiceError("DATA_DAMAGED", `Stripe ${address.object} does not name its owner.`);
+}
 
 interface StripeOffset {
   readonly id: string;
@@ -159,6 +207,20 @@ export async function* readStripes(
   } finally {
     ticket.release(reads.reduce((sum, { loan }) => sum + loan, MIN_TRANSFER_BYTES));
   }
+}
+
+/** Reads a byte range that is small enough to need no memory reservation. */
+export async function readSmallRange(
+  pool: StripePool,
+  segments: readonly Segment[],
+  range: ByteRange,
+  format = PLAINTEXT,
+): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  for (const stripe of mapToStripes(segments, range)) {
+    chunks.push(...(await readStripeRange(pool, stripe, format)));
+  }
+  return concatBytes(...chunks);
 }
 
 export function* mapToStripes(

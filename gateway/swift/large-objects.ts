@@ -9,7 +9,7 @@ import { createHash } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import type { IndexedVersion } from "../../client/class/bucket-index/index-values.ts";
 import type { ByteRange } from "../../client/striping.ts";
-import { MIN_TRANSFER_BYTES } from "../ticket.ts";
+import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES } from "../ticket.ts";
 import type { SwiftCall } from "./call.ts";
 import { listEntries } from "./listing.ts";
 import { parsePath } from "./names.ts";
@@ -123,7 +123,8 @@ export async function readManifest(call: SwiftCall, object: FoundObject): Promis
   if (object.version.extras?.largeObject === undefined) return [];
   await call.ticket.reserve(manifestBytes(object), MIN_TRANSFER_BYTES);
   const read = async () => JSON.parse((await buffer(readStored(call, object))).toString());
-  return await (object.content.data.type === "inline" ? read() : call.ticket.run("manifest", read));
+  const isSmall = object.version.summary.size <= MAX_UNRESERVED_BYTES;
+  return await (isSmall ? read() : call.ticket.run("manifest", read));
 }
 
 /** Returns the size and ETag of the concatenation. */

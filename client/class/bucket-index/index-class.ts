@@ -153,7 +153,12 @@ const maintenanceMethods = {
 } as const;
 
 const MAX_KEY_SIZE = 1_024;
-export const MAX_INLINE_BYTES = 64 << 10;
+/** Limit for new objects. Earlier builds stored up to 64 KiB inline. */
+export const MAX_INLINE_BYTES = 16 << 10;
+/** Maximum stripe IDs per reservation. A list of them must fit in the 64 KiB of a write's result. */
+export const MAX_RESERVED_IDS = 1_000;
+/** Age at which a reserved stripe can no longer commit. OSDs recognize retries for as long (O4). */
+export const RESERVATION_EXPIRY_MS = 10 * 60_000;
 /** Maximum entity tags in one condition. */
 export const MAX_ETAGS = 100;
 
@@ -290,6 +295,12 @@ const amendFields = {
   expected: record({ acl: bytes, tags: bytes }),
 } as const;
 
+/** Reserved stripes that may be unreferenced, and where the search for references continues. */
+const candidateFields = {
+  candidates: list(record({ stripes: id, size: u32 }), { max: MAX_RESERVED_IDS }),
+  from: optional(bytes),
+} as const;
+
 const lockChange = union({
   retention: { id: 0, body: record({ retention: optional(retention), bypassesGovernance: bool }) },
   legalHold: { id: 1, body: record({ hasLegalHold: bool }) },
@@ -335,7 +346,14 @@ export const indexClass = declareClass("bucket-index", {
   ),
   /** Adds a version and consumes the intents of its stripes (invariant G4). */
   put: mutation(
-    { ...mutationFields, ...newVersionFields, data: objectData, condition: optional(condition) },
+    {
+      ...mutationFields,
+      ...newVersionFields,
+      data: objectData,
+      condition: optional(condition),
+      /** Set if the data is one stripe that has a reserved ID instead of an intent (invariant G26). */
+      reservedAtMs: optional(u53),
+    },
     writeResult,
   ),
   /**
@@ -377,6 +395,14 @@ export const indexClass = declareClass("bucket-index", {
    * with a higher stripe count, so that the garbage collector does not abandon it.
    */
   intend: mutation({ ...keyFields, stripes, isRenewal: bool }, {}),
+  /**
+   * Fences a reservation, and queues those of its stripes that no version of the key references.
+   * Each call reads one page of versions. Repeat it with its output until no candidates remain.
+   */
+  abandonReserved: cleanup(
+    { ...keyFields, reservedAtMs: u53, ...candidateFields },
+    candidateFields,
+  ),
   beginUpload: mutation({ ...mutationFields, upload: id, ...uploadFields }, { createdMs: u53 }),
   getUpload: query({ ...keyFields, upload: id }, { upload: startedUpload }),
   /** Adds or replaces a part, and consumes the intent of its stripes. */

@@ -13,7 +13,7 @@ import {
   u53,
   union,
 } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
+import { extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
 import { boundedString } from "../class-method.ts";
 
 /** Data that is not inline is split into stripes (objects in the data pool) of this size. */
@@ -197,8 +197,7 @@ const shardSplit = record({
   changes: u32,
 });
 
-/** Stored in an xattr. It is the only authority on which keys the shard owns (invariant G3). */
-export const shardHeader = record({
+const headerFields = {
   /** Bucket ID. */
   bucket: str,
   /** Generation of the bucket settings that `versioning` and `state` reflect (invariant G1). */
@@ -220,6 +219,12 @@ export const shardHeader = record({
   sequence: u53,
   counts: shardCounts,
   split: optional(shardSplit),
+} as const;
+
+/** Stored in an xattr. It is the only authority on which keys the shard owns (invariant G3). */
+export const shardHeader = extendedRecord(headerFields, {
+  /** Stripes whose IDs were reserved up to this time can no longer commit (invariant G26). */
+  fencedThroughMs: optional(u53),
 });
 export type ShardHeader = TypeOf<typeof shardHeader>;
 

@@ -16,6 +16,7 @@ import { markMethods } from "./mark-methods.ts";
 import { setMark } from "./marks.ts";
 import { mergingMethods } from "./merging.ts";
 import { intentCodec, objectMethods } from "./objects.ts";
+import { reservationMethods } from "./reservations.ts";
 import { failWith, openForKey, openShard, readHeader, Shard } from "./shard.ts";
 import { splittingMethods } from "./splitting.ts";
 import { uploadMethods } from "./uploads.ts";
@@ -82,6 +83,7 @@ export const bucketIndexMethods = implement(indexClass, {
   ...eventMethods,
   ...gcMethods,
   ...markMethods,
+  ...reservationMethods,
   ...splittingMethods,
   ...mergingMethods,
 });

@@ -4,11 +4,7 @@
  */
 
 import type { indexClass, KeyMutation } from "../../../client/class/bucket-index/index-class.ts";
-import {
-  objectKeyOf,
-  positionOfKey,
-  sequenceSuffix,
-} from "../../../client/class/bucket-index/index-keys.ts";
+import { objectKeyOf, sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
   MAX_PAGE_ITEMS,
@@ -18,8 +14,8 @@ import {
 import { prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
-import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { failWith, KeyOmap, type KeyTarget, openShard, readPage } from "./shard.ts";
+import type { MethodsOf } from "../object-class.ts";
+import { type KeyOmap, openEvenIfClosing, openShard, readPage } from "./shard.ts";
 
 export const eventCodec = versioned(1, storedEvent);
 
@@ -60,14 +56,14 @@ export const eventMethods = {
   },
 
   async readEvents(context, { webhook, limit, ...target }) {
-    const from = openForEvents(context, target).omapKey("n", webhookSuffix(webhook));
+    const from = openEvenIfClosing(context, target).omapKey("n", webhookSuffix(webhook));
     const range = { from, until: prefixEnd(from), limit: Math.min(limit, MAX_PAGE_ITEMS) };
     const { entries, isComplete } = await context.getRange(range);
     return { events: entries.map(({ value }) => decode(eventCodec, value)), isComplete };
   },
 
   async removeEvents(context, { webhook, sequences, ...target }) {
-    const omap = openForEvents(context, target);
+    const omap = openEvenIfClosing(context, target);
     const keys = [...new Set(sequences)].map((sequence) =>
       omap.omapKey("n", webhookSuffix(webhook), sequenceSuffix(sequence)),
     );
@@ -81,15 +77,6 @@ export const eventMethods = {
     return {};
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
-
-/** Unlike `openForKey`, accepts a closed shard: a deleted bucket's events are still delivered. */
-function openForEvents(context: MethodContext, { bucket, key }: KeyTarget): KeyOmap {
-  const shard = openShard(context, bucket);
-  const position = positionOfKey(key);
-  if (shard.header.state === "filling") failWith(context, "BUSY");
-  if (!shard.owns(position)) failWith(context, "ELSEWHERE");
-  return new KeyOmap(shard, position);
-}
 
 /** The terminator keeps one ID from being a prefix of another. */
 function webhookSuffix(id: string): Uint8Array {

@@ -17,6 +17,7 @@ import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
 import { changeLock, checkDeletable } from "./object-lock.ts";
+import { checkReservation } from "./reservations.ts";
 import {
   checkGatewayClock,
   confirmedTimeMs,
@@ -94,11 +95,13 @@ export const objectMethods = {
   },
 
   async put(context, request) {
-    const { summary, details, data, condition } = request;
+    const { summary, details, data, condition, reservedAtMs } = request;
     const omap = openForMutation(context, request);
     const versions = await KeyVersions.read(omap);
     checkWrite(context, condition, versions.current);
-    if (data.type === "striped") await consumeIntents(omap, data.segments);
+    if (reservedAtMs !== undefined)
+      await checkReservation(omap.shard, versions, { data, reservedAtMs });
+    else if (data.type === "striped") await consumeIntents(omap, data.segments);
     const version = await versions.add(summary, { details, data }, request);
     recordEvent(omap, request, version);
     omap.shard.save();

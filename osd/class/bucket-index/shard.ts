@@ -32,13 +32,11 @@ import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/byte
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import { MARKS } from "../../../cluster/message/object-mark.ts";
 import { type Codec, decode, encode } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext } from "../object-class.ts";
 import { markEntry, markHeader, setMark } from "./marks.ts";
 
 const HEADER_XATTR = "shard";
 const RETIRED_HEADER_XATTR = "retired";
-const storedHeader = versioned(1, shardHeader);
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
@@ -155,13 +153,13 @@ export class Shard {
 
   /** Moves the header aside, after which every method fails with GONE. */
   retire(): void {
-    this.context.setAttribute(RETIRED_HEADER_XATTR, encode(storedHeader, this.header));
+    this.context.setAttribute(RETIRED_HEADER_XATTR, encode(shardHeader, this.header));
     this.context.setAttribute(HEADER_XATTR, undefined);
     for (const mark of MARKS) setMark(this.context, mark, undefined);
   }
 
   save(): void {
-    this.context.setAttribute(HEADER_XATTR, encode(storedHeader, this.header));
+    this.context.setAttribute(HEADER_XATTR, encode(shardHeader, this.header));
     markHeader(this.context, this.#initialHeader, this.header);
     // During a split this omits the change log and the moved entries that await trimming.
     this.context.declareOmapBytes(Math.max(0, this.#counts.entryBytes));
@@ -193,7 +191,7 @@ export function failWith(context: MethodContext, code: IndexErrorCode, detail = 
 
 export function readHeader(context: MethodContext): ShardHeader {
   const stored = context.attributes.get(HEADER_XATTR);
-  return stored === undefined ? failWith(context, "GONE") : decode(storedHeader, stored);
+  return stored === undefined ? failWith(context, "GONE") : decode(shardHeader, stored);
 }
 
 export function openShard(context: MethodContext, bucket: string): Shard {
@@ -225,6 +223,15 @@ export interface KeyTarget {
 export function openForKey(context: MethodContext, { bucket, key }: KeyTarget): KeyOmap {
   const position = positionOfKey(key);
   return new KeyOmap(openShardAt(context, bucket, position), position);
+}
+
+/** Unlike `openForKey`, accepts a closed shard: a deleted bucket still has events and garbage. */
+export function openEvenIfClosing(context: MethodContext, { bucket, key }: KeyTarget): KeyOmap {
+  const shard = openShard(context, bucket);
+  const position = positionOfKey(key);
+  if (shard.header.state === "filling") failWith(context, "BUSY");
+  if (!shard.owns(position)) failWith(context, "ELSEWHERE");
+  return new KeyOmap(shard, position);
 }
 
 /** Rejects a mutation that was authorized against outdated bucket settings (invariant G1). */

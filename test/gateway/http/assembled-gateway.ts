@@ -25,6 +25,7 @@ import { KeyStore } from "../../../gateway/store/key-store.ts";
 import type { OsdClient, PoolListing } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
+import { Reservations } from "../../../gateway/store/reservations.ts";
 import type { RootMarker } from "../../../gateway/store/roots.ts";
 import {
   createSwiftServices,
@@ -65,6 +66,9 @@ export interface AssemblyOptions<Client extends OsdClient & PoolListing["client"
   readonly keystone?: SwiftOptions["keystone"];
 }
 
+/** Small enough for tests to use up reservations. */
+export const RESERVED_IDS = 8;
+
 /** A gateway that also exposes the components behind its object service. */
 export type AssembledGateway<Client> = SwiftGateway &
   ObjectServiceOptions & { readonly client: Client; readonly notifier: Notifier };
@@ -101,6 +105,7 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
     buckets,
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
+    reservations: new Reservations({ ...index, clock, log, newId, batchSize: RESERVED_IDS }),
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
     reportDamage,
     keys: new KeyStore({ ...index, clock, keyring: KEYRING, randomBytes }),

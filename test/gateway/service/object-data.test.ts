@@ -1,14 +1,14 @@
 import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { expect, test, vi } from "vitest";
-import { indexClass, MAX_INLINE_BYTES } from "../../../client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import {
   type ByteSource,
-  storeBody,
+  receiveBody,
   storeStripes,
   withQuota,
 } from "../../../gateway/service/object-data.ts";
@@ -18,6 +18,7 @@ import {
   removeStripes,
   writeStripe,
 } from "../../../gateway/store/stripes.ts";
+import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES } from "../../../gateway/ticket.ts";
 import { EXTENT_BYTES } from "../../../osd/store/object-data.ts";
 import { setQuota, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, FakeClient, FakeClock, FakeCluster } from "../store/fake-cluster.ts";
@@ -67,11 +68,14 @@ function intentCount(step: ObjectStep): readonly number[] {
   return [decode(indexClass.intend.input, step.input).stripes.count];
 }
 
-test("stores a small body inline", async () => {
+test.each([
+  [MAX_UNRESERVED_BYTES, false],
+  [MIN_TRANSFER_BYTES, true],
+])("buffers a body of up to %i bytes (length declared: %s)", async (limit, isDeclared) => {
   const { write, operations } = await start();
-  const stored = await storeBody(write, zeros(MAX_INLINE_BYTES), undefined);
-  expect([stored.type, operations]).toEqual(["inline", []]);
-  expect((await storeBody(write, zeros(MAX_INLINE_BYTES + 1), undefined)).type).toBe("striped");
+  const receive = (size: number) => receiveBody(write, zeros(size), isDeclared ? size : undefined);
+  expect([(await receive(limit)).type, operations]).toEqual(["buffered", []]);
+  expect((await receive(limit + 1)).type).toBe("striped");
 });
 
 test("a body of unknown length is cut off as soon as it exceeds the quota", async () => {
@@ -79,7 +83,7 @@ test("a body of unknown length is cut off as soon as it exceeds the quota", asyn
   setQuota(fixture, { bytesMax: STRIPE_BYTES + 10 });
   const exceeded = { code: "QUOTA_EXCEEDED" };
   const object = withQuota(write, 1, (pending) =>
-    storeBody(pending, zeros(3 * STRIPE_BYTES), undefined),
+    receiveBody(pending, zeros(3 * STRIPE_BYTES), undefined),
   );
   await expect(object).rejects.toMatchObject(exceeded);
   expect(operations).toEqual([4, "stripe"]);
@@ -92,11 +96,11 @@ test("a body of unknown length is cut off as soon as it exceeds the quota", asyn
 test("records an intent that covers each stripe before writing it", async () => {
   const { write, operations, fixture } = await start();
   const size = 4 * STRIPE_BYTES + 1;
-  const stored = await storeBody(write, zeros(size), size);
+  const stored = await receiveBody(write, zeros(size), size);
   expect(stored).toMatchObject({ type: "striped", segments: [{ size, part: 0 }] });
   expect(operations).toEqual([4, "stripe", "stripe", "stripe", "stripe", 5, "stripe"]);
   operations.length = 0;
-  await storeBody(write, zeros(size), undefined);
+  await receiveBody(write, zeros(size), undefined);
   let [count, written] = [0, 0];
   for (const each of operations) {
     if (each === "stripe") written += 1;
@@ -123,7 +127,7 @@ test("a slow upload renews its intent", async () => {
       return source.next(size);
     },
   };
-  await storeBody(write, slow, 3 * STRIPE_BYTES);
+  await receiveBody(write, slow, 3 * STRIPE_BYTES);
   expect(operations.filter((each) => each !== "stripe").length).toBeGreaterThan(1);
 });
 
@@ -140,7 +144,7 @@ test("writes and reads single extents when it cannot borrow memory", async () =>
       return chunk.byteLength === 0 ? [] : [chunk];
     },
   };
-  const stored = await storeBody({ ...write, ticket }, source, body.byteLength);
+  const stored = await receiveBody({ ...write, ticket }, source, body.byteLength);
   if (stored.type !== "striped") throw new Error("expected striped data");
   // 4 MiB and a million bytes, in chunks of 256 KiB.
   expect(operations.filter((each) => each === "stripe")).toHaveLength(16 + 4);

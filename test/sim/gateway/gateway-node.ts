@@ -9,6 +9,7 @@ import { isClusterError, RequestError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { randomBytes, randomPick } from "../../../cluster/base/prng.ts";
 import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
+import { sweepReservations } from "../../../gateway/jobs/reservation-sweep.ts";
 import { collectGarbage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { IndexError } from "../../../gateway/store/operation.ts";
@@ -113,6 +114,11 @@ export async function startGateway(
 
 export async function collectOnce({ gateway, pools }: RunningGateway): Promise<void> {
   const { client, stripes, clock } = gateway;
+  // Sweeps reservations that are still in use, so that only the fence protects their stripes.
+  await sweepReservations(
+    { ...gateway, pool: pools.index, expiryMs: 0 },
+    new AbortController().signal,
+  );
   await collectGarbage(
     { client, stripes, clock, pool: pools.index, intentExpiryMs: INTENT_EXPIRY_MS },
     new AbortController().signal,

@@ -7,8 +7,8 @@ import { type SimEnv, sleepRandom } from "../engine/process.ts";
 import type { KeyCondition, KeyHistory, KeyOutcome } from "./key-history.ts";
 import type { SimulatedWebhook } from "./notifications.ts";
 
-/** Body sizes, in repetitions of the write ID. The largest exceeds the inline data limit. */
-const REPEATS = [1, 1, 1, 5_000];
+/** Body sizes, in repetitions of the write ID. The larger ones exceed the inline data limit. */
+const REPEATS = [1, 1, 1_500, 1_500, 5_000];
 const PAGE_SIZE = 3;
 /** Statuses that leave the outcome of a write unknown. */
 const UNKNOWN_STATUSES = new Set([500, 503]);

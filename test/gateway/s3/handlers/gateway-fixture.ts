@@ -10,6 +10,7 @@ import type { Log } from "../../../../cluster/base/log.ts";
 import { respond } from "../../../../gateway/http/respond.ts";
 import { runLifecycle } from "../../../../gateway/jobs/lifecycle-run.ts";
 import type { NotifierOptions } from "../../../../gateway/jobs/notifier.ts";
+import { sweepReservations } from "../../../../gateway/jobs/reservation-sweep.ts";
 import type { S3Response } from "../../../../gateway/s3/handlers/call.ts";
 import { collectGarbage } from "../../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../../gateway/store/job-alerts.ts";
@@ -112,8 +113,12 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   }
 
   /** Runs one garbage collection pass. */
-  async collect({ client, stripes, clock } = this.gateway, alerts?: JobAlerts): Promise<void> {
+  async collect(
+    { client, stripes, clock, buckets } = this.gateway,
+    alerts?: JobAlerts,
+  ): Promise<void> {
     const options = { client, stripes, clock, pool: INDEX_POOL, ...(alerts && { alerts }) };
+    await sweepReservations({ buckets, ...options }, new AbortController().signal);
     await collectGarbage(options, new AbortController().signal);
   }
 

@@ -14,7 +14,6 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
-import { versioned } from "../../../../cluster/wire/versioned.ts";
 import { UploadBody } from "../../../../gateway/s3/body/upload-body.ts";
 import { firstShardName } from "../../../../gateway/store/bucket-index.ts";
 import { callIndex, omapEntriesOf } from "../../../../gateway/store/operation.ts";
@@ -184,7 +183,7 @@ async function startLargestUpload(key: string) {
   }
   while (entries.length > 0)
     await client.operate(shard, [{ type: "setOmapValues", entries: entries.splice(0, 1_000) }]);
-  const attributes = new Map([["shard", encode(versioned(1, shardHeader), { ...header, counts })]]);
+  const attributes = new Map([["shard", encode(shardHeader, { ...header, counts })]]);
   await client.operate(shard, [{ type: "setAttributes", attributes }]);
 
   const expectCollected = async () => {
