@@ -32,7 +32,7 @@ import {
   type StripePool,
 } from "../store/stripes.ts";
 
-export const RESERVATION_SWEEP_INTERVAL_MS = 20 * 60_000;
+export const RESERVATION_SWEEP_INTERVAL_MS = 10 * 60_000;
 /** An expired reservation is kept and swept for this long, to catch late writes. */
 const RETENTION_MS = 3_600_000;
 const CONCURRENCY = 8;

@@ -423,7 +423,7 @@ function resumePosition(
 // A split copies about 1 MiB per call, and each call queues behind the client writes to the shard.
 // If those writes added data faster than that, the split would never finish.
 
-/** Room for eight objects of the largest inline size, so small writes are rarely throttled. */
+/** Room for 32 objects of the largest inline size, so small writes are rarely throttled. */
 const MAX_BYTES_IN_FLIGHT = 512 << 10;
 
 class ShardThrottle {

@@ -5,6 +5,7 @@ import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
+import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
@@ -51,6 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NFS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
+...RESERVATION_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
   ...ADMISSION_MUTANTS,

@@ -1,5 +1,8 @@
 /** The stored records that later builds must decode, and a generator of samples for them. */
 import { createHash } from "node:crypto";
+import { reservationRecord } from "../../gateway/store/reservations.ts";
+import { stripeOwner } from "../../gateway/store/stripes.ts";
+import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
 import { hostRecord } from "../../cluster/coordination/host-store.ts";
@@ -70,7 +73,10 @@ const RECORDS: Record<string, Codec<unknown>> = {
   poolScaling,
   poolSettings,
   registeredDaemon,
+  reservationRecord,
+  shardHeader,
   storedLifecycle,
+  stripeOwner,
   tokenRecord,
   undoRecord,
   uploadMetadata,

@@ -29,11 +29,11 @@ interface Item {
 }
 
 const listItems = (kind: Item["kind"], owner: string, length: number, size: number): Item[] =>
-  Array.from({ length }, (_, index) => ({ kind, owner, size, name: `${index}`.padStart(3, "0") }));
+  Array.from({ length }, (_, index) => ({ kind, owner, size, name: `${index}`.padStart(4, "0") }));
 
 const ITEMS = [
   // Inline data fills the index, so that it splits.
-  ...listItems("bucket", "sharded", 360, 60_000),
+  ...listItems("bucket", "sharded", 1_100, 16_384),
   ...listItems("bucket", "striped", 30, 70_000),
   ...["v", "w"].flatMap((name) => listItems("volume", name, 30, 4_096)),
   ...["a", "b"].flatMap((name) => listItems("file-system", name, 30, 5_000)),

@@ -55,7 +55,7 @@ async function storeObjects({ endpoint, accessKey, secretKey }: ConnectionInfo["
     const put = (Key: string, size: number) =>
       s3.send(new PutObjectCommand({ Bucket, Key, Body: randomBytes(size) }));
     await s3.send(new CreateBucketCommand({ Bucket }));
-    const small = Array.from({ length: 10 }, (_, index) => put(`small-${index}`, 60 * KIB));
+    const small = Array.from({ length: 32 }, (_, index) => put(`small-${index}`, 16 * KIB));
     await Promise.all([put("large", 500 * KIB), ...small]);
     await put("small-0", 100);
     await s3.send(new DeleteObjectCommand({ Bucket, Key: "small-1" }));

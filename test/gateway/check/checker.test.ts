@@ -27,7 +27,7 @@ import {
 import { createMemoryMarker, DATA_POOL, FakeClient, INDEX_POOL } from "../store/fake-cluster.ts";
 
 const NAME = { tenant: "", name: "bucket" };
-const LARGE = Buffer.alloc(70_000, "large");
+const LARGE = Buffer.alloc(270_000, "large");
 const SSE = { "x-amz-server-side-encryption": "AES256" };
 const PUBLIC = { "x-amz-acl": "public-read" };
 const FAILED = "500 InternalError";

@@ -14,9 +14,9 @@ import {
 } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, INDEX_POOL } from "./fake-cluster.ts";
 
-/** Too large to store inline. */
+/** Large enough to need an intent. */
 const PERMANENT_OBJECTS = ["buckets", "buckets.alice", "keystore", "webhooks"];
-const LARGE = Buffer.alloc(100_000);
+const LARGE = Buffer.alloc(300_000);
 const MINUTE_MS = 60_000;
 
 /** Leaves a stripe and its intent behind. */

@@ -53,8 +53,8 @@ test("writes during a split are not lost", async () => {
 test("a split copies more changed data than fits in one response", async () => {
   const fixture = await startBucket(...KEYS);
   const alice = fixture.caller();
-  const keys = Array.from({ length: 70 }, (_, index) => `z${10 + index}`);
-  const bodyOf = (key: string) => key.repeat(20_000);
+  const keys = Array.from({ length: 270 }, (_, index) => `z${100 + index}`);
+  const bodyOf = (key: string) => key.repeat(4_000);
   await split(fixture, (client) =>
     client.before("readChanged", async () => {
       for (const key of keys) await alice.put(`/bucket/${key}`, bodyOf(key));
@@ -77,15 +77,15 @@ test("large writes are throttled while their shard needs a split", async () => {
   };
   const measureConcurrency = async () => {
     maxInFlight = 0;
-    const put = (key: number) => fixture.caller().put(`/bucket/${key}`, Buffer.alloc(64 << 10));
-    const responses = await Promise.all(Array.from({ length: 20 }, (_, key) => put(key)));
-    expect(responses.map(({ outcome }) => outcome)).toEqual(Array(20).fill("200"));
+    const put = (key: number) => fixture.caller().put(`/bucket/${key}`, Buffer.alloc(16 << 10));
+    const responses = await Promise.all(Array.from({ length: 50 }, (_, key) => put(key)));
+    expect(responses.map(({ outcome }) => outcome)).toEqual(Array(50).fill("200"));
     return maxInFlight;
   };
   index.setThrottled("a", true);
-  expect(await measureConcurrency()).toBe(8);
+  expect(await measureConcurrency()).toBe(32);
   // The responses have reported that the shard is small.
-  expect(await measureConcurrency()).toBe(20);
+  expect(await measureConcurrency()).toBe(50);
 });
 
 test("a gateway splits only two shards of a bucket at a time", async () => {
@@ -166,7 +166,7 @@ test("a crash at any step of a split loses nothing and allows another split", as
 });
 
 test("a write committed during an interrupted split is not garbage collected", async () => {
-  const large = Buffer.alloc(100_000, "text");
+  const large = Buffer.alloc(300_000, "text");
   for (let count = 1; count < 16; count++) {
     const fixture = await startBucket(...KEYS);
     const alice = fixture.caller();

@@ -31,7 +31,7 @@ export const NOTIFICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "notifications/deleted-bucket-skipped",
     invariant: "G17: the events of a deleted bucket are still delivered.",
-    file: "osd/class/bucket-index/events.ts",
+    file: "osd/class/bucket-index/shard.ts",
     find: 'if (shard.header.state === "filling") failWith(context, "BUSY");',
     replace: 'if (shard.header.state !== "open") failWith(context, "GONE");',
     killedBy: { test, title: "deleted bucket" },

@@ -28,8 +28,8 @@ import { PgCluster } from "../../osd/pg/pg-cluster.ts";
 
 const NAME = { tenant: "", name: "bucket" };
 const MINUTE_MS = 60_000;
-/** Exceeds the inline data limit. */
-const LARGE = Buffer.alloc(100_000);
+/** Large enough to need an intent. */
+const LARGE = Buffer.alloc(300_000);
 const KEYS = ["a", "b", "c", "d"];
 
 async function startBucket(...keys: readonly string[]) {

@@ -244,7 +244,7 @@ describe("default encryption", () => {
 
     await alice.delete("/bucket?encryption");
     const other = slowCallerTo(fixture.startGateway(), "alice", () => setDefault(alice));
-    expect((await other.put(KEY, STRIPED)).outcome).toBe("503 ServiceUnavailable");
+    expect((await other.put(KEY, Buffer.alloc(300_000))).outcome).toBe("503 ServiceUnavailable");
     await fixture.collectAfter(11 * 60_000);
     expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
     expect((await other.put(KEY, STRIPED)).headers).toMatchObject(S3);

@@ -69,7 +69,7 @@ test("stores and copies an inline object with maximum key, metadata, tags and gr
   const [source, copy, body] = [
     `/bucket/${longKey(0)}`,
     `/bucket/${longKey(1)}`,
-    "b".repeat(64 << 10),
+    "b".repeat(16 << 10),
   ];
   expect((await alice.put(source, body, OBJECT_HEADERS)).status).toBe(200);
   expect((await alice.put(`${source}?tagging`, tagging(10))).status).toBe(200);

@@ -50,7 +50,7 @@ test("a digest mismatch leaves the object unchanged", async () => {
 test("retrying a PUT whose response was lost neither loses nor leaks data", async () => {
   const fixture = await startBucket();
   const alice = fixture.caller();
-  const large = Buffer.alloc(100_000, "text");
+  const large = Buffer.alloc(300_000, "text");
   fixture.gateway.client.dropResponseTo(([step]) => step?.type === "call" && step.method === "put");
   expect((await alice.put("/bucket/key", large)).outcome).toBe("503 SlowDown");
   expect(large.equals((await alice.get("/bucket/key")).bytes)).toBe(true);

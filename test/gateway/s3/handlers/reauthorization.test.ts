@@ -53,7 +53,8 @@ type Request = (caller: S3Caller, upload: Upload) => Promise<ClientResponse>;
 
 const WITH_BODY: Record<string, Request> = {
   PutObject: (bob) => bob.put("/bucket/key", "new"),
-  "PutObject, striped": (bob) => bob.put("/bucket/key", Buffer.alloc(100_000)),
+  "PutObject, buffered": (bob) => bob.put("/bucket/key", Buffer.alloc(100_000)),
+  "PutObject, striped": (bob) => bob.put("/bucket/key", Buffer.alloc(300_000)),
   UploadPart: (bob, { path }) => bob.put(`${path}&partNumber=1`, "new"),
   CompleteMultipartUpload: (bob, { path, completion }) => bob.post(path, completion),
   DeleteObjects: (bob) =>
