@@ -5,7 +5,6 @@ import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
-import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
@@ -30,6 +29,7 @@ import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
 import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
 import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
+import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SHARING_MUTANTS } from "./catalog/sharing.ts";
@@ -52,7 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NFS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
-...RESERVATION_MUTANTS,
+  ...RESERVATION_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
   ...ADMISSION_MUTANTS,

@@ -1,9 +1,7 @@
 /** The stored records that later builds must decode, and a generator of samples for them. */
 import { createHash } from "node:crypto";
-import { reservationRecord } from "../../gateway/store/reservations.ts";
-import { stripeOwner } from "../../gateway/store/stripes.ts";
-import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
+import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
 import { hostRecord } from "../../cluster/coordination/host-store.ts";
 import { tokenRecord } from "../../cluster/coordination/join-tokens.ts";
@@ -25,6 +23,8 @@ import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
 import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
 import { masterKeyRecord } from "../../gateway/store/key-store.ts";
+import { reservationRecord } from "../../gateway/store/reservations.ts";
+import { stripeOwner } from "../../gateway/store/stripes.ts";
 import { userRecord, userRecordV2 } from "../../gateway/users/user.ts";
 import { webhookRecord } from "../../gateway/webhooks/webhook.ts";
 import { batch } from "../../monitor/tree/batch.ts";

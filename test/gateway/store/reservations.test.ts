@@ -1,7 +1,11 @@
 /** Objects that are one stripe with a reserved ID (invariant G26). */
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import { indexClass, MAX_INLINE_BYTES, RESERVATION_EXPIRY_MS } from "../../../client/class/bucket-index/index-class.ts";
+import {
+  indexClass,
+  MAX_INLINE_BYTES,
+  RESERVATION_EXPIRY_MS,
+} from "../../../client/class/bucket-index/index-class.ts";
 import { MAX_PAGE_ITEMS } from "../../../client/class/bucket-index/index-values.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
@@ -19,7 +23,8 @@ const NAME = { tenant: "", name: "bucket" };
 const BODY = "m".repeat(MAX_INLINE_BYTES + 1);
 const RESERVATIONS = { pool: INDEX_POOL, object: RESERVATIONS_OBJECT };
 
-const nameOf = ([step]: readonly ObjectStep[]) => (step?.type === "call" ? step.method : step?.type);
+const nameOf = ([step]: readonly ObjectStep[]) =>
+  step?.type === "call" ? step.method : step?.type;
 
 /** Starts a bucket and a second gateway, `writer`, which has a reservation. */
 async function start(...keys: readonly string[]) {
@@ -41,11 +46,20 @@ async function start(...keys: readonly string[]) {
     (await caller.put(`/bucket/${key}`, BODY, headers)).outcome;
   const alice = fixture.caller();
   return {
-    fixture, bucket, writer, caller, alice, operations, put,
+    fixture,
+    bucket,
+    writer,
+    caller,
+    alice,
+    operations,
+    put,
     stripes: () => cluster.namesIn(DATA_POOL),
     /** Sweeps at once, as if the collector's clock were far ahead of the shard's. */
     sweepEarly: () =>
-      sweepReservations({ ...gateway, pool: INDEX_POOL, expiryMs: 0 }, new AbortController().signal),
+      sweepReservations(
+        { ...gateway, pool: INDEX_POOL, expiryMs: 0 },
+        new AbortController().signal,
+      ),
     /** Stops the writer between its stripe and its commit. */
     async pauseBeforeCommit(key: string, headers = {}) {
       const paused = writer.client.pauseFrom("put", 0);
@@ -59,7 +73,8 @@ async function start(...keys: readonly string[]) {
     /** Collects all garbage, and expects that only these objects have stripes. */
     async expectOnly(...paths: readonly string[]) {
       await fixture.collectAfter(DAY_MS, 4);
-      for (const path of paths) expect((await alice.get(`/bucket/${path}`)).text === BODY).toBe(true);
+      for (const path of paths)
+        expect((await alice.get(`/bucket/${path}`)).text === BODY).toBe(true);
       expect(cluster.namesIn(DATA_POOL)).toHaveLength(paths.length);
       expect(await this.hasReservations()).toBe(false);
     },
@@ -224,15 +239,21 @@ describe("the sweep", () => {
     await s.expectOnly();
   });
 
-  test.each([false, true])("keeps the stripes of a lost shard (record lost: %s)", async (isLost) => {
-    const s = await start();
-    await s.put("key");
-    for (const object of [firstShardName(s.bucket.id), ...(isLost ? [bucketObjectName(NAME)] : [])]) {
-      await removeObject(s.writer.client, { pool: INDEX_POOL, object });
-    }
-    await expect(s.sweepEarly()).rejects.toMatchObject({ code: "DATA_DAMAGED" });
-    expect(s.stripes()).toHaveLength(1);
-  });
+  test.each([false, true])(
+    "keeps the stripes of a lost shard (record lost: %s)",
+    async (isLost) => {
+      const s = await start();
+      await s.put("key");
+      for (const object of [
+        firstShardName(s.bucket.id),
+        ...(isLost ? [bucketObjectName(NAME)] : []),
+      ]) {
+        await removeObject(s.writer.client, { pool: INDEX_POOL, object });
+      }
+      await expect(s.sweepEarly()).rejects.toMatchObject({ code: "DATA_DAMAGED" });
+      expect(s.stripes()).toHaveLength(1);
+    },
+  );
 
   test("does not trust a shard that may have reverted", async () => {
     const s = await start();
