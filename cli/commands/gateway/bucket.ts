@@ -153,12 +153,13 @@ async function readRows(context: OperationContext, user: string | undefined): Pr
 function formatBuckets(rows: readonly BucketRow[], options: TableOptions): string[] {
   if (rows.length === 0) return ["no buckets; create one with kelp s3 mb\n"];
   return tabulate(rows, options, [
-    textColumn("NAME", (row) => sanitize(formatBucketName(row))),
     textColumn("OWNER", (row) => row.owner),
     textColumn("ACCESS", accessCell),
     numberColumn("OBJECTS", ({ usage }) => (usage ? formatCount(usage.objects) : "?")),
     numberColumn("SIZE", ({ usage }) => (usage ? formatBytes(usage.bytes) : "?")),
     textColumn("QUOTA", ({ settings }) => (settings ? formatS3Quota(settings) : "?")),
+    // The name is last, so that a long one does not wrap every row.
+    textColumn("NAME", (row) => sanitize(formatBucketName(row))),
   ]);
 }
 

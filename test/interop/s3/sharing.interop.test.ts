@@ -43,6 +43,6 @@ interopTool({ command: "rclone", debianPackage: "rclone" })("rclone", () => {
       rclone lsf ${bob}`,
     );
     expect(listing).toBe("bobs/\n");
-    expect(await cluster.kelp("bucket", "ls")).toMatch(/^team +alice +shared +4 /m);
+    expect(await cluster.kelp("bucket", "ls")).toMatch(/^alice +shared +4 .* team$/m);
   }, 180_000);
 });
