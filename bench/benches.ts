@@ -1,4 +1,5 @@
 import { agingBench } from "./aging/aging.ts";
+import { agingShardsBench } from "./aging/shards.ts";
 import { bucketsBench } from "./cluster/buckets.ts";
 import { budgetBench } from "./cluster/budget.ts";
 import { clusterBench } from "./cluster/cluster.ts";
@@ -59,6 +60,7 @@ export const BENCHES: readonly Bench[] = [
   budgetBench,
   growthBench,
   agingBench,
+  agingShardsBench,
   bucketsBench,
   healingBench,
   expansionBench,

@@ -91,6 +91,8 @@ export interface Checker {
    * anything that it needs is unavailable. It can be repeated after an interruption.
    */
   repair(subject: Subject, context: CheckContext): Promise<void>;
+  /** Rebuilds the lookup hints of an intact subject. Wrong hints are not reported as damage. */
+  rebuildHints?(subject: Subject, context: CheckContext): Promise<void>;
 }
 
 /** Called by a daemon that finds a required object missing. Raises a health check. */

@@ -142,6 +142,11 @@ class Repair {
     });
     const { damaged, unavailable, repairable, message } = outcome;
     this.#results.set(formatSubject(subject), damaged + unavailable > 0 ? "unchanged" : "intact");
+    if (damaged + unavailable === 0) {
+      await checker.rebuildHints?.(subject, pass.context).catch((error: unknown) => {
+        this.#results.set(formatSubject(subject), pass.toFinding(subject, error));
+      });
+    }
     return repairable > 0 && unavailable === 0 ? { subject, message, unconfirmed } : undefined;
   }
 

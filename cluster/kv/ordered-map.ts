@@ -42,6 +42,14 @@ export class OrderedMap<V> {
     return this.#hasKeyAt(chunk, index, key) ? this.#chunks[chunk]?.values[index] : undefined;
   }
 
+  /** Returns the last entry whose key is not greater than `key`. */
+  floor(key: Uint8Array): readonly [key: Uint8Array, value: V] | undefined {
+    const { chunk: at, index } = upperBound(this.#chunks, key);
+    const chunk = this.#chunks[at];
+    if (chunk === undefined || index === 0) return undefined;
+    return [chunk.keys[index - 1] as Uint8Array, chunk.values[index - 1] as V];
+  }
+
   set(key: Uint8Array, value: V): void {
     const { chunk: at, index } = lowerBound(this.#chunks, key);
     const exists = this.#hasKeyAt(at, index, key);

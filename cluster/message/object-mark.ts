@@ -25,6 +25,8 @@ export const MARKS = [
   "catalog",
   // This bucket has lifecycle rules.
   "lifecycle",
+  // An index shard has multipart uploads.
+  "uploads",
 ] as const;
 export type Mark = (typeof MARKS)[number];
 

@@ -1,6 +1,5 @@
 /** Checks and repairs one bucket: its record, its index shards and its versions. */
 
-import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { Location, Problem } from "../../client/damage.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
@@ -8,7 +7,7 @@ import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl, storedPublicAccessBlock } from "../s3/handlers/stored-settings.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
-import { BucketIndex, searchShards } from "../store/bucket-index.ts";
+import { BucketIndex } from "../store/bucket-index.ts";
 import {
   type BucketName,
   bucketObjectName,
@@ -20,12 +19,15 @@ import {
   type StoredBucket,
 } from "../store/bucket-record.ts";
 import { failureToError } from "../store/operation.ts";
+import { ShardLocator } from "../store/shard-locator.ts";
 import { newToken } from "./roots.ts";
 import { findDependency, type Scan } from "./scan.ts";
 import {
   fillGaps,
   findUnlinkedShards,
   mergeUnlinkedShards,
+  rebuildDirectory,
+  searchShards,
   surveyShards,
   toKeyRange,
   toShardProblem,
@@ -37,6 +39,7 @@ export async function checkBucket(
   scan: Scan,
   name: BucketName,
   findLost: () => Promise<StoredBucket | undefined>,
+  mayHaveReverted: (bucketId: string) => Promise<boolean>,
 ): Promise<void> {
   const subject = bucketSubject(name);
   const report = (location: Location, problem: Problem | undefined) =>
@@ -50,10 +53,9 @@ export async function checkBucket(
     const repair = "restore it from the bucket catalog; review the bucket's settings afterwards";
     report({ type: "all" }, { state: "damaged", message, repair });
   }
-  const versions = new VersionCheck(scan, bucket);
-  let mayHaveReverted = false;
-  for await (const item of surveyShards(scan, bucket.id)) {
-    mayHaveReverted ||= "header" in item && scan.context.wasLost(scan.pool, item.object);
+  const locator = new ShardLocator({ ...scan, bucket: bucket.id });
+  const versions = new VersionCheck(scan, bucket, locator);
+  for await (const item of surveyShards(scan, bucket.id, locator)) {
     const range = toKeyRange("header" in item ? item.header : item);
     report(range, findDependency(scan, item.object));
     const problem =
@@ -67,9 +69,9 @@ export async function checkBucket(
     if (stored !== undefined && (await readBucket(scan, name))?.id !== bucket.id) return;
     report(range, problem);
   }
-  if (!mayHaveReverted) return;
+  if (!(await mayHaveReverted(bucket.id))) return;
   for (const { object, header } of await findUnlinkedShards(scan, bucket.id)) {
-    const message = `index shard ${object} is unreachable, because an earlier shard has reverted to an older version; these keys may be missing or outdated`;
+    const message = `index shard ${object} is unreachable, because it or an earlier shard has reverted to an older version; these keys may be missing or outdated`;
     report(toKeyRange(header), { state: "damaged", message, repair: "merge it into the index" });
   }
 }
@@ -90,9 +92,16 @@ export async function repairBucket(scan: Scan, name: BucketName): Promise<void> 
   // A change of the settings that failed at a gap has not reached the shards after it.
   const current = await readBucket(scan, name);
   if (current?.id !== bucket.id || current.closing !== undefined) return;
-  const index = new BucketIndex({ ...scan.writer, clock: scan.clock, bucket: bucket.id, newId });
-  await index.callAll(indexClass.configure, current);
+  const index = new BucketIndex({
+    ...scan.writer,
+    clock: scan.clock,
+    bucket: bucket.id,
+    newId,
+    bypassesDirectory: true,
+  });
+  await index.configure(current);
   await mergeUnlinkedShards(scan, bucket.id, index);
+  await rebuildDirectory(scan, bucket.id);
 }
 
 /**

@@ -11,6 +11,7 @@ import {
   bucketObjectName,
   bucketSubject,
   parseBucketObjectName,
+  readBucket,
 } from "../store/bucket-record.ts";
 import { listObjectNames } from "../store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../store/pools.ts";
@@ -32,6 +33,7 @@ import {
   startScan,
   toProblem,
 } from "./scan.ts";
+import { findRevertibleBuckets, rebuildDirectory } from "./shards.ts";
 
 /** Returns undefined if no gateway has started in this cluster yet. */
 export async function openS3Checker({
@@ -50,6 +52,8 @@ export class S3Checker implements Checker {
   readonly #options: S3CheckerOptions;
   /** Stands in for a missing catalog, during whose absence no bucket can be created or deleted. */
   #lostEntries: readonly OmapEntry[] | undefined;
+  /** Shares one listing of the pool among the checks of all buckets. */
+  #revertibleBuckets: ReadonlySet<string> | undefined;
 
   constructor(options: S3CheckerOptions) {
     this.#options = options;
@@ -73,7 +77,12 @@ export class S3Checker implements Checker {
     try {
       if (subject.kind !== "bucket") return await checkRoot(scan, rootNameOf(subject), report);
       const name = bucketNameOf(subject);
-      await checkBucket(scan, name, () => this.#findLost(scan, name));
+      await checkBucket(
+        scan,
+        name,
+        () => this.#findLost(scan, name),
+        (id) => this.#mayHaveReverted(scan, id),
+      );
     } catch (error) {
       report(toProblem(error));
     }
@@ -82,8 +91,21 @@ export class S3Checker implements Checker {
   async repair(subject: Subject, context: CheckContext): Promise<void> {
     const scan = startScan(this.#options, context);
     this.#lostEntries = undefined;
+    this.#revertibleBuckets = undefined;
     if (subject.kind === "bucket") await repairBucket(scan, bucketNameOf(subject));
     else await ROOT_REPAIRS[rootNameOf(subject)](scan);
+  }
+
+  async rebuildHints(subject: Subject, context: CheckContext): Promise<void> {
+    if (subject.kind !== "bucket") return;
+    const scan = startScan(this.#options, context);
+    const bucket = await readBucket(scan, bucketNameOf(subject));
+    if (bucket !== undefined) await rebuildDirectory(scan, bucket.id);
+  }
+
+  async #mayHaveReverted(scan: Scan, bucketId: string): Promise<boolean> {
+    this.#revertibleBuckets ??= await findRevertibleBuckets(scan);
+    return this.#revertibleBuckets.has(bucketId);
   }
 
   /** Only the catalog names lost buckets, and only the pool has those that are not recorded yet. */

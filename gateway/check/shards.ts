@@ -14,23 +14,24 @@ import {
   omapKey,
 } from "../../client/class/bucket-index/index-keys.ts";
 import type { Location, Problem } from "../../client/damage.ts";
-import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { compareBytes, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { isServiceError } from "../service-error.ts";
+import type { BucketIndex } from "../store/bucket-index.ts";
+import type { BucketRecord } from "../store/bucket-record.ts";
+import { NEW_SHARD } from "../store/buckets.ts";
+import { callIndex, isIndexError, listObjectNames, type PoolListing } from "../store/operation.ts";
+import type { ShardRange } from "../store/range-cache.ts";
+import { firstShardName, ShardDirectory, shardNamePrefix } from "../store/shard-directory.ts";
 import {
-  type BucketIndex,
-  firstShardName,
   ignoreMissingShard,
   readHeader,
   type Shard,
-  type ShardRange,
-  searchShards,
-} from "../store/bucket-index.ts";
-import type { BucketRecord } from "../store/bucket-record.ts";
-import { NEW_SHARD } from "../store/buckets.ts";
-import { callIndex, isIndexError, type PoolListing } from "../store/operation.ts";
+  ShardLocator,
+  successorOfShard,
+} from "../store/shard-locator.ts";
 import { recoverSplit } from "../store/splitter.ts";
 import { ignoreUnreadable, type Scan, toProblem } from "./scan.ts";
 
@@ -45,21 +46,63 @@ export interface Gap extends ShardRange {
   readonly successor: Shard | undefined;
 }
 
+/**
+ * Finds a bucket's shards without following links, sorted by `from`. Includes split targets, but not
+ * sealed shards, which hold nothing and may be unlinked.
+ */
+export async function searchShards(
+  scan: Scan & { readonly bucket: string },
+  listing: PoolListing,
+  onUnreadable = ignoreMissingShard,
+): Promise<Shard[]> {
+  const shards: Shard[] = [];
+  for await (const object of listObjectNames(listing)) {
+    if (!object.startsWith(shardNamePrefix(scan.bucket))) continue;
+    const header = await readHeader(scan, object).catch(onUnreadable);
+    if (header?.bucket === scan.bucket && header.state !== "sealed")
+      shards.push({ object, header });
+  }
+  return shards.sort((left, right) => compareBytes(left.header.from, right.header.from));
+}
+
+/** Returns the IDs of the buckets that have a shard, linked or not, in a PG that was lost. */
+export async function findRevertibleBuckets(scan: Scan): Promise<ReadonlySet<string>> {
+  const buckets = new Set<string>();
+  for await (const object of listObjectNames(scan.partialListing)) {
+    const [, bucket] = /^index\.([^.]+\.[^.]+)/.exec(object) ?? [];
+    if (bucket !== undefined && scan.context.wasLost(scan.pool, object)) buckets.add(bucket);
+  }
+  return buckets;
+}
+
+/** Makes the shard directory match the links, which must have no gaps. */
+export async function rebuildDirectory(scan: Scan, bucket: string): Promise<void> {
+  async function* listRanges(): AsyncGenerator<ShardRange> {
+    for await (const { object, header } of new ShardLocator({ ...scan, bucket }).list())
+      yield { object, from: header.from };
+  }
+  const directory = new ShardDirectory({ ...scan.writer, clock: scan.clock, bucket });
+  await directory.rebuild(listRanges()).catch((error: unknown) => {
+    // A repair must work on a full cluster, and while a bucket is deleted.
+    if (!isServiceError(error, "CLUSTER_FULL")) ignoreMissingShard(error);
+  });
+}
+
 /** Yields a bucket's shards and gaps in key order. `search` is called at the first gap. */
 async function* walk(
   scan: Scan,
   bucket: string,
   search: () => Promise<readonly Shard[]>,
+  locator = new ShardLocator({ ...scan, bucket }),
 ): AsyncGenerator<Shard | Gap> {
   let survivors: readonly Shard[] | undefined;
   let range: ShardRange | undefined = { object: firstShardName(bucket), from: EMPTY_BYTES };
   while (range !== undefined) {
     const { object, from }: ShardRange = range;
     try {
-      const header = await readHeader(scan, object);
-      yield { object, header };
-      const { next, to } = header;
-      range = next === undefined || to === undefined ? undefined : { object: next, from: to };
+      const shard: Shard = await locator.follow(range);
+      if (equalBytes(shard.header.from, from)) yield shard;
+      range = successorOfShard(shard.header);
     } catch (error) {
       ignoreUnreadableShard(error);
       survivors ??= await search();
@@ -80,6 +123,7 @@ async function* walk(
 export async function* surveyShards(
   scan: Scan,
   bucket: string,
+  locator?: ShardLocator,
 ): AsyncGenerator<Shard | (ShardRange & { to: IndexPosition | undefined; problem: Problem })> {
   let searchProblem: Problem | undefined;
   const searchIn = (listing: PoolListing) =>
@@ -90,7 +134,7 @@ export async function* surveyShards(
       searchProblem = toProblem(error);
       return searchIn(scan.partialListing);
     });
-  for await (const item of walk(scan, bucket, search)) {
+  for await (const item of walk(scan, bucket, search, locator)) {
     if ("header" in item) yield item;
     else {
       const problem = searchProblem ?? toShardProblem(item.error, item.object);
@@ -101,13 +145,21 @@ export async function* surveyShards(
 
 /**
  * Returns the shards that are in service but not linked, because an earlier shard has reverted to
- * before a split. A split links its target before it opens it, so the links are read last.
+ * before a split, or they have reverted to before their merge. A split links its target before it
+ * opens it, so the links are read after the shards.
  */
 export async function findUnlinkedShards(scan: Scan, bucket: string): Promise<Shard[]> {
   const shards = await searchShards({ ...scan, bucket }, scan.listing);
   const linked = new Set<string>();
   for await (const { object } of walk(scan, bucket, async () => shards)) linked.add(object);
-  return shards.filter(({ object, header }) => header.state !== "filling" && !linked.has(object));
+  const unlinked: Shard[] = [];
+  for (const { object, header: listed } of shards) {
+    if (listed.state === "filling" || linked.has(object)) continue;
+    // The shard may have been merged since it was listed.
+    const header = await readHeader(scan, object).catch(ignoreMissingShard);
+    if (header !== undefined && header.state !== "sealed") unlinked.push({ object, header });
+  }
+  return unlinked;
 }
 
 /** Copies the versions of unlinked shards to the linked ones, which must have no gaps. */

@@ -26,11 +26,11 @@ import { formatVersionId } from "../s3/protocol/names.ts";
 import { encryptedSize } from "../service/data-key.ts";
 import { type Envelope, objectMetadata } from "../service/object-metadata.ts";
 import { isServiceError } from "../service-error.ts";
-import { readHeader, type Shard } from "../store/bucket-index.ts";
 import { bucketSubject, type StoredBucket } from "../store/bucket-record.ts";
 import { KeyStore } from "../store/key-store.ts";
 import { callIndex, isIndexError, omapEntriesOf, operateIfExists } from "../store/operation.ts";
 import { KEY_STORE_OBJECT } from "../store/roots.ts";
+import type { Shard, ShardLocator } from "../store/shard-locator.ts";
 import { mapToStripes } from "../store/stripes.ts";
 import { findDependency, type Scan, toProblem } from "./scan.ts";
 
@@ -40,14 +40,16 @@ export class VersionCheck {
   readonly #scan: Scan;
   readonly #bucket: StoredBucket;
   readonly #keys: KeyStore;
+  readonly #locator: ShardLocator;
 
-  constructor(scan: Scan, bucket: StoredBucket) {
+  constructor(scan: Scan, bucket: StoredBucket, locator: ShardLocator) {
+    this.#locator = locator;
     this.#scan = scan;
     this.#bucket = bucket;
     this.#keys = new KeyStore(scan);
   }
 
-  /** Covers the key range in the shard's header, even if a split moves part of it meanwhile. */
+  /** Covers the key range in the shard's header, even if a split or a merge moves it meanwhile. */
   async checkShard(shard: Shard): Promise<void> {
     const { client, pool } = this.#scan;
     const range = rangeOfKind("d", { from: shard.header.from, until: shard.header.to });
@@ -55,8 +57,13 @@ export class VersionCheck {
     while (range.until === undefined || compareBytes(from, range.until) < 0) {
       const step = { type: "getRange", from, until: range.until, limit: MAX_PAGE_ITEMS } as const;
       const page = omapEntriesOf((await operateIfExists(client, { pool, object }, [step]))?.[0]);
-      // A shard's range only shrinks, so it owned this range when the page was read.
-      const { to, next } = await readHeader(this.#scan, object);
+      // A shard gains only empty ranges, so the page lacks no older entry of its present range.
+      const owner = await this.#locator.locate(positionOfEntry(from));
+      if (owner.object !== object) {
+        object = owner.object;
+        continue;
+      }
+      const { to, next } = owner.header;
       const entries = page.filter(
         ({ key }) => to === undefined || compareBytes(positionOfEntry(key), to) < 0,
       );
@@ -64,10 +71,7 @@ export class VersionCheck {
       const last = entries.at(-1);
       if (last !== undefined) from = afterEntry(last.key);
       else if (to === undefined || next === undefined) return;
-      else {
-        object = next;
-        if (compareBytes(positionOfEntry(from), to) < 0) from = omapKey("d", to);
-      }
+      else [object, from] = [next, omapKey("d", to)];
     }
   }
 
@@ -162,9 +166,9 @@ export class VersionCheck {
         ]);
         return omapEntriesOf(found?.[0]).length === 0 ? undefined : { type: "key", key };
       }
-      if (!isIndexError(error, "ELSEWHERE")) throw error;
-      const { next } = await readHeader(this.#scan, shard);
-      return next === undefined ? undefined : await this.#locate(next, entry);
+      if (!isIndexError(error, "ELSEWHERE", "GONE")) throw error;
+      const { object, header } = await this.#locator.locate(positionOfEntry(entry));
+      return header.state === "sealed" ? undefined : await this.#locate(object, entry);
     }
   }
 }

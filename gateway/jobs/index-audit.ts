@@ -10,6 +10,7 @@ import type { CollectorOptions } from "../store/collector.ts";
 import { markStep, parseIndexObject, refreshMark } from "../store/marks.ts";
 import { attributesOf, failureToError, isIndexError, operateIfExists } from "../store/operation.ts";
 import { initializeRoots } from "../store/roots.ts";
+import { readHeader, ShardLocator } from "../store/shard-locator.ts";
 import { AUDIT_XATTR, auditState, LEDGER_OBJECT } from "../store/usage-ledger.ts";
 import { adoptObject, type CatalogOptions } from "./catalog-update.ts";
 import type { UsageReporter } from "./usage-reporter.ts";
@@ -73,6 +74,10 @@ async function auditObject(options: AuditOptions, object: string): Promise<void>
   }
   try {
     for (const mark of SHARD_MARKS) await refreshMark(options, shard, mark);
+    // A search for the shard adds it to the shard directory, if it is missing there.
+    const { from } = await readHeader(options, object);
+    if (from.byteLength > 0)
+      await ShardLocator.withDirectory({ ...options, ...shard }).locate(from);
   } catch (error) {
     if (!isIndexError(error, "GONE", "BUSY")) throw error;
   }

@@ -24,7 +24,7 @@ import {
 } from "../s3/protocol/lifecycle.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
-import type { PageQuery, Shard, ShardPage } from "../store/bucket-index.ts";
+import type { PageQuery, ShardPage } from "../store/bucket-index.ts";
 import { parseBucketObjectName } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
@@ -36,6 +36,7 @@ import {
   type ShardRef,
 } from "../store/marks.ts";
 import { callIndex, isIndexError, type OsdClient, type PoolListing } from "../store/operation.ts";
+import type { Shard } from "../store/shard-locator.ts";
 
 const PAGE_SIZE = 1_000;
 /**
@@ -317,7 +318,7 @@ async function* scan<Item>(
   let from: IndexPosition | undefined = start;
   while (from !== undefined && (to === undefined || compareBytes(from, to) < 0)) {
     const query: PageQuery = { bucket, from, prefix: "", delimiter: "", limit: PAGE_SIZE };
-    const page: ShardPage<Item> = await index.callAt(method, from, query);
+    const page: ShardPage<Item> = await index.listPage(method, query);
     yield* page.items;
     from = page.end ?? page.to;
   }

@@ -9,12 +9,6 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
 import {
-  firstShardName,
-  ignoreMissingShard,
-  readHeader,
-  type Shard,
-} from "../store/bucket-index.ts";
-import {
   annotateBucket,
   bucketObjectName,
   parseBucketObjectName,
@@ -24,6 +18,8 @@ import {
 import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, type MarkListing, markStep, parseIndexObject } from "../store/marks.ts";
 import { callIndex, type IndexPool } from "../store/operation.ts";
+import { firstShardName } from "../store/shard-directory.ts";
+import { ignoreMissingShard, readHeader, type Shard } from "../store/shard-locator.ts";
 import { LEDGER_OBJECT } from "../store/usage-ledger.ts";
 
 const CONCURRENCY = 16;

@@ -1,12 +1,12 @@
 /**
  * The sharded index of one bucket (RGW's bucket index): routes each call to the right shard.
  *
- * Each shard holds a contiguous range of keys and links to the next shard. The gateway's cache of
- * those ranges is only a hint: a shard checks every call against its own range (invariant G3), and
- * the gateway retries when the key has moved or is being moved by a split.
+ * Each shard holds a contiguous range of keys. A call goes to the shard that the range cache or the
+ * shard directory suggests. That shard checks the call against its own range (invariant G3), and the
+ * gateway retries when a split or a merge has moved the key or is moving it.
  *
- * If a shard is lost, requests for its keys fail (invariant G18). The gateway finds the shards after
- * it by listing the index pool, and continues to serve those.
+ * If a shard is lost, requests for its keys fail (invariant G18). The directory still leads to the
+ * shards after it.
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
@@ -19,20 +19,19 @@ import {
 import type { ShardHeader } from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
-import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
-import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
+import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
+import { fanOut } from "./shard-fan-out.ts";
 import {
-  callIndex,
-  type IndexPool,
-  isIndexError,
-  listObjectNames,
-  type OsdClient,
-  type PoolListing,
-} from "./operation.ts";
+  ignoreMissingShard,
+  type LocatorOptions,
+  type Shard,
+  ShardLocator,
+  successorOfShard,
+} from "./shard-locator.ts";
+import { completeMerge, type MergeContext } from "./shard-merger.ts";
 import { recoverSplit, splitShard } from "./splitter.ts";
 
 /** How long a call is retried while its key is moving between shards. */
@@ -46,48 +45,36 @@ const STALLED_SPLIT_MS = 2_000;
  * would grow without bound while writes outpace the splits.
  */
 const MAX_CONCURRENT_SPLITS = 2;
-/** Minimum time between two listings of the index pool for one damaged bucket. */
-const SHARD_SEARCH_INTERVAL_MS = 60_000;
 
-export interface BucketIndexOptions {
-  readonly client: OsdClient;
+export interface BucketIndexOptions extends LocatorOptions {
   readonly clock: Clock;
-  readonly pool: PoolId;
-  /** The bucket ID. */
-  readonly bucket: string;
   readonly newId: () => string;
-  /** Called for a missing shard. Returns the error to throw, or undefined if the bucket was deleted. */
-  readonly reportIfLost?: (object: string) => Promise<Error | undefined>;
-  readonly listing?: PoolListing;
+  /** For a repair, which must not reach the unlinked shards that the directory may name. */
+  readonly bypassesDirectory?: boolean;
 }
+
+type ShardSettings = Pick<ShardHeader, "generation" | "versioning">;
 
 interface KeyInput {
   readonly bucket: string;
   readonly key: string;
 }
 
-export function firstShardName(bucket: string): string {
-  return `index.${bucket}.0`;
-}
-
 export class BucketIndex {
-  readonly #options: BucketIndexOptions;
-  readonly #ranges: ShardRanges;
+  readonly #options: BucketIndexOptions & MergeContext;
+  readonly #locator: ShardLocator;
   /** Shards that this gateway is currently splitting. */
   readonly #splitting = new Set<string>();
   /** Throttles of the shards that were too large at their last write. */
   readonly #throttles = new Map<string, ShardThrottle>();
-  /** Header reads in flight, by shard. */
-  readonly #headerReads = new Map<string, Promise<void>>();
-  readonly #searches: PromiseCache<readonly Shard[]>;
+  /** Changes of the settings in progress, by generation. */
+  readonly #configuring = new Map<number, Promise<void>>();
 
   constructor(options: BucketIndexOptions) {
-    this.#options = options;
-    this.#ranges = new ShardRanges(firstShardName(options.bucket));
-    this.#searches = new PromiseCache(options.clock, {
-      ttlMs: SHARD_SEARCH_INTERVAL_MS,
-      maxSize: 1,
-    });
+    this.#locator = options.bypassesDirectory
+      ? new ShardLocator(options)
+      : ShardLocator.withDirectory(options);
+    this.#options = { ...options, locator: this.#locator };
   }
 
   callByKey<Input extends KeyInput, Output>(
@@ -110,90 +97,59 @@ export class BucketIndex {
     const { clock, pool } = this.#options;
     const deadlineMs = clock.nowMs() + MAX_RETRY_MS;
     let busySinceMs: number | undefined;
-    const missing: string[] = [];
-    for (;;) {
-      const range = this.#ranges.find(position);
-      const { object } = range;
+    let { object } = this.#locator.guess(position);
+    for (let isFirstAttempt = true; ; isFirstAttempt = false) {
       const client = this.#throttles.get(object)?.clientUntil(deadlineMs) ?? this.#options.client;
       try {
         return await callIndex(client, { pool, object }, method, input);
       } catch (error) {
-        if (isIndexError(error, "GONE")) {
-          await this.#routeAround(range, position, missing, error);
-          continue;
-        }
-        // ELSEWHERE: the key has moved to another shard. BUSY: a split is moving it.
-        if (!isIndexError(error, "ELSEWHERE", "BUSY")) throw error;
+        if (!isIndexError(error, "ELSEWHERE", "GONE", "BUSY")) throw error;
         const nowMs = clock.nowMs();
         if (nowMs > deadlineMs) throw indexBusy(error);
-        if (error.code === "ELSEWHERE") {
+        if (error.code !== "BUSY") {
           busySinceMs = undefined;
-          await this.#loadRanges(position, object, deadlineMs);
+          const hint = isFirstAttempt ? await this.#findOtherHint(position, object) : undefined;
+          object = hint ?? (await this.#findOwner(position, deadlineMs));
           continue;
         }
-        // Measure the stall from the first BUSY response, excluding the time to reach the shard.
+        // A split is moving the key. Measure the stall from the first BUSY response, excluding the
+        // time to reach the shard.
         busySinceMs ??= nowMs;
         await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
-        if (nowMs - busySinceMs > STALLED_SPLIT_MS) await recoverSplit(this.#options, object);
+        if (nowMs - busySinceMs <= STALLED_SPLIT_MS) continue;
+        // Only a link proves that the target of a split is complete, so a hint is not enough.
+        object = await this.#findOwner(position, deadlineMs);
+        await recoverSplit(this.#options, object).catch(ignoreMissingShard);
       }
     }
   }
 
-  /**
-   * Corrects the cached ranges after a call found no shard, or throws if no other shard owns
-   * `position`. `missing` holds the shards that this call has already failed to find.
-   */
-  async #routeAround(
-    gone: ShardRange,
-    position: IndexPosition,
-    missing: string[],
-    cause: Error,
-  ): Promise<void> {
-    const { bucket, listing, reportIfLost } = this.#options;
-    if (!missing.includes(gone.object)) {
-      // A repair replaces adjacent lost shards with one. Follow the links again before giving up.
-      missing.push(gone.object);
-      if (this.#ranges.forget(gone)) return;
-    }
-    const loss = await reportIfLost?.(gone.object);
-    if (loss === undefined || listing === undefined) throw loss ?? cause;
-    const shards = await this.#searches.get(bucket, () => searchShards(this.#options, listing));
-    const nearest = shards.findLast(
-      ({ object, header: { state, from } }) =>
-        state !== "filling" && compareBytes(from, position) <= 0 && !missing.includes(object),
-    );
-    if (nearest === undefined || compareBytes(nearest.header.from, gone.from) <= 0) throw loss;
-    this.#ranges.recordSuccessor({ to: nearest.header.from, next: nearest.object });
+  async #findOtherHint(position: IndexPosition, rejectedBy: string): Promise<string | undefined> {
+    await this.#locator.loadHints(position);
+    const { object } = this.#locator.guess(position);
+    return object === rejectedBy ? undefined : object;
   }
 
-  /** Caches the shard ranges from the shard `from` up to the one that owns `position`. */
-  async #loadRanges(position: IndexPosition, from: string, deadlineMs: number): Promise<void> {
-    let object = from;
-    do {
-      // The caller's next attempt goes to the missing shard, and handles the error.
-      await this.#loadSuccessor(object, deadlineMs).catch(ignoreMissingShard);
-      const owner = this.#ranges.find(position).object;
-      if (owner === object) return;
-      object = owner;
-    } while (this.#options.clock.nowMs() < deadlineMs);
-  }
-
-  /** Concurrent calls share one read, because all requests to a new gateway follow the same links. */
-  #loadSuccessor(object: string, deadlineMs: number): Promise<void> {
-    const pending = this.#headerReads.get(object);
-    if (pending !== undefined) {
-      // The shared read has the timeout of an earlier request. This request may have time to retry.
-      return pending.catch((error: unknown) => {
-        const hasTime = this.#options.clock.nowMs() < deadlineMs;
-        if (!hasTime || !isClusterError(error, "TIMEOUT")) throw error;
-        return this.#loadSuccessor(object, deadlineMs);
+  /** Returns the name of the shard that owns `position`, after completing any merge of its range. */
+  async #findOwner(position: IndexPosition, deadlineMs: number): Promise<string> {
+    for (;;) {
+      const shard = await this.#locator.locateShared(position, () => {
+        if (this.#options.clock.nowMs() > deadlineMs) throw indexBusy();
       });
+      if (shard.header.state !== "sealed") return shard.object;
+      await completeMerge(this.#options, shard);
     }
-    const read = readHeader(this.#options, object)
-      .then((header) => this.#ranges.recordSuccessor(header))
-      .finally(() => this.#headerReads.delete(object));
-    this.#headerReads.set(object, read);
-    return read;
+  }
+
+  /** Fetches a page of a listing, and caches the shard in which the listing would continue. */
+  async listPage<Query extends PageQuery, Page extends Pick<ShardHeader, "to" | "next">>(
+    method: ClassMethod<Query, Page>,
+    query: Query,
+  ): Promise<Page> {
+    const page = await this.callAt(method, query.from, query);
+    const successor = successorOfShard(page);
+    if (successor !== undefined) this.#locator.remember(successor);
+    return page;
   }
 
   /** Starts or stops throttling the calls to the shard that owns `key`. */
@@ -215,7 +171,11 @@ export class BucketIndex {
     if (!isOverdue && this.#splitting.size >= MAX_CONCURRENT_SPLITS) return;
     this.#splitting.add(object);
     try {
-      await splitShard(this.#options, object, key);
+      const created = await splitShard(this.#options, object, key);
+      if (created === undefined) return;
+      // With ascending keys, no later write to this shard would remove its throttle.
+      this.#throttles.delete(object);
+      await this.#locator.directory?.add([created]);
     } finally {
       this.#splitting.delete(object);
     }
@@ -223,134 +183,51 @@ export class BucketIndex {
 
   /** Returns the cached name of the shard that owns `key`. A call for that key refreshes it. */
   shardOf(key: string): string {
-    return this.#ranges.find(positionOfKey(key)).object;
+    return this.#locator.guess(positionOfKey(key)).object;
   }
 
-  /** Yields the current shards in key order. */
-  async *shards(): AsyncGenerator<Shard> {
-    let next = firstShardName(this.#options.bucket);
-    try {
-      for await (const shard of listShards(this.#options)) {
-        next = shard.header.next ?? next;
-        yield shard;
-      }
-    } catch (error) {
-      throw await this.#explain(error, next);
-    }
+  /** Yields the current shards in key order, at the cost of one read each. */
+  shards(): AsyncGenerator<Shard> {
+    return this.#locator.list();
   }
 
-  /** Reads each shard's `next` link after the update, so that a concurrent split is covered. */
-  async callAll(
-    method: typeof indexClass.configure | typeof indexClass.close,
-    { generation, versioning }: Pick<ShardHeader, "generation" | "versioning">,
-  ): Promise<void> {
+  /** Visits each shard at least once, several at a time. Stops at the first error. */
+  forEachShard(visit: (shard: Shard) => Promise<void> | void): Promise<void> {
+    return fanOut(this.#options, {
+      async visit(shard) {
+        await visit(shard);
+        return shard.header;
+      },
+    });
+  }
+
+  /**
+   * Sends the settings to every shard (invariant G1). That can outlast a client's timeout, so a
+   * retry joins the run in progress, or continues from the checkpoint of another gateway's run.
+   */
+  configure({ generation, versioning }: ShardSettings): Promise<void> {
     const { client, pool, bucket } = this.#options;
+    const { directory } = this.#locator;
     const input = { bucket, generation, versioning };
-    for (let next: string | undefined = firstShardName(bucket); next !== undefined; ) {
-      const object: string = next;
-      try {
-        await callIndex(client, { pool, object }, method, input);
-        next = (await readHeader(this.#options, object)).next;
-      } catch (error) {
-        throw await this.#explain(error, object);
-      }
-    }
+    const running =
+      this.#configuring.get(generation) ??
+      fanOut(this.#options, {
+        visit: ({ object }) => callIndex(client, { pool, object }, indexClass.configure, input),
+        onProgress: async (from) => await directory?.saveCheckpoint(generation, from),
+        loadProgress: async () => await directory?.readCheckpoint(generation),
+      }).finally(() => this.#configuring.delete(generation));
+    this.#configuring.set(generation, running);
+    return running;
   }
 
-  /** Replaces GONE, which means that the bucket was deleted, if the shard `object` was lost. */
-  async #explain(error: unknown, object: string): Promise<unknown> {
-    if (!isIndexError(error, "GONE")) return error;
-    return (await this.#options.reportIfLost?.(object)) ?? error;
-  }
-}
-
-export interface Shard {
-  readonly object: string;
-  readonly header: ShardHeader;
-}
-
-/** Follows the `next` links from the first shard. Omits the targets of unfinished splits. */
-export async function* listShards(
-  options: Pick<BucketIndexOptions, "client" | "pool" | "bucket">,
-): AsyncGenerator<Shard> {
-  let object: string | undefined = firstShardName(options.bucket);
-  while (object !== undefined) {
-    const header: ShardHeader = await readHeader(options, object);
-    yield { object, header };
-    object = header.next;
-  }
-}
-
-/** Finds a bucket's shards without following links, sorted by `from`. Includes split targets. */
-export async function searchShards(
-  index: IndexPool & { readonly bucket: string },
-  listing: PoolListing,
-  onUnreadable = ignoreMissingShard,
-): Promise<Shard[]> {
-  const shards: Shard[] = [];
-  for await (const object of listObjectNames(listing)) {
-    if (!object.startsWith(`index.${index.bucket}.`)) continue;
-    const header = await readHeader(index, object).catch(onUnreadable);
-    if (header?.bucket === index.bucket) shards.push({ object, header });
-  }
-  return shards.sort((left, right) => compareBytes(left.header.from, right.header.from));
-}
-
-export function ignoreMissingShard(error: unknown): undefined {
-  if (!isIndexError(error, "GONE")) throw error;
-  return undefined;
-}
-
-export async function readHeader(
-  { client, pool }: Pick<BucketIndexOptions, "client" | "pool">,
-  object: string,
-): Promise<ShardHeader> {
-  return (await callIndex(client, { pool, object }, indexClass.header, {})).header;
-}
-
-export interface ShardRange {
-  readonly object: string;
-  readonly from: IndexPosition;
-}
-
-/** The gateway's cache of which shard owns which keys. */
-export class ShardRanges {
-  /** Sorted by `from`. The first shard never changes, so all others can be found from it. */
-  readonly #shards: ShardRange[];
-
-  constructor(first: string) {
-    this.#shards = [{ object: first, from: new Uint8Array(0) }];
-  }
-
-  /** Returns the last known shard that starts at or before `position`. */
-  find(position: IndexPosition): ShardRange {
-    return this.#shards[this.#findIndex(position)] as ShardRange;
-  }
-
-  /** Records the successor of a shard, from its header. A shard's `from` never changes. */
-  recordSuccessor({ to, next }: Pick<ShardHeader, "to" | "next">): void {
-    if (to === undefined || next === undefined) return;
-    const index = this.#findIndex(to);
-    if (this.#shards[index]?.object === next) return;
-    this.#shards.splice(index + 1, 0, { object: next, from: to });
-  }
-
-  /** Returns false for the first shard, which cannot be forgotten. */
-  forget({ object }: ShardRange): boolean {
-    const index = this.#shards.findIndex((shard) => shard.object === object);
-    if (index > 0) this.#shards.splice(index, 1);
-    return index !== 0;
-  }
-
-  #findIndex(position: IndexPosition): number {
-    let [low, high] = [0, this.#shards.length - 1];
-    while (low < high) {
-      const middle = Math.ceil((low + high) / 2);
-      const { from } = this.#shards[middle] as ShardRange;
-      if (compareBytes(from, position) <= 0) low = middle;
-      else high = middle - 1;
-    }
-    return low;
+  /** Closes every shard for DeleteBucket. Calls `onProgress` regularly if there are many. */
+  close(generation: number, onProgress: () => Promise<void>): Promise<void> {
+    const { client, pool, bucket } = this.#options;
+    const input = { bucket, generation };
+    return fanOut(this.#options, {
+      visit: ({ object }) => callIndex(client, { pool, object }, indexClass.close, input),
+      onProgress,
+    });
   }
 }
 
@@ -368,6 +245,7 @@ export interface ShardPage<Item> {
   readonly end?: IndexPosition | undefined;
   /** Where the next shard starts. Undefined for the last shard. */
   readonly to?: IndexPosition | undefined;
+  readonly next?: string | undefined;
 }
 
 export interface ListingQuery<Item> {
@@ -376,8 +254,8 @@ export interface ListingQuery<Item> {
   readonly prefix: string;
   readonly delimiter: string;
   readonly limit: number;
-  /** Fetches a page from the shard that owns `position`. */
-  fetchPage(position: IndexPosition, page: PageQuery): Promise<ShardPage<Item>>;
+  /** Fetches a page from the shard that owns `page.from`. */
+  fetchPage(page: PageQuery): Promise<ShardPage<Item>>;
 }
 
 interface ListingItem {
@@ -399,7 +277,7 @@ export async function collectPages<Found extends ListingItem>(
   while (from !== undefined && (end === undefined || compareBytes(from, end) < 0)) {
     // With a limit of 0, the call only finds out whether more items follow.
     const remaining = limit - items.length;
-    const page = await fetchPage(from, { bucket: id, from, prefix, delimiter, limit: remaining });
+    const page = await fetchPage({ bucket: id, from, prefix, delimiter, limit: remaining });
     items.push(...page.items);
     if (page.items.length >= remaining && page.end !== undefined)
       return { items, isComplete: false };

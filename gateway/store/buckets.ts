@@ -28,7 +28,7 @@ import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import { BucketCatalog, type ListedBucket } from "./bucket-catalog.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
-import { BucketIndex, firstShardName } from "./bucket-index.ts";
+import { BucketIndex } from "./bucket-index.ts";
 import {
   type BucketName,
   type BucketSetting,
@@ -46,23 +46,24 @@ import {
 } from "./bucket-record.ts";
 import { markStep } from "./marks.ts";
 import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
-import { callIndex, failureToError, isIndexError, type PoolListing } from "./operation.ts";
+import { callIndex, failureToError, isIndexError } from "./operation.ts";
+import { RangeCache } from "./range-cache.ts";
 import { type RootedPool, reportLoss } from "./roots.ts";
+import { firstShardName } from "./shard-directory.ts";
+import { createUploadPager, type UploadListingOptions } from "./upload-listing.ts";
 import { LEDGER_OBJECT, readUsage } from "./usage-ledger.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 const CACHE_TTL_MS = 1_000;
 const MAX_CACHED_BUCKETS = 10_000;
-/** A deletion that has not finished after this long is rolled back by the next reader. */
+/** A deletion that has made no progress for this long is rolled back by the next reader. */
 const DELETE_TIMEOUT_MS = 30_000;
 /** Value of `closing.startedAtMs` during a rollback, which any gateway can then finish. */
 const REOPENING = 0;
 /** Settings that are not sent to the shards, because no object mutation depends on them. */
 const UNFENCED_SETTINGS: readonly BucketSetting[] = ["cors", "tags", "website"];
 
-export interface BucketsOptions extends RootedPool {
-  /** Lists the index pool, to find the shards that follow a lost one. */
-  readonly listing?: PoolListing;
+export interface BucketsOptions extends RootedPool, UploadListingOptions {
   readonly clock: Clock;
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
@@ -136,6 +137,7 @@ export class Buckets {
    * with the cached bucket record.
    */
   readonly #indexes = new Map<string, { index: BucketIndex; isNamed: boolean }>();
+  readonly #ranges = new RangeCache();
 
   constructor(options: BucketsOptions) {
     this.#options = options;
@@ -261,8 +263,7 @@ export class Buckets {
     await this.#updateRecord(bucket, next, steps);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
-    if (!UNFENCED_SETTINGS.includes(setting))
-      await bucket.index.callAll(indexClass.configure, next);
+    if (!UNFENCED_SETTINGS.includes(setting)) await bucket.index.configure(next);
     await this.#updateCatalog(bucket);
   }
 
@@ -271,7 +272,7 @@ export class Buckets {
     if (bucket.settings.has("objectLock") && versioning !== "enabled") throw lockNeedsVersioning();
     const next = { ...nextGeneration(bucket, versioning === bucket.versioning), versioning };
     await this.#updateRecord(bucket, next);
-    await bucket.index.callAll(indexClass.configure, next);
+    await bucket.index.configure(next);
     this.#invalidate(bucket);
     await this.#updateCatalog(bucket);
   }
@@ -282,15 +283,20 @@ export class Buckets {
     const { owner, index } = bucket;
     if (bucket.closing !== undefined) throw bucketBusy(bucket);
     // Fail early, to avoid closing and reopening the shards of a bucket that is not empty.
-    for await (const { header } of index.shards()) {
+    await index.forEachShard(({ header }) => {
       if (header.counts.keys > 0) throw bucketNotEmpty(bucket);
-    }
+    });
     await this.#owned.markDeleting(bucket);
     const generation = bucket.generation + 1;
-    const closing = { ...bucket, generation, closing: { startedAtMs: Math.floor(clock.wallMs()) } };
-    await this.#updateRecord(bucket, closing);
+    let closing = bucket;
+    const markClosing = async (): Promise<void> => {
+      const next = { ...bucket, generation, closing: { startedAtMs: Math.floor(clock.wallMs()) } };
+      await this.#updateRecord(closing, next);
+      closing = next;
+    };
+    await markClosing();
     try {
-      await bucket.index.callAll(indexClass.close, closing);
+      await index.close(generation, markClosing);
     } catch (error) {
       if (!isIndexError(error, "NOT_EMPTY", "BUSY")) throw error;
       await this.#reopen(closing);
@@ -324,6 +330,11 @@ export class Buckets {
         if (!isIndexError(error, "GONE")) throw error;
       }
     }
+  }
+
+  /** Returns the function that fetches the pages of one ListMultipartUploads request. */
+  createUploadPager({ index }: Bucket) {
+    return createUploadPager(this.#options, index);
   }
 
   /** Yields a user's buckets in name order. */
@@ -376,7 +387,7 @@ export class Buckets {
     const open = { ...opening, closing: undefined };
     try {
       if (!isReopening) await this.#updateRecord(bucket, opening);
-      await bucket.index.callAll(indexClass.configure, open);
+      await bucket.index.configure(open);
       await this.#updateRecord(opening, open);
     } catch (error) {
       // Another gateway has finished the rollback or started a new deletion.
@@ -419,7 +430,12 @@ export class Buckets {
       if (name === undefined || (await this.#find(name))?.id !== id) return undefined;
       return reportLoss(this.#options, bucketSubject(name), `index shard ${object} is missing`);
     };
-    const index = new BucketIndex({ ...this.#options, bucket: id, reportIfLost });
+    const index = new BucketIndex({
+      ...this.#options,
+      bucket: id,
+      ranges: this.#ranges,
+      reportIfLost,
+    });
     this.#indexes.set(id, { index, isNamed: name !== undefined });
     return index;
   }

@@ -2,7 +2,7 @@
  * Garbage collection, the counterpart of RGW's GC.
  *
  * Deletes the stripes of overwritten and deleted versions and of abandoned uploads, cleans up after
- * interrupted splits, and removes the shards of deleted buckets.
+ * interrupted splits, merges empty shards, and removes the shards of deleted buckets.
  *
  * A shard's omap has an intent for each uncommitted upload, and a deferred delete (RGW's GC queue
  * entry) for stripes that are no longer referenced. An expired intent becomes a deferred delete.
@@ -11,6 +11,7 @@
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
@@ -18,12 +19,14 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Mark } from "../../cluster/message/object-mark.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
-import { firstShardName, ignoreMissingShard, listShards, readHeader } from "./bucket-index.ts";
 import { isBucketDeleted } from "./bucket-record.ts";
 import type { JobAlerts } from "./job-alerts.ts";
 import { listMarkedShards, type MarkListing, refreshMark, type ShardRef } from "./marks.ts";
 import { callIndex, isIndexError, objectExists, removeObject } from "./operation.ts";
 import { minSafeAgeMs } from "./read-tracker.ts";
+import { firstShardName, removeDirectory } from "./shard-directory.ts";
+import { ignoreMissingShard, readHeader, ShardLocator } from "./shard-locator.ts";
+import { mergeIfEmpty } from "./shard-merger.ts";
 import { recoverSplit } from "./splitter.ts";
 import { removeStripes, type StripePool } from "./stripes.ts";
 import { forgetUsage } from "./usage-ledger.ts";
@@ -148,13 +151,25 @@ function isolateErrors(
 async function removeTombstone({ client, pool }: CollectorOptions, { object, bucket }: ShardRef) {
   if (await objectExists(client, { pool, object: firstShardName(bucket) })) return;
   await forgetUsage({ client, pool }, bucket);
+  await removeDirectory({ client, pool }, bucket);
   await removeObject(client, { pool, object });
 }
 
 async function collectShard(options: CollectorOptions, shard: ShardRef): Promise<void> {
   await catchShardError(recoverStalledSplit(options, shard));
-  if (await isBucketDeleted(options, shard.bucket))
-    await catchShardError(removeShard(options, shard));
+  const isDeleted = await isBucketDeleted(options, shard.bucket);
+  await catchShardError(isDeleted ? removeShard(options, shard) : mergeShard(options, shard));
+}
+
+/** Returns true if the shard was empty and has been removed (invariant G24). */
+async function mergeShard(
+  { client, pool, clock }: CollectorOptions,
+  { object, bucket }: ShardRef,
+  { isBucketDeleted = false } = {},
+): Promise<boolean> {
+  const locator = ShardLocator.withDirectory({ client, pool, clock, bucket });
+  const header = await readHeader({ client, pool }, object);
+  return await mergeIfEmpty({ client, pool, bucket, locator, isBucketDeleted }, { object, header });
 }
 
 /** Ignores a shard that is gone, splitting or not empty. It keeps its mark for the next pass. */
@@ -170,23 +185,24 @@ async function recoverStalledSplit(
   { object, bucket }: ShardRef,
 ): Promise<void> {
   const { client, pool, clock } = options;
-  const { state, split } = await readHeader(options, object);
+  const { state, split, from } = await readHeader(options, object);
   const isStalled =
     split?.isFrozen && Math.abs(clock.wallMs() - split.phaseStartedAtMs) > MAX_FROZEN_MS;
   if (isStalled) await recoverSplit({ client, pool, bucket }, object);
-  if (state === "filling") await recoverSplitTarget(options, { object, bucket });
+  if (state === "filling") await recoverSplitTarget(options, { object, bucket }, from);
 }
 
 /**
  * Opens or removes the target shard of an interrupted split.
  *
  * A target that is linked from another shard is complete and is opened. Otherwise it is removed,
- * unless a shard still names it as its split target. The source records the target before the
- * target is created, so a target that no shard names can never be linked.
+ * unless the owner of its range still names it as its split target. The source records the target
+ * before the target is created, so a target that it does not name can never be linked.
  */
 async function recoverSplitTarget(
-  { client, pool }: CollectorOptions,
+  { client, pool, clock }: CollectorOptions,
   { object, bucket }: ShardRef,
+  from: IndexPosition,
 ) {
   // The tombstone of a failed deletion makes a bucket whose record is lost look deleted.
   const first = await readHeader({ client, pool }, firstShardName(bucket)).catch(
@@ -195,10 +211,9 @@ async function recoverSplitTarget(
   if (first?.state === "open" || !(await isBucketDeleted({ client, pool }, bucket))) {
     // A missing shard throws GONE, so the target is kept: it may hold the only copy of its index
     // entries (invariant G18).
-    for await (const other of listShards({ client, pool, bucket })) {
-      if (other.object === object) return await recoverSplit({ client, pool, bucket }, object);
-      if (other.header.split?.target === object) return;
-    }
+    const owner = await ShardLocator.withDirectory({ client, pool, clock, bucket }).locate(from);
+    if (owner.object === object) return await recoverSplit({ client, pool, bucket }, object);
+    if (owner.header.split?.target === object) return;
     // A repair retires the target before it restores the links. This then throws GONE.
     await readHeader({ client, pool }, object);
   }
@@ -283,17 +298,24 @@ async function executeDeletes(
 }
 
 /** Removes a shard of a deleted bucket once it has no uploads, intents, deferred deletes or events. */
-async function removeShard({ client, pool }: CollectorOptions, { object, bucket }: ShardRef) {
+async function removeShard(options: CollectorOptions, { object, bucket }: ShardRef) {
+  const { client, pool } = options;
+  const isSealed = (await readHeader(options, object)).state === "sealed";
   const address = { pool, object };
-  for (let isDone = false; !isDone; ) {
+  for (let isDone = isSealed; !isDone; ) {
     ({ isDone } = await callIndex(client, address, indexClass.abandonUploads, {
       bucket,
       limit: 10,
     }));
   }
-  // Shards are removed from last to first, so that the remaining ones stay reachable.
-  const { header } = await callIndex(client, address, indexClass.header, {});
-  if (header.next !== undefined && (await objectExists(client, { pool, object: header.next })))
-    return;
+  const merging = mergeShard(options, { object, bucket }, { isBucketDeleted: true });
+  if (await merging.catch(ignoreMissingShard)) return;
+  // A shard without a predecessor is removed after its successors, so that they stay reachable.
+  const { next } = await readHeader(options, object);
+  if (next !== undefined) {
+    if (await objectExists(client, { pool, object: next })) return;
+    // Another collector has just merged the successor.
+    if ((await readHeader(options, object)).next !== next) return;
+  }
   await callIndex(client, address, indexClass.discard, { bucket });
 }

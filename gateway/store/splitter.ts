@@ -14,6 +14,8 @@ import type { ClassMethod } from "../../client/class/class-method.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
+import type { ShardRange } from "./range-cache.ts";
+import { shardNamePrefix } from "./shard-directory.ts";
 
 /**
  * Freeze once at most this many changed entries remain to be copied. If the copy cannot keep up
@@ -44,24 +46,29 @@ function createShardCaller({ client, pool, bucket }: SplitContext): CallShard {
     callIndex(client, { pool, object }, method, { ...input, bucket } as never);
 }
 
-/** Splits the shard `object`. `triggerKey` is the key whose write made the shard too large. */
+/**
+ * Splits the shard `object`, and returns the new shard. `triggerKey` is the key whose write made the
+ * shard too large.
+ */
 export async function splitShard(
   context: SplitContext & { readonly newId: () => string },
   object: string,
   triggerKey: string,
-): Promise<void> {
+): Promise<ShardRange | undefined> {
   const { bucket, newId } = context;
   const callShard = createShardCaller(context);
   const token = newId();
-  const target = `index.${bucket}.${token}`;
+  const target = shardNamePrefix(bucket) + token;
   const split = { object, target, token };
   let lastChange = 0;
+  let created: ShardRange;
   try {
     const { at, isFrozen } = await callShard(object, indexClass.beginSplit, {
       token,
       target,
       triggerKey,
     });
+    created = { object: target, from: at };
     const { header } = await callShard(object, indexClass.header, {});
     const filling = {
       state: "filling",
@@ -78,11 +85,12 @@ export async function splitShard(
     }
   } catch (error) {
     // The shard is too small or is already being split, so there is nothing to abort.
-    if (isIndexError(error, "TOO_SMALL", "BUSY")) return;
+    if (isIndexError(error, "TOO_SMALL", "BUSY")) return undefined;
     await abortSplit(context, split);
     throw error;
   }
   await commitSplit(context, split, lastChange);
+  return created;
 }
 
 interface Split {
@@ -145,6 +153,12 @@ async function commitSplit(context: SplitContext, split: Split, lastChange: numb
     await abortSplit(context, split);
     throw error;
   }
+  await trimShard(context, object);
+}
+
+/** Deletes the entries that splits have moved to other shards. */
+export async function trimShard(context: SplitContext, object: string): Promise<void> {
+  const callShard = createShardCaller(context);
   for (let isDone = false; !isDone; ) ({ isDone } = await callShard(object, indexClass.trim, {}));
 }
 

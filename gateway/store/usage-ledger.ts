@@ -13,6 +13,7 @@ import {
   type UsageTotal,
 } from "../../client/class/bucket-index/usage-ledger.ts";
 import { call, decodeOutput } from "../../client/class/class-method.ts";
+import type { StepResult } from "../../cluster/message/osd-op.ts";
 import { bool, bytes, decode, optional, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { ignoreTimeout } from "./marks.ts";
@@ -74,10 +75,19 @@ async function readTotal(
   const steps = [{ type: "getAttributes" } as const, call(ledgerClass.total, { scope })];
   const options = timeoutMs === undefined ? undefined : { timeoutMs };
   const result = await client.operate({ pool, object: LEDGER_OBJECT }, steps, options);
-  if (result.type === "failed") return {};
-  const audit = attributesOf(result.results[0]).get(AUDIT_XATTR);
-  if (audit === undefined || !decode(auditState, audit).isComplete) return {};
+  if (result.type === "failed" || !hasCompleteAudit(result.results[0])) return {};
   return decodeOutput(ledgerClass.total, result.results[1]);
+}
+
+/** Whether an audit has visited every shard, so that those of earlier builds have their marks. */
+export async function isAuditComplete({ client, pool }: IndexPool): Promise<boolean> {
+  const result = await client.operate({ pool, object: LEDGER_OBJECT }, [{ type: "getAttributes" }]);
+  return result.type === "done" && hasCompleteAudit(result.results[0]);
+}
+
+function hasCompleteAudit(attributes: StepResult | undefined): boolean {
+  const audit = attributesOf(attributes).get(AUDIT_XATTR);
+  return audit !== undefined && decode(auditState, audit).isComplete;
 }
 
 export async function forgetUsage({ client, pool }: IndexPool, bucket: string): Promise<void> {

@@ -173,8 +173,8 @@ async function* scanIndex(bucket: Bucket, query: ListingQuery): AsyncGenerator<I
       prefix,
       delimiter,
       limit,
-      fetchPage: (position, page) =>
-        bucket.index.callAt(indexClass.listWithExtras, position, { hasAllVersions, ...page }),
+      fetchPage: (page) =>
+        bucket.index.listPage(indexClass.listWithExtras, { hasAllVersions, ...page }),
     });
     const entries: IndexEntry[] = items.map((item) =>
       item.type === "commonPrefix" ? { name: item.prefix } : { name: item.key, ...item },

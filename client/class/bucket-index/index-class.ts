@@ -69,7 +69,14 @@ const omapKeys = list(bytes, { max: MAX_PAGE_ITEMS });
 const agePageFields = { from: optional(bytes), limit: u32, ageMs: u53 } as const;
 
 /** The marks that a shard can derive from its contents. */
-export const SHARD_MARKS = ["maintenance", "intents", "deletes", "events", "expiry"] as const;
+export const SHARD_MARKS = [
+  "maintenance",
+  "intents",
+  "deletes",
+  "events",
+  "expiry",
+  "uploads",
+] as const;
 
 /** The methods for shard splits and garbage collection. */
 const maintenanceMethods = {
@@ -115,6 +122,12 @@ const maintenanceMethods = {
   /** Tells the shard that the usage ledger reflects a header with these fields. */
   confirmUsage: cleanup({ state: str, to: optional(position), counts: usage }, {}),
 
+  // Merging an empty shard: see osd/class/bucket-index/sealing.ts.
+  /** Permanently takes an empty shard out of service, and returns its final header. */
+  seal: cleanup({ bucket: id, isBucketDeleted: bool }, { header: shardHeader }),
+  /** Takes over the range of the next shard, `object`, which is sealed. */
+  absorb: cleanup({ bucket: id, object: id, header: shardHeader }, {}),
+
   /** Lists old write intents, whose gateways may have crashed (invariant G4). */
   oldIntents: query(
     { bucket: id, ...agePageFields },
@@ -127,7 +140,7 @@ const maintenanceMethods = {
   ),
   /** Aborts up to `limit` multipart uploads of a bucket that is being deleted. */
   abandonUploads: cleanup({ bucket: id, limit: u32 }, { isDone: bool }),
-  /** Removes an empty shard of a deleted bucket. */
+  /** Removes an empty shard of a deleted bucket, or a sealed shard that has been absorbed. */
   discard: cleanup({ bucket: id }, { next: optional(id) }),
   /** Lists deferred deletes that are at least `ageMs` old (invariant G7). */
   oldDeletes: query(
@@ -336,9 +349,12 @@ export const indexClass = declareClass("bucket-index", {
    * Updates the bucket settings that affect writes, and reopens a closing shard. The highest
    * generation wins. A change is acknowledged only once every shard has it (invariant G1).
    */
-  configure: mutation({ bucket: id, generation: u32, versioning: oneOf(...VERSIONING) }, {}),
+  configure: mutation(
+    { bucket: id, generation: u32, versioning: oneOf(...VERSIONING) },
+    { to: optional(position) },
+  ),
   /** Closes the shard for DeleteBucket. Fails if it has any version or a newer generation. */
-  close: mutation({ bucket: id, generation: u32 }, {}),
+  close: mutation({ bucket: id, generation: u32 }, { to: optional(position) }),
 
   get: query(
     { ...keyFields, selector: versionSelector },

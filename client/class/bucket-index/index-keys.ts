@@ -42,6 +42,14 @@ const ZERO = 0;
 const ESCAPED = 0xff;
 const MAX_SEQUENCE = Number.MAX_SAFE_INTEGER;
 
+/** Sorts after all keys, because UTF-8 has no FF byte. */
+export const LAST_POSITION: IndexPosition = Uint8Array.of(0xff);
+
+/** A position in the predecessor of the shard that starts at `from`, which is that of a key. */
+export function positionBeforeShard(from: IndexPosition): IndexPosition {
+  return from.subarray(0, -1);
+}
+
 /** The position of a key's first entry. */
 export function positionOfKey(key: string): IndexPosition {
   if (key.includes("\0")) return concatBytes(positionOfPrefix(key), KEY_END);

@@ -205,9 +205,10 @@ const headerFields = {
   versioning: oneOf(...VERSIONING),
   /**
    * `filling`: the target of an unfinished split. `closing`: the bucket is being deleted.
-   * `detached`: a repair is merging this shard into the others.
+   * `detached`: a repair is merging this shard into the others. `sealed`: the shard is empty, and
+   * its predecessor takes over its range (invariant G24).
    */
-  state: oneOf("open", "filling", "closing", "detached"),
+  state: oneOf("open", "filling", "closing", "detached", "sealed"),
   /** Token of the split that is filling this shard. */
   token: str,
   from: bytes,
@@ -227,6 +228,15 @@ export const shardHeader = extendedRecord(headerFields, {
   fencedThroughMs: optional(u53),
 });
 export type ShardHeader = TypeOf<typeof shardHeader>;
+
+/**
+ * Whether a shard is empty and can be merged into its predecessor, or its merge is unfinished. While
+ * DeleteBucket is in progress, a merge could pass a closed range to a shard that is still open.
+ */
+export function needsMerge({ state, from, counts }: ShardHeader, isBucketDeleted = false): boolean {
+  const isMergeable = state === (isBucketDeleted ? "closing" : "open") && from.byteLength > 0;
+  return state === "sealed" || (isMergeable && counts.entries === 0);
+}
 
 export const MAX_PAGE_ITEMS = 1_000;
 export const MAX_ID_SIZE = 64;

@@ -40,8 +40,8 @@ export async function listObjects(call: ApiCall): Promise<S3Response> {
   const { items, isComplete } = await collectPages(bucket, {
     ...query,
     from: positionAfter(query.after),
-    async fetchPage(position, page) {
-      const { items, ...end } = await bucket.index.callAt(indexClass.list, position, page);
+    async fetchPage(page) {
+      const { items, ...end } = await bucket.index.listPage(indexClass.list, page);
       return { items: decodeListedItems(items), ...end };
     },
   });
@@ -64,7 +64,7 @@ export async function listObjectVersions(call: ApiCall): Promise<S3Response> {
   const { items, isComplete } = await collectPages(bucket, {
     ...query,
     from: await positionAfterVersionCursor(bucket, query.after),
-    fetchPage: (position, page) => bucket.index.callAt(indexClass.listVersions, position, page),
+    fetchPage: (page) => bucket.index.listPage(indexClass.listVersions, page),
   });
   const entries: ListedVersion[] = [];
   const commonPrefixes: string[] = [];

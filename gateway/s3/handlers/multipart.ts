@@ -257,7 +257,7 @@ export async function listMultipartUploads(call: ApiCall): Promise<S3Response> {
   const { items, isComplete } = await collectPages(bucket, {
     ...query,
     from: positionAfter(query.after),
-    fetchPage: (position, page) => bucket.index.callAt(indexClass.listUploads, position, page),
+    fetchPage: call.gateway.buckets.createUploadPager(bucket),
   });
   const entries = items.flatMap((item) =>
     item.type === "upload" ? [toListedUpload(call, item)] : [],

@@ -7,7 +7,7 @@
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { implement, type MethodsOf } from "../object-class.ts";
+import { implement, type MethodContext, type MethodsOf } from "../object-class.ts";
 import { eventMethods } from "./events.ts";
 import { expirationMethods } from "./expiration.ts";
 import { gcMethods } from "./gc.ts";
@@ -17,6 +17,7 @@ import { setMark } from "./marks.ts";
 import { mergingMethods } from "./merging.ts";
 import { intentCodec, objectMethods } from "./objects.ts";
 import { reservationMethods } from "./reservations.ts";
+import { sealingMethods } from "./sealing.ts";
 import { failWith, openForKey, openShard, readHeader, Shard } from "./shard.ts";
 import { splittingMethods } from "./splitting.ts";
 import { uploadMethods } from "./uploads.ts";
@@ -32,20 +33,13 @@ const shardMethods = {
   header(context) {
     return { header: readHeader(context) };
   },
-  configure(context, { bucket, generation, versioning }) {
-    const shard = openShard(context, bucket);
-    const { header } = shard;
-    // Ignore a delayed update that a newer one has superseded.
-    if (generation <= header.generation) return {};
-    const state = header.state === "closing" ? "open" : header.state;
-    Object.assign(header, { generation, versioning, state });
-    // The target shard of a split copied the old header, so abort the split.
-    shard.endSplit();
-    shard.save();
-    return {};
+  configure(context, { bucket, ...settings }) {
+    const shard = openUnsealed(context, bucket);
+    if (shard.applySettings(settings)) shard.save();
+    return { to: shard.header.to };
   },
   close(context, { bucket, generation }) {
-    const shard = openShard(context, bucket);
+    const shard = openUnsealed(context, bucket);
     const { header } = shard;
     if (header.state === "filling" || generation < header.generation) failWith(context, "BUSY");
     // `counts.keys` counts the keys that have at least one version.
@@ -53,11 +47,12 @@ const shardMethods = {
     Object.assign(header, { generation, state: "closing" });
     shard.endSplit();
     shard.save();
-    return {};
+    return { to: header.to };
   },
   discard(context, { bucket }) {
     const { state, counts, next } = openShard(context, bucket).header;
-    if (state !== "closing" || counts.entries > 0) failWith(context, "NOT_EMPTY");
+    const isUnused = state === "sealed" || (state === "closing" && counts.entries === 0);
+    if (!isUnused) failWith(context, "NOT_EMPTY");
     context.remove();
     return { next };
   },
@@ -74,6 +69,13 @@ const shardMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
+/** The predecessor may already have copied a sealed shard's header, so it must not change. */
+function openUnsealed(context: MethodContext, bucket: string): Shard {
+  const shard = openShard(context, bucket);
+  if (shard.header.state === "sealed") failWith(context, "ELSEWHERE");
+  return shard;
+}
+
 export const bucketIndexMethods = implement(indexClass, {
   ...shardMethods,
   ...objectMethods,
@@ -85,5 +87,6 @@ export const bucketIndexMethods = implement(indexClass, {
   ...markMethods,
   ...reservationMethods,
   ...splittingMethods,
+  ...sealingMethods,
   ...mergingMethods,
 });

@@ -29,6 +29,7 @@ const READ_TIME: Record<keyof typeof MARKED_KINDS, (value: Uint8Array) => number
   deletes: (value) => decode(deferredCodec, value).queuedAtMs,
   events: (value) => decode(eventCodec, value).timeMs,
   expiry: (value) => decode(expiryCodec, value).expiresAtMs,
+  uploads: () => 0,
 };
 
 export const markMethods = {

@@ -2,7 +2,7 @@
  * Sets the marks of an index shard, in the transaction that creates the work (invariant G25). Only
  * the first such write changes a mark. The jobs clear marks through mark-methods.ts.
  */
-import type { ShardHeader } from "../../../client/class/bucket-index/index-values.ts";
+import { needsMerge, type ShardHeader } from "../../../client/class/bucket-index/index-values.ts";
 import { NO_USAGE, usage } from "../../../client/class/bucket-index/usage-ledger.ts";
 import {
   decodeMark,
@@ -23,7 +23,13 @@ export const reportedUsage = versioned(1, usage);
  */
 const MAX_DRIFT = 0.01;
 
-export const MARKED_KINDS = { intents: "i", deletes: "x", events: "n", expiry: "t" } as const;
+export const MARKED_KINDS = {
+  intents: "i",
+  deletes: "x",
+  events: "n",
+  expiry: "t",
+  uploads: "m",
+} as const;
 const MARKS_BY_KIND = new Map<number | undefined, Mark>(
   Object.entries(MARKED_KINDS).map(([mark, kind]) => [kind.charCodeAt(0), mark as Mark]),
 );
@@ -45,7 +51,9 @@ export function markEntry(context: MethodContext, key: Uint8Array, timeMs: numbe
   if (old === undefined || decodeMark(old) > timeMs) setMark(context, mark, timeMs);
 }
 
-export function needsMaintenance({ state, split }: ShardHeader): boolean {
+export function needsMaintenance(header: ShardHeader): boolean {
+  const { state, split } = header;
+  if (needsMerge(header)) return true;
   return state === "filling" || state === "closing" || split?.isFrozen === true;
 }
 

@@ -76,10 +76,22 @@ export class Shard {
   }
 
   owns(position: IndexPosition): boolean {
-    const { from, to } = this.header;
+    const { state, from, to } = this.header;
+    if (state === "sealed") return false;
     return (
       compareBytes(position, from) >= 0 && (to === undefined || compareBytes(position, to) < 0)
     );
+  }
+
+  /** Adopts newer bucket settings, which also reopens the shard. Returns false for older ones. */
+  applySettings({ generation, versioning }: Pick<ShardHeader, "generation" | "versioning">) {
+    const { header } = this;
+    if (generation <= header.generation) return false;
+    const state = header.state === "closing" ? "open" : header.state;
+    Object.assign(header, { generation, versioning, state });
+    // The target shard of a split copied the old header, so abort the split.
+    this.endSplit();
+    return true;
   }
 
   nextSequence(): number {

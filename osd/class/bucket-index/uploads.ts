@@ -27,6 +27,7 @@ import type { MethodsOf } from "../object-class.ts";
 import { recordEvent } from "./events.ts";
 import { deferSegments, KeyVersions } from "./key-versions.ts";
 import { uploadCodec } from "./listings.ts";
+import { setMark } from "./marks.ts";
 import { checkWrite, consumeIntent, toWriteResult } from "./objects.ts";
 import {
   failWith,
@@ -194,6 +195,9 @@ async function removeUpload(omap: KeyOmap, upload: string): Promise<readonly Par
   countUpload(shard, stored, -1);
   shard.removePrefix(omap.omapKey("p", utf8(upload)), parts);
   shard.removeOmapKey(omap.omapKey("m", utf8(upload)), stored.byteLength);
+  const range = rangeOfKind("m", { from: shard.header.from, until: shard.header.to });
+  const others = await shard.context.getRange({ ...range, limit: 1, keysOnly: true });
+  if (others.entries.length === 0) setMark(shard.context, "uploads", undefined);
   return parts;
 }
 

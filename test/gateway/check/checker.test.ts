@@ -1,5 +1,6 @@
 import { createHash, randomBytes } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
+import { LAST_POSITION, positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
 import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
 import { RESTORING } from "../../../client/required-object.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
@@ -13,6 +14,7 @@ import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
 import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
+import { ShardDirectory } from "../../../gateway/store/shard-directory.ts";
 import { recoverSplit } from "../../../gateway/store/splitter.ts";
 import { writeStripe } from "../../../gateway/store/stripes.ts";
 import { WEBHOOK } from "../../sim/gateway/notifications.ts";
@@ -25,6 +27,7 @@ import {
   startShardedBucket,
 } from "../s3/handlers/gateway-fixture.ts";
 import { createMemoryMarker, DATA_POOL, FakeClient, INDEX_POOL } from "../store/fake-cluster.ts";
+import { ascendingKeys, mergeShardOf } from "../store/shard-fixture.ts";
 
 const NAME = { tenant: "", name: "bucket" };
 const LARGE = Buffer.alloc(270_000, "large");
@@ -71,6 +74,7 @@ async function start(...boundaries: string[]) {
       await checker.check(subject, context);
       if (action === "repair" && context.findings.length > count)
         await checker.repair(subject, context);
+      else if (action === "repair") await checker.rebuildHints(subject, context);
     }
     return context.findings.map(summarize);
   };
@@ -78,6 +82,8 @@ async function start(...boundaries: string[]) {
     fixture,
     client,
     alice: fixture.caller(),
+    directory: new ShardDirectory({ client, clock, pool: INDEX_POOL, bucket: id }),
+    merge: (key: string) => mergeShardOf({ client, clock, pool: INDEX_POOL, bucket: id }, key),
     shard: (index: number) => `index.${id}.${index}`,
     check: (via = client, overrides?: Partial<CheckContext>) => run("check", via, overrides),
     repair: (via = client, overrides?: Partial<CheckContext>) => run("repair", via, overrides),
@@ -250,7 +256,7 @@ describe("index shards", () => {
       await fixture.collectAfter(DAY_MS);
       await repair();
       await fixture.collectAfter(DAY_MS);
-      expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(objects);
+      expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(expect.arrayContaining([...objects]));
       await alice.put("/bucket/d", "new");
       client.resume();
       await split;
@@ -286,6 +292,43 @@ describe("index shards", () => {
       expect((await alice.get("/bucket")).all("Key")).toEqual(KEYS);
     },
   );
+
+  test("a repair rebuilds the shard directory of an intact bucket", async () => {
+    const keys = ascendingKeys(130);
+    const { directory, shard, repair } = await start(...keys);
+    const wrong = ["a", "k1127x", "z"];
+    await directory.add(wrong.map((key) => ({ object: shard(999), from: positionOfKey(key) })));
+    expect(await repair()).toEqual([]);
+    const pages = [LAST_POSITION, positionOfKey("k1001")].map((at) => directory.readPage(at));
+    const names = (await Promise.all(pages)).flat().map(({ object }) => object);
+    expect(names).toEqual(keys.map((_, at) => shard(keys.length - at)));
+  });
+
+  test("merges at any step of a check cause no false finding", async () => {
+    for (let count = 0, isDone = false; !isDone; count++) {
+      const { fixture, merge, check } = await start("b", "c", "d");
+      const client = new FakeClient(fixture.cluster);
+      const paused = client.pauseFrom("header", count);
+      const findings = check(client, { wasLost: () => true });
+      isDone = (await Promise.race([paused, findings])) !== undefined;
+      for (const key of ["b", "c"]) await merge(key);
+      client.resume();
+      expect(await findings).toEqual([]);
+    }
+  });
+
+  test.each([0, 1])("repairs shard %i after it reverts to before a merge", async (number) => {
+    const { fixture, client, alice, shard, merge, check, repair } = await start("b", "c");
+    await alice.put("/bucket/c", "c");
+    const revert = fixture.cluster.saveObject(INDEX_POOL, shard(number));
+    await merge("b");
+    revert();
+    const lost = { wasLost: (_: unknown, object: string) => object === shard(number) };
+    expect(await repair(client, lost)).toEqual(["damaged bucket b..c"]);
+    expect(await check(client, lost)).toEqual([]);
+    await alice.put("/bucket/b", "b");
+    expect((await fixture.newGatewayCaller().get("/bucket")).all("Key")).toEqual(["b", "c"]);
+  });
 
   test("an unavailable shard is reported and never replaced", async () => {
     const { fixture, shard, lose, check, repair } = await start("b", "c");

@@ -21,8 +21,8 @@ import {
   type ObjectServiceOptions,
 } from "../../../gateway/service/object-service.ts";
 import { Buckets } from "../../../gateway/store/buckets.ts";
+import type { CollectorOptions } from "../../../gateway/store/collector.ts";
 import { KeyStore } from "../../../gateway/store/key-store.ts";
-import type { OsdClient, PoolListing } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
 import { Reservations } from "../../../gateway/store/reservations.ts";
@@ -48,7 +48,7 @@ export const REQUEST_IDS = {
 };
 export const DAY_MS = 86_400_000;
 
-export interface AssemblyOptions<Client extends OsdClient & PoolListing["client"]> {
+export interface AssemblyOptions<Client extends CollectorOptions["client"]> {
   readonly client: Client;
   readonly clock: Clock;
   readonly log: Log;
@@ -73,7 +73,7 @@ export const RESERVED_IDS = 8;
 export type AssembledGateway<Client> = SwiftGateway &
   ObjectServiceOptions & { readonly client: Client; readonly notifier: Notifier };
 
-export function assembleGateway<Client extends OsdClient & PoolListing["client"]>({
+export function assembleGateway<Client extends CollectorOptions["client"]>({
   client,
   clock,
   log,
@@ -100,7 +100,7 @@ export function assembleGateway<Client extends OsdClient & PoolListing["client"]
     log,
     observe: () => {},
   });
-  const buckets = new Buckets({ ...index, listing: index, clock, newId, delivery: notifier });
+  const buckets = new Buckets({ ...index, lister: client, clock, newId, delivery: notifier });
   const parts = {
     buckets,
     quotas: new Quotas(buckets, clock),

@@ -126,8 +126,8 @@ export async function readState({ gateway: { buckets, objects } }: GatewayFixtur
       prefix: "",
       delimiter: "",
       limit: 100,
-      fetchPage: (position, page) =>
-        bucket.index.callAt(indexClass.listWithExtras, position, { hasAllVersions: true, ...page }),
+      fetchPage: (page) =>
+        bucket.index.listPage(indexClass.listWithExtras, { hasAllVersions: true, ...page }),
     });
     for (const { key, version, isCurrent } of items.filter(
       (item) => item.type !== "commonPrefix",

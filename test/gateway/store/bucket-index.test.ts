@@ -1,35 +1,13 @@
-import fc from "fast-check";
 import { expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { collectPages, ShardRanges } from "../../../gateway/store/bucket-index.ts";
+import { collectPages } from "../../../gateway/store/bucket-index.ts";
 import { callIndex, failureToError, isIndexError } from "../../../gateway/store/operation.ts";
 import { runUntilDone, startBucket, startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
 import { FakeClient, FakeClock, FakeCluster, INDEX_POOL } from "./fake-cluster.ts";
 
 const NAME = { tenant: "", name: "bucket" };
 const CURRENT = { selector: { type: "current" } } as const;
-
-test("follows shard links to find a key, and caches the ranges", async () => {
-  const fixture = await startShardedBucket("g", "p");
-  for (const key of ["a", "h", "z"]) await fixture.caller().put(`/bucket/${key}`, key);
-  const gateway = fixture.startGateway();
-  const { index } = await gateway.buckets.get(NAME);
-  const called: string[] = [];
-  const operate = gateway.client.operate.bind(gateway.client);
-  gateway.client.operate = (at, steps, options) => {
-    called.push(at.object.slice(-1));
-    return operate(at, steps, options);
-  };
-  const find = async (key: string) => {
-    called.length = 0;
-    expect(await index.callByKey(indexClass.get, key, CURRENT)).toMatchObject({ isCurrent: true });
-    return called.join("");
-  };
-  // One failed call, a header read for each shard, and the call to the right shard.
-  expect(await find("z")).toBe("00122");
-  expect([await find("z"), await find("h"), await find("a")]).toEqual(["2", "1", "0"]);
-});
 
 test("a header read that times out fails only the request that started it", async () => {
   const fixture = await startShardedBucket("g");
@@ -87,33 +65,6 @@ test("lists shards in key order", async () => {
   expect(found).toEqual(["0", "1", "2"]);
 });
 
-const positionAt = (position: number) => Uint8Array.of(position);
-
-test("ShardRanges converges on the shard that owns a position", () => {
-  const boundary = fc.integer({ min: 1, max: 250 });
-  fc.assert(
-    fc.property(
-      fc.uniqueArray(boundary, { maxLength: 8 }),
-      fc.array(fc.integer({ min: 0, max: 255 }), { maxLength: 20 }),
-      (boundaries, positions) => {
-        const starts = [0, ...boundaries.sort((left, right) => left - right)];
-        const ranges = new ShardRanges("0");
-        for (const position of positions) {
-          for (let tries = 0; ; tries++) {
-            expect(tries).toBeLessThanOrEqual(starts.length);
-            const index = Number(ranges.find(positionAt(position)).object);
-            const next = starts[index + 1];
-            // The lookup must never overshoot, because shards link only forward.
-            expect(position).toBeGreaterThanOrEqual(starts[index] ?? 0);
-            if (next === undefined || position < next) break;
-            ranges.recordSuccessor({ to: positionAt(next), next: String(index + 1) });
-          }
-        }
-      },
-    ),
-  );
-});
-
 const SHARD = { pool: INDEX_POOL, object: "index.b.0" };
 
 test("distinguishes index errors from OSD failures", async () => {
@@ -157,8 +108,8 @@ async function collect(limit: number, ...pages: readonly Page[]) {
       prefix: "",
       delimiter: "/",
       limit,
-      fetchPage: async (position, page) => {
-        fetches.push([Buffer.from(position).toString(), page.limit]);
+      fetchPage: async (page) => {
+        fetches.push([Buffer.from(page.from).toString(), page.limit]);
         return pages[fetches.length - 1] ?? { items: [] };
       },
     },

@@ -66,7 +66,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     name: "collector/split-target-removed",
     invariant: "The collector keeps the target shard of a split in progress.",
     file: "gateway/store/collector.ts",
-    find: "if (other.header.split?.target === object) return;",
+    find: "if (owner.header.split?.target === object) return;",
     replace: "",
     killedBy: {
       test: "test/gateway/store/collector.test.ts",

@@ -32,7 +32,7 @@ const DAY_MS = 86_400_000;
 const NO_SUCH_BUCKET = "404 NoSuchBucket";
 /**
  * Number of garbage collection passes to run. One is not enough: abandoned stripes are deleted
- * twice, and each pass may remove only one shard of a deleted bucket.
+ * twice, and a deleted bucket's first shard and tombstone are removed after its other shards.
  */
 const GC_PASSES = 4;
 const PAGE_SIZE = 1_000;
@@ -105,8 +105,7 @@ class Audit {
       // Ignore other bucket IDs: a crash during bucket creation leaves one empty shard.
       return names.filter((name) => ids.some((id) => name.includes(id)));
     };
-    // Shards are removed from last to first, possibly only one per pass.
-    await this.#collectAll(GC_PASSES * (await remaining()).length);
+    await this.#collectAll(2 * GC_PASSES);
     await this.#expectStripes([]);
     const names = await remaining();
     if (names.length > 0)

@@ -21,13 +21,15 @@ import {
 } from "../../gateway/http/assembled-gateway.ts";
 import { ENABLE_VERSIONING } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import type { ClientResponse, S3Caller } from "../../gateway/s3/handlers/s3-caller.ts";
+import { mergeShardOf } from "../../gateway/store/shard-fixture.ts";
 import { withRetry } from "../controller/daemons.ts";
 import { type SimEnv, sleep, sleepRandom } from "../engine/process.ts";
 import type { Backend, ObjectPools } from "./backend.ts";
 import { NOTIFICATION_RULES, WEBHOOK } from "./notifications.ts";
-import { S3Workload, type WorkloadContext } from "./workload.ts";
+import { S3Workload, SPARSE_BUCKET, type WorkloadContext } from "./workload.ts";
 
 const RETRY_MS = 200;
+const RESHARD_MS_MEAN = 300;
 const SWEEP_MS_MEAN = 3_000;
 /**
  * Age at which an intent (the record of an uncommitted upload) expires. It is short enough to hit
@@ -84,6 +86,13 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
     repeat(splitMsMean, async () => {
       const bucket = await gateway.buckets.get({ tenant: "", name: randomPick(env.prng, buckets) });
       await bucket.index.split(randomPick(env.prng, keys));
+    }),
+    repeat(RESHARD_MS_MEAN, async () => {
+      const { id, index } = await gateway.buckets.get({ tenant: "", name: SPARSE_BUCKET });
+      const key = randomPick(env.prng, keys);
+      if (await mergeShardOf({ ...gateway, pool: running.pools.index, bucket: id }, key))
+        options.history.count("merges");
+      else await index.split(key);
     }),
   ]);
   options.onFinished();

@@ -17,6 +17,7 @@ describe("gateway simulations", () => {
     expect(sumCounter(summaries, "write")).toBeGreaterThan(300 * SCALE);
     expect(sumCounter(summaries, "412 PreconditionFailed")).toBeGreaterThan(50 * SCALE);
     expect(sumCounter(summaries, "shards")).toBeGreaterThan(20 * SCALE);
+    expect(sumCounter(summaries, "merges")).toBeGreaterThan(10 * SCALE);
     expect(sumCounter(summaries, "notified versions")).toBeGreaterThan(50 * SCALE);
   });
 

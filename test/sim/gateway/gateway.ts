@@ -1,6 +1,6 @@
 /**
  * The `gateway` and `gateway-memory` scenarios. S3 clients contend for a few keys while gateways
- * and OSDs crash, index shards split, and garbage collection runs. They check that:
+ * and OSDs crash, index shards split and merge, and garbage collection runs. They check that:
  *
  * - the history of each key is linearizable, including listings and conditional writes
  *   (key-history.ts);
@@ -25,7 +25,7 @@ import { type Backend, FullCluster, MemoryCluster } from "./backend.ts";
 import { runGateway, VERSIONED_BUCKET } from "./gateway-node.ts";
 import { KeyHistory } from "./key-history.ts";
 import { SimulatedWebhook } from "./notifications.ts";
-import { TRANSIENT_BUCKET, type WorkloadContext } from "./workload.ts";
+import { SPARSE_BUCKET, TRANSIENT_BUCKET, type WorkloadContext } from "./workload.ts";
 
 const FAULT_SETTINGS = {
   // Other scenarios cover disk corruption. Wall clocks may differ by at most a minute (invariant
@@ -90,9 +90,9 @@ class GatewayWorkload implements Workload {
     this.#backend = createBackend(this.#streams);
     const keyCount = simulation.choose("keys", 3, 12);
     this.#context = {
-      buckets: ["plain", VERSIONED_BUCKET, TRANSIENT_BUCKET].slice(
+      buckets: [SPARSE_BUCKET, "plain", VERSIONED_BUCKET, TRANSIENT_BUCKET].slice(
         0,
-        simulation.choose("buckets", 1, 3),
+        simulation.choose("buckets", 2, 4),
       ),
       keys: Array.from({ length: keyCount }, (_, index) => `key${String.fromCharCode(97 + index)}`),
       history: new KeyHistory(reportViolation),

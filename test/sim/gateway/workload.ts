@@ -15,7 +15,14 @@ const UNKNOWN_STATUSES = new Set([500, 503]);
 const ID_HEADER = "x-amz-meta-write";
 /** This bucket is occasionally emptied, deleted and recreated. */
 export const TRANSIENT_BUCKET = "fleeting";
-const RECREATE_CHANCE = 0.05;
+/** Also recreated. It has only inline objects and many deletes, so its shards often become empty. */
+export const SPARSE_BUCKET = "sparse";
+const RECREATE_CHANCES: Record<string, number> = {
+  [TRANSIENT_BUCKET]: 0.05,
+  [SPARSE_BUCKET]: 0.01,
+};
+const OPERATIONS = ["put", "put", "put", "delete", "copy", "parts", "read", "list"];
+const SPARSE_OPERATIONS = ["put", "put", "put", "delete", "delete", "read", "list"];
 
 export interface WorkloadContext {
   readonly buckets: readonly string[];
@@ -103,15 +110,13 @@ export class S3Workload {
   async #runRandomOperation(): Promise<void> {
     const { buckets, keys } = this.#options;
     const bucket = randomPick(this.#prng, buckets);
-    if (bucket === TRANSIENT_BUCKET && randomChance(this.#prng, RECREATE_CHANCE)) {
+    if (randomChance(this.#prng, RECREATE_CHANCES[bucket] ?? 0)) {
       await this.#recreateBucket(bucket);
       return;
     }
     const path = `/${bucket}/${randomPick(this.#prng, keys)}`;
     const target = { path, condition: this.#randomCondition(path) };
-    switch (
-      randomPick(this.#prng, ["put", "put", "put", "delete", "copy", "parts", "read", "list"])
-    ) {
+    switch (randomPick(this.#prng, bucket === SPARSE_BUCKET ? SPARSE_OPERATIONS : OPERATIONS)) {
       case "put":
         return await this.#put(target);
       case "delete":
@@ -155,7 +160,7 @@ export class S3Workload {
 
   async #put({ path, condition }: WriteTarget): Promise<void> {
     const writeId = this.#nextWriteId();
-    const body = this.#body(writeId);
+    const body = path.startsWith(`/${SPARSE_BUCKET}/`) ? writeId : this.#body(writeId);
     this.#options.history.recordEtag(writeId, `"${md5(body).toString("hex")}"`);
     const call = this.#invoke(path, { type: "write", writeId, condition });
     const headers = { [ID_HEADER]: writeId, ...headersOf(condition) };
@@ -288,11 +293,11 @@ export class S3Workload {
 }
 
 /**
- * Whether the error is explained by a deletion of the transient bucket, which also aborts its
+ * Whether the error is explained by a deletion of the bucket, which also aborts its
  * uploads. Gateways may cache the bucket's absence for a second.
  */
 function isBucketDeletedError(bucket: string | undefined, outcome: string): boolean {
-  return bucket === TRANSIENT_BUCKET && /^404 NoSuch(Bucket|Upload)$/.test(outcome);
+  return (bucket ?? "") in RECREATE_CHANCES && /^404 NoSuch(Bucket|Upload)$/.test(outcome);
 }
 
 /**

@@ -7,8 +7,9 @@ import { describe, expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
-import { BucketIndex, firstShardName } from "../../../gateway/store/bucket-index.ts";
+import { BucketIndex } from "../../../gateway/store/bucket-index.ts";
 import { callIndex, type OsdClient } from "../../../gateway/store/operation.ts";
+import { firstShardName } from "../../../gateway/store/shard-directory.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,
@@ -16,6 +17,7 @@ import {
   startFixture,
 } from "../../gateway/s3/handlers/gateway-fixture.ts";
 import { DATA_POOL } from "../../gateway/store/fake-cluster.ts";
+import { mergeShardOf } from "../../gateway/store/shard-fixture.ts";
 import {
   AUTHORIZED,
   CURRENT,
@@ -122,7 +124,7 @@ describe("G4: commit and garbage collection cannot both succeed", () => {
   });
 });
 
-describe("G5: retries are idempotent, even across a split", () => {
+describe("G5: retries are idempotent, even across a split or a merge", () => {
   /**
    * Creates a client. If `onResponseLost` is given, the response to the first delete is lost and
    * the client retries.
@@ -140,7 +142,7 @@ describe("G5: retries are idempotent, even across a split", () => {
         const requestId = { client, sequence: count };
         let response = await fixture.operate(object, steps, requestId);
         const isRemoval = steps.some((step) => step.type === "call" && step.method === "remove");
-        if (isRemoval && pendingCallback !== undefined) {
+        if (isRemoval && response.type !== "failed" && pendingCallback !== undefined) {
           const callback = pendingCallback;
           pendingCallback = undefined;
           await callback();
@@ -155,12 +157,9 @@ describe("G5: retries are idempotent, even across a split", () => {
     };
   }
 
-  const CASES = [
-    ["in the same shard", false],
-    ["in another shard", true],
-  ] as const;
+  const CASES = ["in the same shard", "after a split", "after a merge"] as const;
 
-  test.each(CASES)("a retried delete does not remove a newer write, %s", async (_, isSplit) => {
+  test.each(CASES)("a retried delete does not remove a newer write, %s", async (when) => {
     // Another client rewrites the key between a delete and its retry.
     const fixture = await PgCluster.start({ osds: 3 });
     const { pool } = fixture.pg;
@@ -178,14 +177,18 @@ describe("G5: retries are idempotent, even across a split", () => {
         condition: undefined,
       });
     const deletingClient = createClient(fixture, "client.a", async () => {
-      if (isSplit) await index.split("a");
+      if (when === "after a split") await index.split("a");
+      const options = { client: other, clock: fixture.clock, pool, bucket };
+      if (when === "after a merge") expect(await mergeShardOf(options, "d")).toBe(true);
       await put("d", "new");
     });
     const run = async (): Promise<string> => {
       await callIndex(other, { pool, object: firstShardName(bucket) }, indexClass.create, {
         header: HEADER,
       });
-      for (const key of [...KEYS, "e"]) await put(key, "old");
+      for (const key of ["a", "d"]) await put(key, "old");
+      if (when === "after a merge") await index.split("a");
+      else await put("b", "old");
       const removal = { ...AUTHORIZED, selector: CURRENT, condition: undefined, owner: "alice" };
       await indexBy(deletingClient).callByKey(indexClass.remove, "d", removal);
       const found = await index.callByKey(indexClass.get, "d", { selector: CURRENT });
