@@ -2,8 +2,8 @@
  * Suspends synchronous reads while they miss the page cache.
  *
  * Node cannot ask whether a read would block (it has neither RWF_NOWAIT nor mincore), so a miss
- * is recognized afterwards: the read was slow, and the process has read from a disk. Reads then use
- * the thread pool for long enough that misses take at most 0.5 % of the event loop's time.
+ * is recognized afterwards: the read was slow, and the process has had a major page fault. Reads
+ * then use the thread pool for so long that misses take at most 0.5 % of the event loop's time.
  */
 
 /** A cached lookup takes a few microseconds, unless the process is preempted. */
@@ -13,16 +13,13 @@ const MAX_SUSPENSION_MS = 10 * 60_000;
 
 export interface ReadProbe {
   nowMs(): number;
-  /** Increases whenever any thread of the process reads from a disk. */
+  /** Counts cache misses of all threads in mapped files, such as LevelDB's tables. */
   diskReads(): number;
 }
 
 const PROCESS_PROBE: ReadProbe = {
   nowMs: () => performance.now(),
-  diskReads() {
-    const { fsRead, majorPageFault } = process.resourceUsage();
-    return fsRead + majorPageFault;
-  },
+  diskReads: () => process.resourceUsage().majorPageFault,
 };
 
 export class SyncReadGate {

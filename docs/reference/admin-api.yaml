@@ -3620,7 +3620,6 @@ paths:
                   - objects
                   - bytes
                   - buckets
-                  - isComplete
                 properties:
                   objects:
                     type: integer
@@ -3634,9 +3633,6 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
-                  isComplete:
-                    type: boolean
-                    description: False if there are more buckets than were counted.
         default:
           description: Default Response
           content:
@@ -4412,6 +4408,11 @@ paths:
                   type: string
                   maxLength: 1024
                   description: An empty directory on the host. Not for kelp up.
+                metadataDisk:
+                  type: string
+                  maxLength: 1024
+                  description: A directory on an SSD of the host for the journal and metadata.
+                    OSDs can share it.
       x-operation: osd.add
       x-audience: admin
       responses:
@@ -6727,6 +6728,11 @@ paths:
                   type: string
                   maxLength: 1024
                   description: An empty directory on the host. Not for kelp up.
+                metadataDisk:
+                  type: string
+                  maxLength: 1024
+                  description: A directory on an SSD of the host for the journal and metadata.
+                    OSDs can share it.
       x-audience: admin
       responses:
         "200":

@@ -5,11 +5,12 @@
  * so a restart neither starts nor repeats the scan of a large database.
  */
 
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import {
   END_KEY,
   type LevelStore,
@@ -124,7 +125,7 @@ export class MetaCompactor {
       state.cursor = window && window.to !== END_KEY ? toHex(window.to) : undefined;
     }
     const after = JSON.stringify(state);
-    if (after !== before) await writeFile(this.#statePath, after).catch(() => undefined);
+    if (after !== before) await writeDurableFile(this.#statePath, after).catch(() => undefined);
   }
 
   /** The saved write count may be too low, so a database that takes one run is always scanned. */
@@ -149,9 +150,10 @@ export class MetaCompactor {
     if (awaited !== undefined && (await this.#target.metaFreeBytes(awaited)) >= awaited)
       return true;
     if (!options.isUrgent && writeCount < META_WRITES_PER_RECORD * recordCount) return false;
-    const bytes = Math.max(await this.#target.meta.tableBytes(), this.#windowBytes);
     // Each write makes at most one record obsolete, and large values are not in this database.
-    return writeCount * MAX_INLINE_VALUE_BYTES >= garbageThreshold(bytes, options);
+    const estimate = writeCount * MAX_INLINE_VALUE_BYTES;
+    if (estimate < garbageThreshold(this.#windowBytes, options)) return false;
+    return estimate >= garbageThreshold(await this.#target.meta.tableBytes(), options);
   }
 
   /** Returns undefined if the window is unreadable. */
