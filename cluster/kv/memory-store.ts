@@ -3,7 +3,7 @@
  * and values are copied in and out, so callers may reuse their buffers.
  */
 import { ClusterError } from "../base/error.ts";
-import { OrderedMap } from "./ordered-map.ts";
+import { OrderedMap } from "../base/ordered-map.ts";
 import { type KeyValue, type KvStore, type ScanOptions, type Write, writeSize } from "./store.ts";
 
 export class MemoryStore implements KvStore {

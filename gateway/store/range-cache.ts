@@ -2,7 +2,7 @@
 
 import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
 import { concatBytes, EMPTY_BYTES, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
-import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
+import { OrderedMap } from "../../cluster/base/ordered-map.ts";
 
 const MAX_CACHE_BYTES = 16 << 20;
 /** Estimated memory of an entry, without the bytes of its key. */

@@ -6,10 +6,11 @@
  * verifies and corrects them, and no request fails because the directory is unavailable.
  */
 
-import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
+import { type IndexPosition, LAST_POSITION } from "../../client/class/bucket-index/index-keys.ts";
 import { id } from "../../client/class/bucket-index/index-values.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
-import { EMPTY_BYTES, equalBytes, successorOf } from "../../cluster/base/bytes.ts";
+import { compareBytes, EMPTY_BYTES, equalBytes, successorOf } from "../../cluster/base/bytes.ts";
+import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import {
@@ -35,6 +36,8 @@ export const DIRECTORY_PAGE_SIZE = 128;
 const TIMEOUT_MS = 3_000;
 /** How long the directory is bypassed after it has failed to respond. */
 const BACKOFF_MS = 5_000;
+/** Minimum time between two listings of the index pool for one damaged bucket. */
+const SEARCH_INTERVAL_MS = 60_000;
 
 /** The part of a shard's name that follows the bucket ID. */
 const shardSuffix = versioned(1, id);
@@ -68,11 +71,13 @@ export function removeDirectory({ client, pool }: IndexPool, bucket: string): Pr
 export class ShardDirectory {
   readonly #options: IndexAddress & { readonly clock: Clock };
   readonly #address: ObjectAddress;
+  readonly #searches: PromiseCache<void>;
   #bypassedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: IndexAddress & { readonly clock: Clock }) {
     this.#options = options;
     this.#address = { pool: options.pool, object: directoryName(options.bucket) };
+    this.#searches = new PromiseCache(options.clock, { ttlMs: SEARCH_INTERVAL_MS, maxSize: 1 });
   }
 
   /** Returns a page of the shards that start at or before `position`, in descending order. */
@@ -100,6 +105,20 @@ export class ShardDirectory {
     const first = { ...this.#address, object: firstShardName(this.#options.bucket) };
     const found = await this.#tryOperate([{ type: "assertExists" }], first);
     if (found !== undefined && isNotFound(found)) await this.#update({ type: "remove" });
+  }
+
+  /**
+   * No link leads past a lost shard. If the directory does not either, it may have been lost too, and
+   * is refilled from `search`.
+   */
+  async restoreAfter(lost: ShardRange, search: () => AsyncIterable<ShardRange>): Promise<void> {
+    const [last] = await this.readPage(LAST_POSITION);
+    if (last !== undefined && compareBytes(last.from, lost.from) > 0) return;
+    await this.#searches.get("", async () => {
+      const found: ShardRange[] = [];
+      for await (const shard of search()) found.push(shard);
+      while (found.length > 0) await this.add(found.splice(-DIRECTORY_PAGE_SIZE));
+    });
   }
 
   /** Keeps the entry if it names another shard that now starts at the same position. */

@@ -15,13 +15,22 @@ import type { ShardHeader } from "../../client/class/bucket-index/index-values.t
 import { compareBytes, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { callIndex, IndexError, type IndexPool, isIndexError } from "./operation.ts";
+import {
+  CLUSTER_TIMEOUT_MS,
+  callIndex,
+  IndexError,
+  type IndexPool,
+  isIndexError,
+  listObjectNames,
+  type PoolListing,
+} from "./operation.ts";
 import { RangeCache, type ShardRange } from "./range-cache.ts";
 import {
   DIRECTORY_PAGE_SIZE,
   firstShardName,
   type IndexAddress,
   ShardDirectory,
+  shardNamePrefix,
 } from "./shard-directory.ts";
 
 export interface Shard {
@@ -31,6 +40,8 @@ export interface Shard {
 
 export interface LocatorOptions extends IndexAddress {
   readonly ranges?: RangeCache;
+  /** Lists the index pool, if a shard and the directory are both lost. */
+  readonly lister?: PoolListing["client"];
   /** Called for a missing shard. Returns the error to throw, or undefined if the bucket was deleted. */
   readonly reportIfLost?: (object: string) => Promise<Error | undefined>;
 }
@@ -154,7 +165,27 @@ export class ShardLocator {
     }
     if (found.object !== missing) return await this.#search(position, this.#read, found.object);
     const loss = await this.#options.reportIfLost?.(found.object);
-    throw loss ?? new IndexError("GONE", `index shard ${found.object} does not exist`);
+    if (loss === undefined)
+      throw new IndexError("GONE", `index shard ${found.object} does not exist`);
+    await this.directory?.restoreAfter(found, () => this.#searchPool());
+    const survivor = await this.#findStart(position, this.#read);
+    if (survivor === undefined || compareBytes(survivor.header.from, found.from) <= 0) throw loss;
+    return await this.locate(position);
+  }
+
+  /** Yields the shards that are in service, other than the first, without following links. */
+  async *#searchPool(): AsyncGenerator<ShardRange> {
+    const { lister: client, pool, bucket } = this.#options;
+    if (client === undefined) return;
+    for await (const object of listObjectNames({ client, pool, timeoutMs: CLUSTER_TIMEOUT_MS })) {
+      if (!object.startsWith(shardNamePrefix(bucket)) || object === this.#first.object) continue;
+      const header = await this.#read(object);
+      if (header === undefined || !isInService(header)) continue;
+      const range = { object, from: Uint8Array.from(header.from) };
+      // A full cluster rejects the directory's entries.
+      this.remember(range);
+      yield range;
+    }
   }
 
   /** Returns the nearest known shard that is in service and starts at or before `position`. */

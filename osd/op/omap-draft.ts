@@ -4,7 +4,7 @@
  * order.
  */
 import { compareBytes, EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
-import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
+import { OrderedMap } from "../../cluster/base/ordered-map.ts";
 import {
   MAX_OMAP_KEY_SIZE,
   MAX_OMAP_VALUE_SIZE,

@@ -6,8 +6,8 @@
  * its range. They only steer compaction, so a wrong entry costs time or space but never data.
  */
 
+import { OrderedMap } from "../../cluster/base/ordered-map.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";

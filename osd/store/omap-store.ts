@@ -4,8 +4,8 @@
  * synchronously when it is called.
  */
 import { compareBytes } from "../../cluster/base/bytes.ts";
+import { OrderedMap } from "../../cluster/base/ordered-map.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import { OrderedMap } from "../../cluster/kv/ordered-map.ts";
 import type { KeyRange, KeyValue, Write } from "../../cluster/kv/store.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { numberedKey, omapKey, stripOmapPrefix } from "./meta-keys.ts";

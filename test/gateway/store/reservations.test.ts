@@ -10,10 +10,10 @@ import { MAX_PAGE_ITEMS } from "../../../client/class/bucket-index/index-values.
 import { poolId } from "../../../cluster/base/ids.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { sweepReservations } from "../../../gateway/jobs/reservation-sweep.ts";
-import { firstShardName } from "../../../gateway/store/shard-directory.ts";
 import { bucketObjectName } from "../../../gateway/store/bucket-record.ts";
 import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
 import { RESERVATIONS_OBJECT } from "../../../gateway/store/reservations.ts";
+import { firstShardName } from "../../../gateway/store/shard-directory.ts";
 import { CURRENT } from "../../osd/class/bucket-index/index-fixture.ts";
 import { RESERVED_IDS } from "../http/assembled-gateway.ts";
 import { DAY_MS, ENABLE_VERSIONING, startBucket } from "../s3/handlers/gateway-fixture.ts";

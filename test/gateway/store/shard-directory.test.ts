@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { LAST_POSITION, positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
 import { compareBytes, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
@@ -91,6 +91,25 @@ describe("routing", () => {
     };
     const { status } = await fixture.caller("alice", gateway).put("/bucket/p", "p");
     expect([status, timeouts]).toEqual([200, 1]);
+  });
+
+  test.each([
+    { directory: "intact", listings: 0 },
+    { directory: "lost", listings: 1 },
+  ])("finds the keys after a lost shard if the directory is $directory", async (expected) => {
+    const { fixture, client, alice, shard, directoryAddress, measure } = await startShards(
+      "g",
+      "m",
+    );
+    await alice.put("/bucket/p", "p");
+    await removeObject(client, shard(1));
+    if (expected.directory === "lost") await removeObject(client, directoryAddress);
+    const gateway = fixture.startGateway();
+    const list = vi.spyOn(gateway.client, "list");
+    expect((await measure("/bucket/p", gateway)).status).toBe(200);
+    expect((await measure("/bucket/h", gateway)).status).toBe(500);
+    expect(list).toHaveBeenCalledTimes(expected.listings);
+    expect(await measure("/bucket/p")).toMatchObject(COLD_GET);
   });
 
   test("a hint does not open the target of an uncommitted split", async () => {

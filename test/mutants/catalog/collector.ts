@@ -5,8 +5,8 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     name: "collector/discards-pending-deletes",
     invariant: "G1: a shard of a deleted bucket remains until its stripes are deleted.",
     file: "osd/class/bucket-index/bucket-index.ts",
-    find: "counts.entries > 0",
-    replace: "counts.entries < 0",
+    find: "counts.entries === 0",
+    replace: "counts.entries >= 0",
     killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a shard stays until" },
   },
   {

@@ -12,8 +12,9 @@
  * A checkpoint makes all completed batches durable and truncates the log, like a memtable flush. It
  * is written from memory, so it also supersedes corrupt log records.
  */
+
+import { OrderedMap } from "../../../cluster/base/ordered-map.ts";
 import { type Prng, randomBytes, randomInt, randomPick } from "../../../cluster/base/prng.ts";
-import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
 import { type Write, writeList } from "../../../cluster/kv/store.ts";
 import { xxh64 } from "../../../cluster/wire/checksum.ts";
 import { decode } from "../../../cluster/wire/codec.ts";

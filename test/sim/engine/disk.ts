@@ -10,13 +10,13 @@
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { OrderedMap } from "../../../cluster/base/ordered-map.ts";
 import {
   type Prng,
   randomChance,
   randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
 import {
   type KeyValue,
   type KvStore,

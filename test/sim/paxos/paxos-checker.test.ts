@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
+import { OrderedMap } from "../../../cluster/base/ordered-map.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { entryWrite, promiseWrite } from "../../../monitor/paxos/keys.ts";
 import { Log, type LogEntry } from "../../../monitor/paxos/log.ts";

@@ -9,11 +9,15 @@
  * this map owns it and the chunk list is not shared. Keys are held by reference and must not be
  * modified.
  */
-import { assert } from "../base/assert.ts";
-import { compareBytes } from "../base/bytes.ts";
-import type { ScanOptions } from "./store.ts";
+import { assert } from "./assert.ts";
+import { compareBytes } from "./bytes.ts";
 
 const MAX_CHUNK_KEYS = 128;
+
+interface ScanOptions extends Partial<Record<"gt" | "gte" | "lt" | "lte", Uint8Array>> {
+  readonly reverse?: boolean;
+  readonly limit?: number;
+}
 
 interface Chunk<V> {
   readonly owner: object;

@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
+import { OrderedMap } from "../../../cluster/base/ordered-map.ts";
 import { createPrng, type Prng, randomInt } from "../../../cluster/base/prng.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
-import { OrderedMap } from "../../../cluster/kv/ordered-map.ts";
 import type { ScanOptions } from "../../../cluster/kv/store.ts";
 import { kvStoreSuite, referenceScan } from "../../conformance/kv-store-suite.ts";
 
