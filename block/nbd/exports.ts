@@ -9,6 +9,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
+import { Ledger } from "../../cluster/net/ledger.ts";
 import type { Attachment } from "../volume/attachment.ts";
 import {
   checkComplete,
@@ -22,7 +23,9 @@ import {
 import type { Volumes } from "../volume/volumes.ts";
 import type { Writer } from "./barrier.ts";
 
-const MAX_OPEN_EXPORTS = 128;
+const MAX_OPEN_EXPORTS = 160;
+/** The fraction that a client may open of the exports that the others leave (invariant R11). */
+const CLIENT_SHARE = 0.8;
 /** The largest read or write, which the protocol lets clients assume. */
 export const MAX_PAYLOAD_SIZE = 32 << 20;
 /** Lowers the maximum payload of volumes whose objects are smaller than 32 KiB. */
@@ -65,6 +68,8 @@ export class Exports {
   readonly #log: Log;
   readonly #shared = new Map<string, SharedAttachment>();
   readonly #closing = new Set<Promise<void>>();
+  /** Charges each attachment to the client that opened it, until it has closed. */
+  readonly #openers = new Ledger<Promise<Attachment>>();
   /** A page of the catalog is large, so only one is read at a time. */
   readonly #listing = new Semaphore(1);
 
@@ -74,7 +79,7 @@ export class Exports {
   }
 
   get attachmentCount(): number {
-    return this.#shared.size + this.#closing.size;
+    return this.#openers.used;
   }
 
   /** Yields the names of the client's volumes and snapshots, in pages. */
@@ -100,7 +105,7 @@ export class Exports {
   async open(name: string, client: Client, channel: Member["channel"]): Promise<OpenExport> {
     const { volume, spec } = await this.#find(name, client);
     channel.signal.throwIfAborted();
-    const shared = this.#shared.get(keyOf(volume, spec)) ?? this.#attach(volume, spec);
+    const shared = this.#shared.get(keyOf(volume, spec)) ?? this.#attach(volume, spec, client);
     const member: Member = { client, channel };
     const leave = (): void => this.#leave(shared, member);
     shared.members.add(member);
@@ -147,11 +152,11 @@ export class Exports {
     return { volume, spec };
   }
 
-  #attach(volume: VolumeRecord, spec: VolumeSpec): SharedAttachment {
-    if (this.attachmentCount >= MAX_OPEN_EXPORTS)
+  #attach(volume: VolumeRecord, spec: VolumeSpec, client = ""): SharedAttachment {
+    if (!this.#openers.isBelowShare(client, CLIENT_SHARE, MAX_OPEN_EXPORTS))
       throw new OperationError(
         "BUSY",
-        `this server already has ${MAX_OPEN_EXPORTS} open exports; use another server`,
+        `this server already has ${this.attachmentCount} open exports; use another server`,
       );
     const key = keyOf(volume, spec);
     const members = new Set<Member>();
@@ -176,6 +181,7 @@ export class Exports {
     });
     const shared = { key, opened, members, writers };
     this.#shared.set(key, shared);
+    this.#openers.set(opened, client, 1);
     return shared;
   }
 
@@ -187,7 +193,10 @@ export class Exports {
         (attachment) => attachment.close(),
         () => {}, // `open` has reported the failure.
       )
-      .finally(() => this.#closing.delete(closing));
+      .finally(() => {
+        this.#closing.delete(closing);
+        this.#openers.delete(opened);
+      });
     this.#closing.add(closing);
   }
 }

@@ -33,6 +33,11 @@ export interface BudgetLimits {
   readonly maxPerAccount?: number;
   /** An account that holds nothing may acquire this much at once, whatever others hold. */
   readonly allowance?: number;
+  /**
+   * Extra capacity for users that hold nothing, who may each acquire an eighth of it at once. The
+   * shares of a few principals can add up to the whole capacity.
+   */
+  readonly reserve?: number;
   /** Replaces MAX_STALL_MS if only the stalled client's own principal is waiting. */
   readonly maxOwnStallMs?: number;
 }
@@ -185,7 +190,10 @@ export class Budget {
   }
 
   #isWithinAllowance(account: BudgetAccount, cost: number): boolean {
-    return cost <= (this.limits.allowance ?? 0) && this.heldBy(account) === 0;
+    const { capacity, allowance = 0, reserve = 0 } = this.limits;
+    if (cost <= allowance) return this.heldBy(account) === 0;
+    const fits = cost <= reserve / 8 && this.used + cost <= capacity + reserve;
+    return fits && isUserPrincipal(account.principal) && this.#held.usedBy(account.principal) === 0;
   }
 
   /** Returns the first limit that the request would exceed. */

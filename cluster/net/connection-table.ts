@@ -33,7 +33,8 @@ export class ConnectionTable<Connection> {
   add(connection: Connection, host: string | undefined): void {
     this.delete(connection);
     if (this.#anonymous.used + this.#authenticated.used >= this.#options.capacity) {
-      this.#close(this.#anonymous.findVictim(), "evicted");
+      const oldest = this.#anonymous.findVictim(() => 0);
+      this.#close(oldest, "evicted");
     }
     this.#anonymous.set(connection, addressPrincipal(host), 1);
   }

@@ -68,6 +68,12 @@ export class Ledger<Holder> {
     return this.usedBy(principal) * this.#byPrincipal.size >= this.#used;
   }
 
+  /** Whether the principal holds less than `share` of the capacity that the others leave. */
+  isBelowShare(principal: string, share: number, capacity: number): boolean {
+    const own = this.usedBy(principal);
+    return own < share * (capacity - this.#used + own);
+  }
+
   /** Replaces the holder's amount and principal. An amount of 0 removes the holder. */
   set(holder: Holder, principal: string, amount: number): void {
     let share = this.#byHolder.get(holder);

@@ -17,11 +17,14 @@ import {
   type TLSSocket,
 } from "node:tls";
 import type { Principal } from "../base/principal.ts";
+import { ConnectionTable } from "./connection-table.ts";
 
 /** The first byte of a ClientHello. No frame and no valid ZooKeeper packet starts with it. */
 export const HANDSHAKE_RECORD = 0x16;
 const REFUSAL_PREFIX = Buffer.from("Connection refused by Kelp: ");
 const MAX_REFUSAL_LENGTH = 512;
+/** A client can complete all its ClientHellos at once, and each blocks the event loop to be signed. */
+export const MAX_HANDSHAKES = 1_024;
 
 /** PEM-encoded keys and certificates. Contexts are cached per object, so never modify one. */
 export interface TlsIdentity {
@@ -113,6 +116,10 @@ class TlsAcceptor {
   readonly #server: Server;
   /** Handshakes in progress, by the addresses of their connection. */
   readonly #pending = new Map<string, (socket: TLSSocket) => void>();
+  readonly #handshakes = new ConnectionTable<Socket>({
+    capacity: MAX_HANDSHAKES,
+    close: (socket) => socket.destroy(),
+  });
 
   constructor(identity: TlsIdentity) {
     const options = { ...identity, ca: [...identity.ca] };
@@ -137,9 +144,15 @@ class TlsAcceptor {
       return;
     }
     const id = connectionId(socket);
-    this.#pending.set(id, onSecure);
+    const finish = (secure: TLSSocket): void => {
+      this.#handshakes.delete(socket);
+      onSecure(secure);
+    };
+    this.#handshakes.add(socket, socket.remoteAddress);
+    this.#pending.set(id, finish);
     socket.once("close", () => {
-      if (this.#pending.get(id) === onSecure) this.#pending.delete(id);
+      this.#handshakes.delete(socket);
+      if (this.#pending.get(id) === finish) this.#pending.delete(id);
     });
     this.#server.emit("connection", socket);
   }

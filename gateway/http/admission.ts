@@ -16,6 +16,7 @@ import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import {
   type AdmissionObserver,
   addressPrincipal,
+  Ledger,
   userPrincipal,
 } from "../../cluster/net/ledger.ts";
 import { Turns } from "../../cluster/net/turns.ts";
@@ -33,6 +34,7 @@ const CONNECTIONS = { capacity: 4_096, anonymousReserve: 512 };
 /** Kernels and proxies buffer megabytes, so a slow client can appear to stall for many seconds. */
 const MEMORY = { resource: "memory", share: 0.8, maxOwnStallMs: 30_000 };
 const ANONYMOUS_SHARE = 0.75;
+const RESERVE_SHARE = 0.125;
 const BORROW_SHARE = 0.6;
 const GROWTH_SHARE = 0.9;
 /** Memory that a connection may use without a charge. It covers a small object and its headers. */
@@ -45,6 +47,19 @@ export const MAX_WAIT_MS = 10_000;
 const MAX_WAITING_BODIES = 256;
 /** Work that takes longer loses its slot, because it may be waiting for a client or a PG. */
 const LEASES_MS: Partial<Record<WorkKind, number>> = { bulk: 250, read: 250, manifest: 250 };
+/**
+ * A principal with more requests in progress is flooding. Turns alone do not contain a flood: its
+ * responses arrive from the OSDs in bursts, and so do its next requests.
+ */
+export const FLOOD_REQUESTS = 256;
+/** Floods are limited for this long after a request of a principal that is not flooding. */
+export const FLOOD_LIMIT_MS = 250;
+/** A short lease keeps a limited flood's rate up if disks or clients are slow. */
+const FLOOD_LEASE_MS = 10;
+/** The number of slots that each read of a limited flood takes. */
+const FLOOD_READ_COST = 3;
+
+type SlotKind = WorkKind | "flood";
 
 export interface AdmissionOptions {
   readonly clock: Clock;
@@ -67,14 +82,17 @@ export class Admission {
   readonly options: AdmissionOptions;
   readonly connections: ConnectionTable<Connection>;
   readonly memory: Budget;
-  readonly slots: Readonly<Record<WorkKind, Budget>>;
+  readonly slots: Readonly<Record<SlotKind, Budget>>;
   readonly turns: Turns;
   readonly rates: RateLimiter;
   readonly #bySocket = new WeakMap<Socket, Connection>();
+  readonly #requests = new Ledger<RequestTicket>();
+  /** The latest request of a principal that was not flooding. */
+  #latestOrdinary = { principal: "", atMs: -Infinity };
 
   constructor(options: AdmissionOptions) {
     const { clock, observe, ratePeers, memoryBytes = DEFAULT_MEMORY_BYTES } = options;
-    const slots = (resource: WorkKind, capacity: number) =>
+    const slots = (resource: SlotKind, capacity: number) =>
       new Budget(clock, { resource, capacity, share: 0.75 });
     this.options = options;
     this.connections = new ConnectionTable({
@@ -83,9 +101,14 @@ export class Admission {
       close: ({ socket }) => socket.destroy(),
       idleSinceMs: ({ ticket, idleSinceMs }) => (ticket === undefined ? idleSinceMs : Infinity),
     });
-    const capacities = { capacity: memoryBytes, anonymousCapacity: ANONYMOUS_SHARE * memoryBytes };
+    const capacities = {
+      capacity: memoryBytes,
+      anonymousCapacity: ANONYMOUS_SHARE * memoryBytes,
+      reserve: RESERVE_SHARE * memoryBytes,
+    };
     this.memory = new Budget(clock, { ...capacities, ...MEMORY }, observe);
     this.slots = {
+      flood: slots("flood", 8),
       bulk: slots("bulk", 8),
       read: slots("read", 8),
       // A manifest of megabytes is read whole and parsed at once, so each principal gets one slot.
@@ -111,6 +134,26 @@ export class Admission {
     // Each wait of a request adds a listener.
     socket.setMaxListeners(0).once("close", () => this.connections.delete(connection));
     return connection;
+  }
+
+  addRequest(ticket: RequestTicket): void {
+    const { principal } = ticket;
+    this.#requests.set(ticket, principal, 1);
+    if (this.#requests.usedBy(principal) > FLOOD_REQUESTS) return;
+    this.#latestOrdinary = { principal, atMs: this.options.clock.nowMs() };
+  }
+
+  deleteRequest(ticket: RequestTicket): void {
+    this.#requests.delete(ticket);
+  }
+
+  /** Whether the principal is flooding while another principal, which is not, is active. */
+  mustYield(principal: string): boolean {
+    return (
+      this.#requests.usedBy(principal) > FLOOD_REQUESTS &&
+      this.#latestOrdinary.principal !== principal &&
+      this.options.clock.nowMs() - this.#latestOrdinary.atMs < FLOOD_LIMIT_MS
+    );
   }
 
   /**
@@ -181,6 +224,7 @@ export class RequestTicket implements Ticket {
   #firstReservation: Promise<void> | undefined;
   /** The account keeps the first reservation, `floorBytes`, until the request ends. */
   #memory: { readonly account: BudgetAccount; readonly floorBytes: number } | undefined;
+  #releaseFloodSlot: (() => void) | undefined;
   #hasTakenTurn = false;
   #hasEnded = false;
 
@@ -218,7 +262,12 @@ export class RequestTicket implements Ticket {
     const limit = userId === undefined ? undefined : options.users.byId(userId)?.rateLimit;
     const delay = limit && this.#limitRate(limit);
     this.#hasTakenTurn = true;
-    return delay ?? turns.take(connection.principal);
+    this.#admission.addRequest(this);
+    if (delay !== undefined) return delay;
+    if (!this.#admission.mustYield(this.principal)) return turns.take(connection.principal);
+    return this.#takeSlots("flood", this.principal, 1, FLOOD_LEASE_MS).then((release) => {
+      this.#releaseFloodSlot = release;
+    });
   }
 
   async reserve(bytes: number, laterBytes = 0): Promise<void> {
@@ -254,19 +303,14 @@ export class RequestTicket implements Ticket {
   }
 
   async run<T>(kind: WorkKind, work: () => Promise<T>, userId?: string): Promise<T> {
-    const budget = this.#admission.slots[kind];
     const principal = userId === undefined ? this.principal : userPrincipal(userId);
-    const slot = { principal, stalledSinceMs: () => Infinity, close() {} };
-    await this.#acquire(budget, slot, 1);
-    const release = (): void => budget.release(slot, budget.heldBy(slot));
-    const { clock } = this.#admission.options;
-    const leaseMs = LEASES_MS[kind];
-    const lease = leaseMs === undefined ? undefined : clock.after(leaseMs, release);
+    const release =
+      kind === "read" && this.#admission.mustYield(principal)
+        ? await this.#takeSlots(kind, principal, FLOOD_READ_COST, FLOOD_LEASE_MS)
+        : await this.#takeSlots(kind, principal, 1, LEASES_MS[kind]);
     try {
-      await this.#admission.turns.take(principal);
       return await work();
     } finally {
-      lease?.cancel();
       release();
     }
   }
@@ -284,6 +328,8 @@ export class RequestTicket implements Ticket {
   end(response: ServerResponse): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
+    this.#admission.deleteRequest(this);
+    this.#releaseFloodSlot?.();
     const unsentBytes = this.#socket.writableLength;
     const hadReserved = this.#memory !== undefined && unsentBytes <= this.#memory.floorBytes;
     if (unsentBytes <= UNCHARGED_BYTES || this.#socket.destroyed) this.#hold(0);
@@ -295,6 +341,21 @@ export class RequestTicket implements Ticket {
     if (this.#connection.ticket !== this) return;
     this.#connection.ticket = undefined;
     this.#connection.idleSinceMs = this.#admission.options.clock.nowMs();
+  }
+
+  /** Waits for the slots and then for a turn. Resolves with a function that releases the slots. */
+  async #takeSlots(kind: SlotKind, principal: string, count: number, leaseMs?: number) {
+    const { slots, turns, options } = this.#admission;
+    const budget = slots[kind];
+    const account = { principal, stalledSinceMs: () => Infinity, close() {} };
+    await this.#acquire(budget, account, count);
+    const release = (): void => {
+      lease?.cancel();
+      budget.release(account, budget.heldBy(account));
+    };
+    const lease = leaseMs === undefined ? undefined : options.clock.after(leaseMs, release);
+    await turns.take(principal);
+    return release;
   }
 
   async #reserveFloor(floorBytes: number): Promise<void> {

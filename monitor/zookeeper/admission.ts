@@ -4,25 +4,12 @@
  * Under pressure, only the principals that hold at least the average are throttled. The server
  * keeps reading from the others, and from every connection that has nothing pending.
  */
-import { addressPrincipal, CLUSTER, userPrincipal } from "../../cluster/net/ledger.ts";
-import { hasReservedCapacity } from "../tree/quota.ts";
-import { splitAddress } from "./credentials.ts";
+import { CLUSTER } from "../../cluster/net/ledger.ts";
 import { isExpensiveRead } from "./request-queue.ts";
-import type { Client, ServerState } from "./server-state.ts";
+import { type Client, principalOf, type ServerState } from "./server-state.ts";
 
 /** A throttled connection is still read while it has less than this pending. */
 const MAX_THROTTLED_BYTES = 64 << 10;
-
-/** A digest identity is not a principal, because a client can make up any number of them. */
-export function principalOf({ tree }: ServerState, client: Client): string {
-  const { identities, address } = client;
-  if (client.principal?.identities === identities) return client.principal.name;
-  const user = identities.find(({ scheme }) => scheme === "sasl" || scheme === "x509");
-  const outsider = user ? userPrincipal(user.id) : addressPrincipal(splitAddress(address).host);
-  const name = hasReservedCapacity(tree.settings, identities) ? CLUSTER : outsider;
-  client.principal = { identities, name };
-  return name;
-}
 
 /** Call after a change to the client's pending requests, backlog or unsent output. */
 export function chargeMemory(state: ServerState, client: Client): void {

@@ -6,9 +6,8 @@
  * over the limit stay in their connection's queue, and connections are served round-robin.
  */
 import type { EntryOf } from "../tree/batch.ts";
-import { principalOf } from "./admission.ts";
 import { type PendingRequest, requestBytes } from "./request-queue.ts";
-import type { Client, ServerState } from "./server-state.ts";
+import { principalOf, type Client, type ServerState } from "./server-state.ts";
 
 /** A principal with below-average memory may exceed the in-flight write limit by this factor. */
 const OVERTAKING_SHARE = 1.04;

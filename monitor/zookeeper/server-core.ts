@@ -16,7 +16,7 @@
 import { Ledger } from "../../cluster/net/ledger.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 import type { Identity } from "../tree/batch.ts";
-import { isReadThrottled, isThrottled, principalOf } from "./admission.ts";
+import { isReadThrottled, isThrottled } from "./admission.ts";
 import {
   destroyClient,
   endClient,
@@ -38,7 +38,7 @@ import { startHandshake } from "./handshake.ts";
 import { flushOutputs, isOutputFull, setUnsent, writeRaw } from "./output.ts";
 import { startReadOnlyIfDue } from "./read-only.ts";
 import { processBacklogs, processPackets, sendReadyResponses } from "./requests.ts";
-import type { ServerEffect } from "./server-state.ts";
+import { principalOf, type ServerEffect } from "./server-state.ts";
 import { type Client, newClient, type ServerState } from "./server-state.ts";
 
 /** Time allowed for a new connection to request a session, as in ZooKeeper. */

@@ -3,12 +3,12 @@
  * watches.
  */
 
-import { Ledger } from "../../cluster/net/ledger.ts";
+import { addressPrincipal, CLUSTER, Ledger, userPrincipal } from "../../cluster/net/ledger.ts";
 import type { Writer } from "../../cluster/wire/writer.ts";
 import type { Entry, Identity } from "../tree/batch.ts";
-import { allowedShare } from "../tree/quota.ts";
+import { allowedShare, hasReservedCapacity } from "../tree/quota.ts";
 import type { Tree } from "../tree/state.ts";
-import type { RequiredAuth, RoleDigests } from "./credentials.ts";
+import { type RequiredAuth, type RoleDigests, splitAddress } from "./credentials.ts";
 import { type PendingRequest, RequestQueue } from "./request-queue.ts";
 import { NEW_EXCHANGE, type SaslExchange, type SaslOptions } from "./sasl.ts";
 import { WatchTable } from "./watch-table.ts";
@@ -231,6 +231,17 @@ export interface ServerState {
   readonly writers: Writer[];
 }
 
+/** A digest identity is not a principal, because a client can make up any number of them. */
+export function principalOf({ tree }: ServerState, client: Client): string {
+  const { identities, address } = client;
+  if (client.principal?.identities === identities) return client.principal.name;
+  const user = identities.find(({ scheme }) => scheme === "sasl" || scheme === "x509");
+  const outsider = user ? userPrincipal(user.id) : addressPrincipal(splitAddress(address).host);
+  const name = hasReservedCapacity(tree.settings, identities) ? CLUSTER : outsider;
+  client.principal = { identities, name };
+  return name;
+}
+
 export function createServer(options: ServerOptions, nowMs: number): ServerState {
   const limits = { ...SERVER_LIMITS, ...options.limits };
   const { watchBytesPerConnection, watchBytes } = limits;
@@ -244,6 +255,10 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
       maxBytesPerConnection: watchBytesPerConnection,
       maxBytes: watchBytes,
       shareOf: (id) => allowedShare(state.tree.settings, state.clients.get(id)?.identities ?? []),
+      principalOf(id) {
+        const client = state.clients.get(id);
+        return client === undefined ? "" : principalOf(state, client);
+      },
     }),
     isServing: false,
     servingChangedAtMs: nowMs,

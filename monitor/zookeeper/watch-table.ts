@@ -4,13 +4,16 @@
  *
  * As in ZooKeeper, there is a data table, which includes watches on missing znodes, and a child
  * table. A persistent watch is in both, and a deletion triggers both. Watch memory is limited per
- * connection and in total; at the limit, new watches are rejected.
+ * connection, per principal and in total; at the limit, new watches are rejected.
  */
+import { CLUSTER, Ledger } from "../../cluster/net/ledger.ts";
 import { WATCHER_TYPES, type WatcherType } from "../../cluster/zookeeper/protocol/records.ts";
 import type { TriggerType } from "../tree/batch.ts";
 
 /** Memory charged per watch in addition to its path. */
 export const WATCH_OVERHEAD = 128;
+/** The fraction that a principal may use of the memory that the others leave (invariant R11). */
+const PRINCIPAL_SHARE = 0.8;
 
 /** The watcher type in removeWatches and checkWatches requests. */
 export type WatcherCode = (typeof WATCHER_TYPES)[WatcherType];
@@ -22,14 +25,14 @@ export interface WatchLimits {
   readonly maxBytes: number;
   /** The fraction of `maxBytes` that a connection can fill; the rest is reserved. */
   readonly shareOf: (connection: number) => number;
+  readonly principalOf: (connection: number) => string;
 }
 
 export class WatchTable {
   readonly data = new WatchIndex();
   readonly child = new WatchIndex();
   readonly #limits: WatchLimits;
-  readonly #bytes = new Map<number, number>();
-  #totalBytes = 0;
+  readonly #bytes = new Ledger<number>();
   readonly #fired = new Set<number>();
   readonly #removed: number[] = [];
 
@@ -75,7 +78,6 @@ export class WatchTable {
   removeConnection(connection: number): void {
     this.data.removeConnection(connection);
     this.child.removeConnection(connection);
-    this.#totalBytes -= this.#bytes.get(connection) ?? 0;
     this.#bytes.delete(connection);
   }
 
@@ -98,7 +100,7 @@ export class WatchTable {
   #trigger(index: WatchIndex, path: string, isChildrenChanged: boolean): void {
     const removed = this.#removed;
     index.trigger(path, isChildrenChanged, { fired: this.#fired, removed });
-    for (const connection of removed) this.#release(connection, watchCost(path));
+    for (const connection of removed) this.#charge(connection, -watchCost(path));
     removed.length = 0;
   }
 
@@ -109,30 +111,34 @@ export class WatchTable {
     const { connection, path, mode } = watch;
     const cost = watchCost(path);
     if (!this.#hasCapacity(connection, cost)) return false;
-    if (!index.add(connection, path, mode)) return true;
-    this.#totalBytes += cost;
-    this.#bytes.set(connection, (this.#bytes.get(connection) ?? 0) + cost);
+    if (index.add(connection, path, mode)) this.#charge(connection, cost);
     return true;
   }
 
   #remove(index: WatchIndex, connection: number, path: string): boolean {
     if (!index.remove(connection, path)) return false;
-    this.#release(connection, watchCost(path));
+    this.#charge(connection, -watchCost(path));
     return true;
   }
 
   #hasCapacity(connection: number, cost: number): boolean {
+    const capacity = this.#limits.maxBytes * this.#limits.shareOf(connection);
+    const principal = this.#principalOf(connection);
     return (
-      (this.#bytes.get(connection) ?? 0) + cost <= this.#limits.maxBytesPerConnection &&
-      this.#totalBytes + cost <= this.#limits.maxBytes * this.#limits.shareOf(connection)
+      this.#bytes.heldBy(connection) + cost <= this.#limits.maxBytesPerConnection &&
+      this.#bytes.used + cost <= capacity &&
+      (principal === CLUSTER || this.#bytes.isBelowShare(principal, PRINCIPAL_SHARE, capacity))
     );
   }
 
-  #release(connection: number, cost: number): void {
-    const remainingBytes = (this.#bytes.get(connection) ?? 0) - cost;
-    this.#totalBytes -= cost;
-    if (remainingBytes > 0) this.#bytes.set(connection, remainingBytes);
-    else this.#bytes.delete(connection);
+  /** A connection with watches keeps its principal, or authenticating would renew its address's share. */
+  #principalOf(connection: number): string {
+    return this.#bytes.principalOf(connection) ?? this.#limits.principalOf(connection);
+  }
+
+  #charge(connection: number, cost: number): void {
+    const bytes = this.#bytes.heldBy(connection) + cost;
+    this.#bytes.set(connection, this.#principalOf(connection), bytes);
   }
 }
 

@@ -30,6 +30,24 @@ test("refuses to listen beyond loopback without TLS", async () => {
     await expect(server.listen(address)).rejects.toThrow("without TLS");
 });
 
+test("one client cannot open all the exports", async () => {
+  const { server, volumes } = await startSecureServer();
+  const closed = new AbortController();
+  onTestFinished(() => closed.abort());
+  const open = (name: string, client: string) =>
+    server.exports.open(name, client, { signal: AbortSignal.any([closed.signal]), close() {} });
+  for (let index = 0; index <= 128; index++) {
+    await volumes.create(`v${index}`, { size: 1 << 20 });
+    await volumes.setGrant(`v${index}`, "bob", "read");
+    if (index < 128) await open(`v${index}`, "bob");
+  }
+  await expect(open("v128", "bob")).rejects.toMatchObject({ code: "BUSY" });
+  await open("disk", "alice");
+  closed.abort();
+  await server.exports.settle();
+  expect(server.exports.attachmentCount).toBe(0);
+});
+
 test("refuses every option before STARTTLS", async () => {
   const client = await (await startSecureServer()).connect();
   for (const option of [OPTION.list, OPTION.info, OPTION.go, OPTION.structuredReply]) {

@@ -5,6 +5,7 @@ import {
   MAX_STALL_MS,
   REQUEST_MEMORY,
 } from "../../../cluster/net/budget.ts";
+import { userPrincipal } from "../../../cluster/net/ledger.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 
 const MIB = 1 << 20;
@@ -115,4 +116,12 @@ test("waiting principals are served round-robin", () => {
     return running?.principal;
   });
   expect(order.join("")).toBe("aababa");
+});
+
+test("the reserve admits one request of each user, until it is used up", () => {
+  const { budget, request } = setUp({ resource: "", capacity: 100, share: 0.8, reserve: 8 });
+  request(100);
+  const principals = ["10.0.0.1", ...[..."aabcdefghi"].map(userPrincipal)];
+  expect(principals.map((each) => request(1, each).usedBytes).join("")).toBe("01011111110");
+  expect(budget.used).toBe(108);
 });

@@ -1,12 +1,13 @@
 /** Flow control of a ByteStream over TLS. Certificates are tested in cluster/auth. */
 import { randomBytes } from "node:crypto";
-import { Socket } from "node:net";
+import { once } from "node:events";
+import { connect, Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import type { ByteStream } from "../../../cluster/net/stream.ts";
-import { tcpNetwork } from "../../../cluster/net/tcp.ts";
-import { acceptTls } from "../../../cluster/net/tls.ts";
+import { parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
+import { acceptTls, HANDSHAKE_RECORD, MAX_HANDSHAKES } from "../../../cluster/net/tls.ts";
 import { waitFor } from "../../support/cluster/wait.ts";
 import { newClusterKeyring } from "../auth/credential-fixture.ts";
 
@@ -60,4 +61,22 @@ test("closes a socket without a remote address, which a reset leaves behind", as
   const socket = new Socket();
   acceptTls(socket, identity, () => {});
   expect(socket.destroyed).toBe(true);
+});
+
+test("at the handshake limit, the address with the most loses its oldest handshake", async () => {
+  const policy = new ClusterTlsPolicy(newClusterKeyring({ mode: "always" }));
+  const accepted: ReturnType<typeof observe>[] = [];
+  const accept = (stream: ByteStream) => accepted.push(observe(stream));
+  const listener = await tcpNetwork.listen("127.0.0.1:0", accept, policy);
+  onTestFinished(() => listener.close());
+  observe(await tcpNetwork.connect(listener.address, new AbortController().signal, policy));
+  await waitFor("the handshake has ended", () => accepted[0]?.stream.tls);
+  for (let count = 0; count <= MAX_HANDSHAKES; count++) {
+    const localAddress = count === 0 ? "127.0.0.2" : "127.0.0.1";
+    const socket = connect({ ...parseAddress(listener.address), localAddress });
+    socket.on("error", () => {}).write(Uint8Array.of(HANDSHAKE_RECORD));
+    await once(socket, "connect");
+  }
+  const listClosed = () => accepted.flatMap(({ closeCount }, index) => (closeCount ? [index] : []));
+  await expect.poll(listClosed, { timeout: 3_000 }).toEqual([2]);
 });

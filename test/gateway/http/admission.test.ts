@@ -6,7 +6,12 @@ import { Latch } from "../../../cluster/base/waiters.ts";
 import { parseIpRange } from "../../../cluster/net/ip-range.ts";
 import { userPrincipal } from "../../../cluster/net/ledger.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
-import { Admission, MAX_WAIT_MS } from "../../../gateway/http/admission.ts";
+import {
+  Admission,
+  FLOOD_LIMIT_MS,
+  FLOOD_REQUESTS,
+  MAX_WAIT_MS,
+} from "../../../gateway/http/admission.ts";
 import { RateLimiter, type RateUsage } from "../../../gateway/http/rate-limiter.ts";
 import { S3Server } from "../../../gateway/http/server.ts";
 import { httpRequest } from "../s3/auth/signer.ts";
@@ -194,6 +199,48 @@ test("listings that wait for an OSD give up their slots", async () => {
   });
   outage.release();
   expect(new Set(await Promise.all(listings))).toEqual(new Set([200]));
+});
+
+test("a flood is limited only while another user is active", async () => {
+  const { gateway, admission, clock, as } = await start(1);
+  await as("alice").head("/box/large");
+  await as("bob").put("/other");
+  await as("bob").head("/other");
+  const outage = new Latch();
+  onTestFinished(() => outage.release());
+  const operate = gateway.client.operate.bind(gateway.client);
+  const stuck = vi
+    .spyOn(gateway.client, "operate")
+    .mockImplementation((...args) => outage.released.then(() => operate(...args)));
+  const statuses: Promise<number>[] = [];
+  const send = async (name: string, count: number, startedCount: number, waitingCount: number) => {
+    const bucket = name === "alice" ? "box" : "other";
+    stuck.mockClear();
+    times(count, () => statuses.push(statusOf(as(name).head(`/${bucket}/${statuses.length}`))));
+    await until(() => {
+      expect(stuck).toHaveBeenCalledTimes(startedCount);
+      expect(admission.slots.flood.countWaiting(userPrincipal("alice"))).toBe(waitingCount);
+    });
+  };
+  await send("alice", FLOOD_REQUESTS + 10, FLOOD_REQUESTS + 10, 0);
+  await send("bob", 1, 1, 0);
+  await send("alice", 10, 6, 4);
+  await send("bob", 10, 10, 4);
+  clock.advance(FLOOD_LIMIT_MS);
+  await send("alice", 10, 10 + 4, 0);
+  outage.release();
+  expect(new Set(await Promise.all(statuses))).toEqual(new Set([404]));
+  expect(admission.slots.flood.used).toBe(0);
+});
+
+test("a user can transfer while other users hold all the memory", async () => {
+  const { admission, as } = await start(16);
+  const other = { principal: userPrincipal("other"), stalledSinceMs: () => Infinity, close() {} };
+  admission.memory.charge(other, 16 * MIB);
+  const data = LARGE.subarray(0, MIB);
+  expect(await statusOf(as("alice").put("/box/key", data))).toBe(200);
+  expect(data.equals((await as("alice").get("/box/key")).bytes)).toBe(true);
+  admission.memory.release(other, 16 * MIB);
 });
 
 test("pipelined requests are charged", async () => {

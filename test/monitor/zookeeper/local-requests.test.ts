@@ -75,6 +75,19 @@ test("a read whose watch exceeds the limit fails with THROTTLEDOP", () => {
   expect(replies.at(-1)).toBe(`xid=70 error=${ERRORS.THROTTLEDOP}`);
 });
 
+test("the connections of one address leave watch memory for another address", () => {
+  const fixture = new ServerFixture({ limits: { watchBytes: 10_000 } });
+  const watchFrom = (host: string) => {
+    const client = fixture.open(`${host}:5000`);
+    client.connect();
+    fixture.commit();
+    client.request("exists", { path: "/".padEnd(500, "x"), watch: true });
+    return client.lastReply().err;
+  };
+  for (let count = 0; count < 20; count++) watchFrom("10.0.0.1");
+  expect(["10.0.0.1", "10.0.0.2"].map(watchFrom)).toEqual([ERRORS.THROTTLEDOP, ERRORS.NONODE]);
+});
+
 test("a SASL request gets a null token", () => {
   const { client } = withClient();
   client.request("sasl", { token: new Uint8Array([1]) });

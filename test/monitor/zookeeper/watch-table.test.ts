@@ -12,7 +12,13 @@ import {
 } from "../../../monitor/zookeeper/watch-table.ts";
 
 const newTable = (limits: { maxBytesPerConnection?: number; maxBytes?: number } = {}): WatchTable =>
-  new WatchTable({ maxBytesPerConnection: 1e6, maxBytes: 1e6, shareOf: () => 1, ...limits });
+  new WatchTable({
+    maxBytesPerConnection: 1e6,
+    maxBytes: 1e6,
+    shareOf: () => 1,
+    principalOf: String,
+    ...limits,
+  });
 
 const TYPES: readonly TriggerType[] = [
   "nodeCreated",

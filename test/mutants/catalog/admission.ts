@@ -15,7 +15,7 @@ export const ADMISSION_MUTANTS: readonly Mutant[] = [
   {
     name: "admission/daemons-share-an-address",
     invariant: "R11: the cluster's daemons are their own principal.",
-    file: "monitor/zookeeper/admission.ts",
+    file: "monitor/zookeeper/server-state.ts",
     find: "? CLUSTER : outsider",
     replace: "? outsider : outsider",
     killedBy: { test: MONITOR, title: "do not delay" },
@@ -60,4 +60,8 @@ export const ADMISSION_MUTANTS: readonly Mutant[] = [
     replace: "MIN_TRANSFER_BYTES",
     killedBy: { test: GATEWAY, title: "more copies" },
   },
+  {
+ name: "admission/flood-is-unlimited", invariant: "R11: a flood yields to other principals.", file: "gateway/http/admission.ts", find: "!this.#admission.mustYield(this.principal)", replace: "this.principal", killedBy: { test: GATEWAY, title: "a flood is limited" } },
+  {
+ name: "admission/watches-are-first-come", invariant: "R11: a principal leaves watch memory for the others.", file: "monitor/zookeeper/watch-table.ts", find: "PRINCIPAL_SHARE = 0.8", replace: "PRINCIPAL_SHARE = 1", killedBy: { test: "test/monitor/zookeeper/local-requests.test.ts", title: "leave watch memory" } },
 ];
