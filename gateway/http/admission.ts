@@ -16,7 +16,6 @@ import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import {
   type AdmissionObserver,
   addressPrincipal,
-  Ledger,
   userPrincipal,
 } from "../../cluster/net/ledger.ts";
 import { Turns } from "../../cluster/net/turns.ts";
@@ -56,8 +55,8 @@ export const FLOOD_REQUESTS = 256;
 export const FLOOD_LIMIT_MS = 250;
 /** A short lease keeps a limited flood's rate up if disks or clients are slow. */
 const FLOOD_LEASE_MS = 10;
-/** The number of slots that each read of a limited flood takes. */
-const FLOOD_READ_COST = 3;
+/** The number of slots that each read or bulk operation of a limited flood takes. */
+const FLOOD_COST = 3;
 
 type SlotKind = WorkKind | "flood";
 
@@ -86,7 +85,7 @@ export class Admission {
   readonly turns: Turns;
   readonly rates: RateLimiter;
   readonly #bySocket = new WeakMap<Socket, Connection>();
-  readonly #requests = new Ledger<RequestTicket>();
+  readonly #requestCounts = new Map<string, number>();
   /** The latest request of a principal that was not flooding. */
   #latestOrdinary = { principal: "", atMs: -Infinity };
 
@@ -136,21 +135,19 @@ export class Admission {
     return connection;
   }
 
-  addRequest(ticket: RequestTicket): void {
-    const { principal } = ticket;
-    this.#requests.set(ticket, principal, 1);
-    if (this.#requests.usedBy(principal) > FLOOD_REQUESTS) return;
+  /** Counts the start or the end of a request. */
+  countRequest(principal: string, change: 1 | -1): void {
+    const count = (this.#requestCounts.get(principal) ?? 0) + change;
+    if (count === 0) this.#requestCounts.delete(principal);
+    else this.#requestCounts.set(principal, count);
+    if (change < 0 || count > FLOOD_REQUESTS) return;
     this.#latestOrdinary = { principal, atMs: this.options.clock.nowMs() };
-  }
-
-  deleteRequest(ticket: RequestTicket): void {
-    this.#requests.delete(ticket);
   }
 
   /** Whether the principal is flooding while another principal, which is not, is active. */
   mustYield(principal: string): boolean {
     return (
-      this.#requests.usedBy(principal) > FLOOD_REQUESTS &&
+      (this.#requestCounts.get(principal) ?? 0) > FLOOD_REQUESTS &&
       this.#latestOrdinary.principal !== principal &&
       this.options.clock.nowMs() - this.#latestOrdinary.atMs < FLOOD_LIMIT_MS
     );
@@ -225,7 +222,8 @@ export class RequestTicket implements Ticket {
   /** The account keeps the first reservation, `floorBytes`, until the request ends. */
   #memory: { readonly account: BudgetAccount; readonly floorBytes: number } | undefined;
   #releaseFloodSlot: (() => void) | undefined;
-  #hasTakenTurn = false;
+  /** The principal whose requests in progress include this one. */
+  #admittedAs: string | undefined;
   #hasEnded = false;
 
   constructor(admission: Admission, raw: IncomingMessage, request: HttpRequest) {
@@ -261,8 +259,9 @@ export class RequestTicket implements Ticket {
     }
     const limit = userId === undefined ? undefined : options.users.byId(userId)?.rateLimit;
     const delay = limit && this.#limitRate(limit);
-    this.#hasTakenTurn = true;
-    this.#admission.addRequest(this);
+    this.#leave();
+    this.#admittedAs = this.principal;
+    this.#admission.countRequest(this.principal, 1);
     if (delay !== undefined) return delay;
     if (!this.#admission.mustYield(this.principal)) return turns.take(connection.principal);
     return this.#takeSlots("flood", this.principal, 1, FLOOD_LEASE_MS).then((release) => {
@@ -304,10 +303,9 @@ export class RequestTicket implements Ticket {
 
   async run<T>(kind: WorkKind, work: () => Promise<T>, userId?: string): Promise<T> {
     const principal = userId === undefined ? this.principal : userPrincipal(userId);
-    const release =
-      kind === "read" && this.#admission.mustYield(principal)
-        ? await this.#takeSlots(kind, principal, FLOOD_READ_COST, FLOOD_LEASE_MS)
-        : await this.#takeSlots(kind, principal, 1, LEASES_MS[kind]);
+    const isLimited = (kind === "read" || kind === "bulk") && this.#admission.mustYield(principal);
+    const leaseMs = isLimited && kind === "read" ? FLOOD_LEASE_MS : LEASES_MS[kind];
+    const release = await this.#takeSlots(kind, principal, isLimited ? FLOOD_COST : 1, leaseMs);
     try {
       return await work();
     } finally {
@@ -320,7 +318,7 @@ export class RequestTicket implements Ticket {
    * now, so that a flood of those is shared fairly too. Never rejects.
    */
   beforeResponse({ body }: S3Response): Promise<void> | undefined {
-    if (!this.#hasTakenTurn) return this.#admission.turns.take(this.principal);
+    if (this.#admittedAs === undefined) return this.#admission.turns.take(this.principal);
     return isStreamed(body) ? undefined : this.pace(body?.length ?? 0)?.catch(() => {});
   }
 
@@ -328,8 +326,7 @@ export class RequestTicket implements Ticket {
   end(response: ServerResponse): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#admission.deleteRequest(this);
-    this.#releaseFloodSlot?.();
+    this.#leave();
     const unsentBytes = this.#socket.writableLength;
     const hadReserved = this.#memory !== undefined && unsentBytes <= this.#memory.floorBytes;
     if (unsentBytes <= UNCHARGED_BYTES || this.#socket.destroyed) this.#hold(0);
@@ -341,6 +338,12 @@ export class RequestTicket implements Ticket {
     if (this.#connection.ticket !== this) return;
     this.#connection.ticket = undefined;
     this.#connection.idleSinceMs = this.#admission.options.clock.nowMs();
+  }
+
+  /** Undoes `admit`, which a form upload calls again once its signer is known. */
+  #leave(): void {
+    if (this.#admittedAs !== undefined) this.#admission.countRequest(this.#admittedAs, -1);
+    this.#releaseFloodSlot?.();
   }
 
   /** Waits for the slots and then for a turn. Resolves with a function that releases the slots. */

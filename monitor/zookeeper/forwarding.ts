@@ -7,7 +7,7 @@
  */
 import type { EntryOf } from "../tree/batch.ts";
 import { type PendingRequest, requestBytes } from "./request-queue.ts";
-import { principalOf, type Client, type ServerState } from "./server-state.ts";
+import { type Client, principalOf, type ServerState } from "./server-state.ts";
 
 /** A principal with below-average memory may exceed the in-flight write limit by this factor. */
 const OVERTAKING_SHARE = 1.04;

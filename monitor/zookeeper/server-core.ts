@@ -38,8 +38,13 @@ import { startHandshake } from "./handshake.ts";
 import { flushOutputs, isOutputFull, setUnsent, writeRaw } from "./output.ts";
 import { startReadOnlyIfDue } from "./read-only.ts";
 import { processBacklogs, processPackets, sendReadyResponses } from "./requests.ts";
-import { principalOf, type ServerEffect } from "./server-state.ts";
-import { type Client, newClient, type ServerState } from "./server-state.ts";
+import {
+  type Client,
+  newClient,
+  principalOf,
+  type ServerEffect,
+  type ServerState,
+} from "./server-state.ts";
 
 /** Time allowed for a new connection to request a session, as in ZooKeeper. */
 export const HANDSHAKE_TIMEOUT_MS = 10_000;

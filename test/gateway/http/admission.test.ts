@@ -230,7 +230,8 @@ test("a flood is limited only while another user is active", async () => {
   await send("alice", 10, 10 + 4, 0);
   outage.release();
   expect(new Set(await Promise.all(statuses))).toEqual(new Set([404]));
-  expect(admission.slots.flood.used).toBe(0);
+  await as("bob").head("/other");
+  expect(admission.mustYield(userPrincipal("alice"))).toBe(false);
 });
 
 test("a user can transfer while other users hold all the memory", async () => {

@@ -61,7 +61,22 @@ export const ADMISSION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: GATEWAY, title: "more copies" },
   },
   {
- name: "admission/flood-is-unlimited", invariant: "R11: a flood yields to other principals.", file: "gateway/http/admission.ts", find: "!this.#admission.mustYield(this.principal)", replace: "this.principal", killedBy: { test: GATEWAY, title: "a flood is limited" } },
+    name: "admission/flood-is-unlimited",
+    invariant: "R11: a flood yields to other principals.",
+    file: "gateway/http/admission.ts",
+    find: "!this.#admission.mustYield(this.principal)",
+    replace: "this.principal",
+    killedBy: { test: GATEWAY, title: "a flood is limited" },
+  },
   {
- name: "admission/watches-are-first-come", invariant: "R11: a principal leaves watch memory for the others.", file: "monitor/zookeeper/watch-table.ts", find: "PRINCIPAL_SHARE = 0.8", replace: "PRINCIPAL_SHARE = 1", killedBy: { test: "test/monitor/zookeeper/local-requests.test.ts", title: "leave watch memory" } },
+    name: "admission/watches-are-first-come",
+    invariant: "R11: a principal leaves watch memory for the others.",
+    file: "monitor/zookeeper/watch-table.ts",
+    find: "PRINCIPAL_SHARE = 0.8",
+    replace: "PRINCIPAL_SHARE = 1",
+    killedBy: {
+      test: "test/monitor/zookeeper/local-requests.test.ts",
+      title: "leave watch memory",
+    },
+  },
 ];
