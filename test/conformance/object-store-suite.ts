@@ -4,6 +4,7 @@ import { compareBytes, decodeUtf8, EMPTY_BYTES, toHex, utf8 } from "../../cluste
 import { epoch, poolId } from "../../cluster/base/ids.ts";
 import { createPrng, forkPrng, type Prng, randomInt, randomPick } from "../../cluster/base/prng.ts";
 import type { Write } from "../../cluster/kv/store.ts";
+import { encodeMark, MARK_XATTRS, type Mark } from "../../cluster/message/object-mark.ts";
 import type { ObjectKey, ObjectStore, OpenObject } from "../../osd/store/object-store.ts";
 import { positionOf } from "../../osd/store/position.ts";
 import type { ObjectChange } from "../../osd/types/object-change.ts";
@@ -71,8 +72,40 @@ export function objectStoreSuite(name: string, factory: () => Promise<ObjectStor
     describe("xattrs and omap", () => attributesAndEntries(check));
     describe("temporary objects", () => temporaryObjects(check));
     describe("listings and non-object keys", () => listings(check));
+    describe("marks", () => marks(check));
     describe("closing", () => closing(check));
     describe("against a reference model", () => againstModel(check));
+  });
+}
+
+function marks(check: DefineTest): void {
+  check("the index of marks follows every kind of change", async (store) => {
+    const apply = (object: OpenObject, change: Partial<ObjectChange>) =>
+      store.commit({
+        sequencer: SEQUENCER,
+        changes: [{ object, change: changeOf(1, { size: 0, ...change }), payload: EMPTY_BYTES }],
+      });
+    const mark = (value: Uint8Array | undefined) => ({
+      attributes: [{ name: MARK_XATTRS.deletes, value }],
+    });
+    const list = (name: Mark) => store.listMarked({ pool: poolId(1), limit: 10 }, name);
+    const object = await store.open(keyOf("a"));
+    for (const change of [mark(undefined), { exists: false }, { resetsObject: true }]) {
+      await apply(object, mark(encodeMark(5)));
+      expect([await list("deletes"), await list("events")]).toMatchObject([
+        [{ name: "a", markMs: 5 }],
+        [],
+      ]);
+      await apply(object, change);
+      expect(await list("deletes")).toEqual([]);
+    }
+    const pushed = store.openTemporary(keyOf("a"));
+    await apply(pushed, mark(utf8("malformed")));
+    expect(await list("deletes")).toEqual([]);
+    await store.commit({ sequencer: SEQUENCER, moves: [{ from: pushed, to: object }] });
+    expect(await list("deletes")).toMatchObject([{ name: "a", markMs: 0 }]);
+    await apply(store.openForReplace(keyOf("a")), {});
+    expect(await list("deletes")).toEqual([]);
   });
 }
 

@@ -2,7 +2,11 @@ import { describe, expect, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { collectUnpinned, measureGarbage } from "../../../gateway/store/collector.ts";
+import {
+  collectGarbage,
+  collectUnpinned,
+  measureGarbage,
+} from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { markStep } from "../../../gateway/store/marks.ts";
 import {
@@ -360,4 +364,34 @@ test("a closed read, or one older than a day, does not delay garbage collection"
     if (!isClosed) await fixture.collectAfter(MINUTE_MS, 24 * 60);
     expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
   }
+});
+
+test("keeps the mark of garbage that is created during a visit", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  for (const key of ["a", "a"]) await alice.put(`/bucket/${key}`, LARGE);
+  fixture.gateway.client.before("refreshMark", () => alice.delete("/bucket/a"));
+  await fixture.collectAfter(11 * MINUTE_MS);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(1);
+  await fixture.collectAfter(11 * MINUTE_MS);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
+});
+
+test("with the shortest grace period, a read keeps its data exactly until it ends", async () => {
+  const fixture = await startBucket();
+  const options = { ...fixture.gateway, pool: INDEX_POOL, gracePeriodMs: 30_000 };
+  const countStripesAfter = async (seconds: number) => {
+    for (let second = 0; second < seconds; second++) {
+      fixture.clock.advance(1_000);
+      await collectGarbage(options, new AbortController().signal);
+    }
+    return fixture.cluster.namesIn(DATA_POOL).length;
+  };
+  await fixture.caller().put("/bucket/key", Buffer.alloc(STRIPE_BYTES + 1));
+  const reading = (await fixture.read("/bucket/key"))[Symbol.asyncIterator]();
+  await reading.next();
+  await fixture.caller().delete("/bucket/key");
+  expect(await countStripesAfter(40)).toBe(2);
+  await reading.return?.();
+  expect(await countStripesAfter(2)).toBe(0);
 });

@@ -2,6 +2,55 @@ import type { Mutant } from "../mutant.ts";
 
 export const COLLECTOR_MUTANTS: readonly Mutant[] = [
   {
+    name: "collector/mark-cleared-with-work",
+    invariant: "G25: a shard keeps its mark while it has work.",
+    file: "osd/class/bucket-index/mark-methods.ts",
+    find: "return earliestMs;",
+    replace: "return undefined;",
+    killedBy: { test: "test/gateway/store/collector.test.ts", title: "keeps the mark of garbage" },
+  },
+  {
+    name: "collector/long-read-recorded-late",
+    invariant: "G7: a read is recorded within the shortest grace period.",
+    file: "gateway/store/read-tracker.ts",
+    find: "LONG_READ_MS = 10_000",
+    replace: "LONG_READ_MS = 60_000",
+    killedBy: {
+      test: "test/gateway/store/collector.test.ts",
+      title: "with the shortest grace period",
+    },
+  },
+  {
+    name: "collector/stale-usage-report",
+    invariant: "G27: an older report never replaces a newer one.",
+    file: "osd/class/usage-ledger.ts",
+    find: "if (revision !== readRevision(context)) return {};",
+    replace: "",
+    killedBy: { test: "test/gateway/jobs/usage-reporter.test.ts", title: "the ledger converges" },
+  },
+  {
+    name: "collector/unreported-usage-confirmed",
+    invariant: "G27: a shard that changed after its report stays marked.",
+    file: "osd/class/bucket-index/mark-methods.ts",
+    find: "markUnreportedUsage(context, header);",
+    replace: "",
+    killedBy: {
+      test: "test/gateway/jobs/usage-reporter.test.ts",
+      title: "a write between a report",
+    },
+  },
+  {
+    name: "collector/partial-ledger-used",
+    invariant: "G27: an incomplete ledger is not used.",
+    file: "gateway/store/usage-ledger.ts",
+    find: " || !decode(auditState, audit).isComplete",
+    replace: "",
+    killedBy: {
+      test: "test/gateway/jobs/usage-reporter.test.ts",
+      title: "a lost ledger is not used",
+    },
+  },
+  {
     name: "collector/discards-pending-deletes",
     invariant: "G1: a shard of a deleted bucket remains until its stripes are deleted.",
     file: "osd/class/bucket-index/bucket-index.ts",

@@ -5,7 +5,10 @@
  */
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { usageOfUpload } from "../../../client/class/bucket-index/index-values.ts";
+import { ledgerClass } from "../../../client/class/bucket-index/usage-ledger.ts";
 import { parseVersionId } from "../../../gateway/s3/protocol/names.ts";
+import { callIndex } from "../../../gateway/store/operation.ts";
+import { LEDGER_OBJECT } from "../../../gateway/store/usage-ledger.ts";
 import type { ClientResponse } from "../../gateway/s3/handlers/s3-caller.ts";
 import { listNames } from "../cluster/client.ts";
 import { withRetry } from "../controller/daemons.ts";
@@ -15,6 +18,7 @@ import {
   createBucket,
   type GatewayOptions,
   type RunningGateway,
+  reportUsageOnce,
   retryUntil,
   startGateway,
   sweepOnce,
@@ -194,7 +198,24 @@ class Audit {
     const expected = `${objects.length + uploads.length} objects, ${bytes} bytes`;
     if (reportedUsage !== expected)
       reportViolation(`${bucket} has ${expected}, but its counters say ${reportedUsage}`);
+    await this.#checkLedger(bucket, expected);
     return stripes;
+  }
+
+  /** No audit runs in the simulation, so the ledger depends on marks alone (invariant G27). */
+  async #checkLedger(bucket: string, expected: string): Promise<void> {
+    const { gateway, pools } = this.#running;
+    const { total } = await withRetry(this.#env, async () => {
+      await reportUsageOnce(this.#running);
+      const { id } = await gateway.buckets.get({ tenant: "", name: bucket });
+      const ledger = { pool: pools.index, object: LEDGER_OBJECT };
+      return callIndex(gateway.client, ledger, ledgerClass.total, {
+        scope: { type: "bucket", name: id },
+      });
+    });
+    const found = `${total?.objects} objects, ${total?.bytes} bytes`;
+    if (found !== expected)
+      this.#options.reportViolation(`${bucket} has ${expected}, but the ledger says ${found}`);
   }
 
   /** Empties and deletes a bucket. Returns its ID. */

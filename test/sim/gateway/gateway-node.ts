@@ -10,6 +10,7 @@ import type { Log } from "../../../cluster/base/log.ts";
 import { randomBytes, randomPick } from "../../../cluster/base/prng.ts";
 import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
 import { sweepReservations } from "../../../gateway/jobs/reservation-sweep.ts";
+import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
 import { collectGarbage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { IndexError } from "../../../gateway/store/operation.ts";
@@ -83,6 +84,7 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
     ...clients,
     repeat(collectMsMean, () => collectOnce(running)),
     repeat(SWEEP_MS_MEAN, () => sweepOnce(running)),
+    repeat(SWEEP_MS_MEAN, () => reportUsageOnce(running)),
     repeat(splitMsMean, async () => {
       const bucket = await gateway.buckets.get({ tenant: "", name: randomPick(env.prng, buckets) });
       await bucket.index.split(randomPick(env.prng, keys));
@@ -132,6 +134,12 @@ export async function collectOnce({ gateway, pools }: RunningGateway): Promise<v
     { client, stripes, clock, pool: pools.index, intentExpiryMs: INTENT_EXPIRY_MS },
     new AbortController().signal,
   );
+}
+
+export async function reportUsageOnce({ gateway, pools }: RunningGateway): Promise<void> {
+  const reporter = new UsageReporter({ client: gateway.client, pool: pools.index });
+  for (const mark of ["usage", "drift"] as const)
+    await reporter.reportMarked(mark, new JobAlerts(), async () => true);
 }
 
 export async function sweepOnce({ gateway, pools }: RunningGateway): Promise<void> {

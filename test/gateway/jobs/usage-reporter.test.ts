@@ -1,0 +1,189 @@
+import { expect, test, vi } from "vitest";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { MARKS } from "../../../cluster/message/object-mark.ts";
+import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
+import { AUDIT_PERIOD_MS, continueAudit } from "../../../gateway/jobs/index-audit.ts";
+import { runExpiry } from "../../../gateway/jobs/lifecycle-run.ts";
+import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
+import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
+import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { markStep } from "../../../gateway/store/marks.ts";
+import { LEDGER_DELAY_MS, LEDGER_OBJECT } from "../../../gateway/store/usage-ledger.ts";
+import { WEBHOOK } from "../../sim/gateway/notifications.ts";
+import {
+  DAY_MS,
+  type GatewayFixture,
+  setQuota,
+  startShardedBucket,
+} from "../s3/handlers/gateway-fixture.ts";
+import { DATA_POOL, INDEX_POOL } from "../store/fake-cluster.ts";
+
+const NAME = { tenant: "", name: "bucket" };
+const LEDGER = { pool: INDEX_POOL, object: LEDGER_OBJECT };
+
+function startJobs(fixture: GatewayFixture) {
+  const gateway = fixture.startGateway();
+  const alerts = new JobAlerts();
+  const reporter = new UsageReporter({ client: gateway.client, pool: INDEX_POOL });
+  const { marker } = fixture.cluster;
+  const options = { ...gateway, gateway, pool: INDEX_POOL, marker, alerts, reporter };
+  const report = (mark: "usage" | "drift" = "usage") =>
+    reporter.reportMarked(mark, alerts, async () => true);
+  const audit = () => continueAudit(options);
+  const runAll = async () => {
+    const { signal } = new AbortController();
+    await fixture.collect(gateway);
+    await fixture.runLifecycle(gateway);
+    await runExpiry({ ...options, hasClockSkew: async () => false }, signal);
+    await sweepNotifications(options, signal);
+    await updateCatalog(options, signal);
+    await report();
+    await report("drift");
+    await audit();
+    expect(alerts.all).toEqual([]);
+  };
+  return { client: gateway.client, report, audit, runAll };
+}
+
+/** Starts an audited bucket with one byte in each shard. */
+async function start(shardCount = 6) {
+  const keys = Array.from({ length: shardCount }, (_, index) => `k${1_000 + index}`);
+  const fixture = await startShardedBucket(...keys.slice(1));
+  const alice = fixture.caller();
+  for (const key of keys) await alice.put(`/bucket/${key}`, "x");
+  const jobs = startJobs(fixture);
+  await jobs.audit();
+  const { buckets } = fixture.gateway;
+  const bucket = await buckets.get(NAME);
+  return { fixture, alice, keys, jobs, buckets, bucket, usage: () => buckets.usage(bucket) };
+}
+
+test("idle jobs cost the same for any number of shards and buckets", async () => {
+  const countIdleOperations = async (size: number) => {
+    const { fixture, alice, keys, jobs } = await start(size);
+    await fixture.gateway.webhooks.add(WEBHOOK);
+    for (const key of keys) {
+      await alice.put(`/${key}`);
+      await alice.put(`/bucket/${key}`, Buffer.alloc(300_000));
+      await alice.put(`/bucket/${key}`, "x");
+    }
+    fixture.clock.advance(DAY_MS);
+    await jobs.runAll();
+    const operate = vi.spyOn(jobs.client, "operate");
+    await jobs.runAll();
+    return operate.mock.calls.length;
+  };
+  expect(await countIdleOperations(10)).toBe(await countIdleOperations(2));
+});
+
+test("the usage of a large bucket, its owner or the cluster takes one read", async () => {
+  const { fixture, buckets, usage } = await start(70);
+  const operate = vi.spyOn(fixture.gateway.client, "operate");
+  for (const total of [usage(), buckets.totalUsage("alice"), buckets.totalUsage()])
+    expect(await total).toMatchObject({ objects: 70, bytes: 70, buckets: 1 });
+  expect(operate).toHaveBeenCalledTimes(3);
+});
+
+test("the usage of a small bucket is exact, even while the ledger is unavailable", async () => {
+  const { fixture, alice, usage } = await start(2);
+  await alice.put("/bucket/a", "x");
+  expect(await usage()).toMatchObject({ objects: 3 });
+  vi.spyOn(fixture.gateway.client, "operate").mockRejectedValueOnce(
+    new ClusterError("TIMEOUT", "down"),
+  );
+  expect(await usage()).toMatchObject({ objects: 3 });
+});
+
+test("a change is reported promptly only if it exceeds 1 % of its shard", async () => {
+  const { alice, jobs, usage } = await start();
+  const resize = async (size: number) => {
+    await alice.put("/bucket/a", Buffer.alloc(size));
+    await jobs.report();
+    return (await usage()).bytes - 6;
+  };
+  expect([
+    await resize(1_000),
+    await resize(1_009),
+    await resize(1_018),
+    await resize(1_019),
+  ]).toEqual([1_000, 1_000, 1_018, 1_018]);
+  await jobs.report("drift");
+  expect((await usage()).bytes - 6).toBe(1_019);
+});
+
+test("the ledger converges if a reporter stalls at any step during writes and a split", async () => {
+  for (const hasSuccessor of [false, true]) {
+    for (let count = 0; count < 5; count++) {
+      const { fixture, alice, jobs, bucket, usage } = await start();
+      await alice.put("/bucket/a", "x");
+      const slow = startJobs(fixture);
+      const paused = slow.client.pauseAfter(count);
+      const reporting = slow.report();
+      await paused;
+      await alice.put("/bucket/b", "x");
+      await bucket.index.split("b");
+      if (hasSuccessor) await jobs.report();
+      slow.client.resume();
+      await reporting;
+      await jobs.report();
+      expect(await usage()).toMatchObject({ objects: 8, shards: 7, isDelayed: true });
+    }
+  }
+});
+
+test("a write between a report and its confirmation is reported next", async () => {
+  const { alice, jobs, usage } = await start();
+  await alice.put("/bucket/a", "x");
+  jobs.client.before("confirmUsage", () => alice.put("/bucket/b", "x"));
+  await jobs.report();
+  await jobs.report();
+  expect(await usage()).toMatchObject({ objects: 8, isDelayed: true });
+});
+
+test("a lost ledger is not used until an audit has covered every shard", async () => {
+  const { fixture, jobs, usage } = await start(110);
+  await jobs.client.operate(LEDGER, [{ type: "remove" }]);
+  for (const isDelayed of [false, false, true]) {
+    expect(await usage()).toMatchObject({ objects: 110, isDelayed });
+    await startJobs(fixture).audit();
+  }
+});
+
+test("the audit restores lost marks", async () => {
+  const { fixture, alice, jobs, usage } = await start();
+  await alice.put("/bucket/a", Buffer.alloc(300_000));
+  await alice.put("/bucket/a", "x");
+  for (const object of fixture.cluster.namesIn(INDEX_POOL))
+    await jobs.client.operate(
+      { pool: INDEX_POOL, object },
+      MARKS.map((mark) => markStep(mark, false)),
+    );
+  await fixture.collectAfter(AUDIT_PERIOD_MS);
+  expect(fixture.cluster.namesIn(DATA_POOL)).toHaveLength(1);
+  await jobs.audit();
+  await fixture.collect();
+  expect(fixture.cluster.namesIn(DATA_POOL)).toEqual([]);
+  expect(await usage()).toMatchObject({ objects: 7 });
+});
+
+test("a deleted bucket leaves nothing in the ledger", async () => {
+  const { fixture, alice, keys, jobs } = await start();
+  for (const key of keys) await alice.delete(`/bucket/${key}`);
+  await alice.delete("/bucket");
+  await fixture.collectAfter(DAY_MS, keys.length + 1);
+  const read = { type: "getRange", from: new Uint8Array(), limit: 1 } as const;
+  expect(await jobs.client.operate(LEDGER, [read])).toMatchObject({ results: [{ entries: [] }] });
+});
+
+test("a quota counts this gateway's writes until they can have reached the ledger", async () => {
+  const { fixture, alice, jobs } = await start(40);
+  setQuota(fixture, { bytesMax: 50 });
+  const put = async (size: number) =>
+    (await alice.put(`/bucket/${size}`, Buffer.alloc(size))).status;
+  expect(await put(6)).toBe(200);
+  fixture.clock.advance(LEDGER_DELAY_MS - 1);
+  expect(await put(5)).toBe(403);
+  await jobs.report();
+  fixture.clock.advance(LEDGER_DELAY_MS);
+  expect([await put(5), await put(4)]).toEqual([403, 200]);
+});
