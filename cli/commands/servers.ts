@@ -12,7 +12,7 @@ import { registerCredential } from "./nbd/credential.ts";
 export function registerGateway(program: Command): void {
   const gateway = addServerGroup(program, "gateway", "S3 and Swift gateways");
   addOsdOptions(subcommand(gateway, "gc", "collect deleted and overwritten S3 data"))
-    .option("--now", "skip the 10-minute grace period for data that is not being read")
+    .option("--now", "skip the grace period for data that is not being read")
     .action((flags) => runGc(flags));
   registerStorageClass(gateway);
 }
