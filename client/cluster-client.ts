@@ -82,7 +82,7 @@ export interface ListOptions {
   readonly limit?: number;
   /** Timeout for each PG. */
   readonly timeoutMs?: number;
-  /** Lists only the objects with this mark. Objects that await recovery may be omitted. */
+  /** Lists only the objects with this mark, and those that await recovery. */
   readonly mark?: Mark;
   /** Wraps the request to each PG. A PG is skipped if this returns undefined. */
   readonly withPg?: <Page>(pg: PgId, request: () => Promise<Page>) => Promise<Page | undefined>;

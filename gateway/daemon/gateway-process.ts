@@ -48,7 +48,7 @@ import { UsageReporter } from "../jobs/usage-reporter.ts";
 import { openIssuers } from "../oidc/issuers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { formatPublicUrl } from "../s3/protocol/request.ts";
-import { type CollectorOptions, collectGarbage } from "../store/collector.ts";
+import { type CollectorOptions, collectStripes, maintainShards } from "../store/collector.ts";
 import { WHOLE_POOL } from "../store/marks.ts";
 import { withRequestTimeout } from "../store/operation.ts";
 import { createRootMarker, openPools } from "../store/pools.ts";
@@ -71,6 +71,7 @@ const DRIFT_INTERVAL_MS = 30_000;
 /** Pause between the batches of the audit, and between those of small usage changes. */
 const BATCH_PAUSE_MS = 5_000;
 const EXPIRY_INTERVAL_MS = 60_000;
+const LIFECYCLE_SHARD_PAUSE_MS = 100;
 const LIFECYCLE_INTERVAL_MS = 3_600_000;
 /** Minimum number of lifecycle runs per day. It matters only when tests shorten the day. */
 const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
@@ -196,6 +197,7 @@ function createJobs(
     (await health()).checks.some(({ code }) => code === "CLOCK_SKEW");
   const { clock, dayMs, newId } = gateway;
   const { client, pool, stripes } = index;
+  const pace = () => sleep(clock, LIFECYCLE_SHARD_PAUSE_MS);
   const jobs: Job[] = [
     {
       name: "bucket catalog update",
@@ -211,7 +213,7 @@ function createJobs(
       failureCode: "GC_FAILED",
       run(signal, alerts, share) {
         const gracePeriodMs = config.values.gcGracePeriod;
-        return collectGarbage(
+        return collectStripes(
           { client, clock, pool, stripes, alerts, share, gracePeriodMs },
           signal,
         );
@@ -225,12 +227,20 @@ function createJobs(
         sweepReservations({ client, pool, stripes, buckets: gateway.buckets, alerts }, signal),
     },
     {
+      name: "shard maintenance",
+      intervalMs: MAX_GC_INTERVAL_MS,
+      runsOnEveryGateway: true,
+      failureCode: "GC_FAILED",
+      run: (signal, alerts, share) =>
+        maintainShards({ client, clock, pool, stripes, alerts, share }, signal),
+    },
+    {
       name: "lifecycle",
       intervalMs: Math.min(dayMs / MIN_LIFECYCLE_RUNS_PER_DAY, LIFECYCLE_INTERVAL_MS),
       failureCode: "LIFECYCLE_FAILED",
       runsOnEveryGateway: true,
       run: (signal, alerts, share) =>
-        runLifecycle({ share, gateway, client, pool, alerts, hasClockSkew }, signal),
+        runLifecycle({ share, pace, gateway, client, pool, alerts, hasClockSkew }, signal),
     },
     {
       name: "expiry",

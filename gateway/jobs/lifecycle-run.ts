@@ -10,7 +10,7 @@ import { indexClass, type VersionRole } from "../../client/class/bucket-index/in
 import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
 import type { IndexedVersion, ShardHeader } from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
-import { compareBytes } from "../../cluster/base/bytes.ts";
+import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
@@ -25,7 +25,7 @@ import {
 import { storedTags } from "../s3/protocol/tagging.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
 import type { PageQuery, ShardPage } from "../store/bucket-index.ts";
-import { parseBucketObjectName } from "../store/bucket-record.ts";
+import { annotateBucket, bucketObjectName, parseBucketObjectName } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
 import {
@@ -35,7 +35,14 @@ import {
   refreshMark,
   type ShardRef,
 } from "../store/marks.ts";
-import { callIndex, isIndexError, type OsdClient, type PoolListing } from "../store/operation.ts";
+import {
+  attributesOf,
+  callIndex,
+  isIndexError,
+  type OsdClient,
+  operateIfExists,
+  type PoolListing,
+} from "../store/operation.ts";
 import type { Shard } from "../store/shard-locator.ts";
 
 const PAGE_SIZE = 1_000;
@@ -44,6 +51,11 @@ const PAGE_SIZE = 1_000;
  * against 1,000 rules would block it for seconds.
  */
 const RULE_CHECKS_PER_TURN = 2_000;
+/** The xattr of a bucket object that has the position of its unfinished scan. */
+const POSITION_XATTR = "lifecycle-position";
+const SAVE_INTERVAL_MS = 10_000;
+/** A longer scan continues in the next run, so that it does not hold up the other buckets. */
+const MAX_SCAN_MS = 3_600_000;
 const BUCKET_CONCURRENCY = 4;
 const EXPIRY_CONCURRENCY = 16;
 const SKEW_CHECK_INTERVAL_MS = 10_000;
@@ -52,6 +64,8 @@ export interface LifecycleOptions extends MarkListing {
   readonly client: PoolListing["client"] & OsdClient;
   readonly gateway: { readonly buckets: Buckets; readonly clock: Clock; readonly dayMs: number };
   readonly alerts: JobAlerts;
+  /** Awaited after each shard of a lifecycle scan. */
+  readonly pace?: () => Promise<void>;
   /**
    * Whether the cluster reports clock skew. The index shard also checks the time (invariant G20),
    * but does not know the controller's clock, which matters if all OSDs are on one host.
@@ -129,11 +143,42 @@ class LifecycleRun {
     );
   }
 
+  /** Continues the bucket's unfinished scan, if it has one. */
   async #forEachShard(bucket: Bucket, work: (shard: Shard) => Promise<void>): Promise<void> {
-    for await (const shard of bucket.index.shards()) {
-      if (this.#isStopped) return;
+    const { client, pool, gateway, pace } = this.#options;
+    const address = { pool, object: bucketObjectName(bucket) };
+    const results = await operateIfExists(client, address, [{ type: "getAttributes" }]);
+    let saved = attributesOf(results?.[0]).get(POSITION_XATTR);
+    const startedAtMs = gateway.clock.nowMs();
+    let savedAtMs = startedAtMs;
+    for (let from: IndexPosition | undefined = saved ?? EMPTY_BYTES; from !== undefined; ) {
+      const nowMs = gateway.clock.nowMs();
+      if (nowMs - savedAtMs >= SAVE_INTERVAL_MS) {
+        [saved, savedAtMs] = [from, nowMs];
+        await this.#savePosition(bucket, from);
+        if (nowMs - startedAtMs >= MAX_SCAN_MS) return;
+      }
+      const shard: Shard = await bucket.index.locate(from).catch(async (error: unknown) => {
+        // The next run starts over, or a lost shard would also stop expiry in the earlier shards.
+        if (isServiceError(error, "DATA_DAMAGED")) await this.#savePosition(bucket, undefined);
+        throw error;
+      });
       await this.#isolate(`bucket ${bucket.name}, shard ${shard.object}`, () => work(shard));
+      if (this.#isStopped) return;
+      from = shard.header.to;
+      await pace?.();
     }
+    if (saved !== undefined) await this.#savePosition(bucket, undefined);
+  }
+
+  async #savePosition(bucket: Bucket, position: IndexPosition | undefined): Promise<void> {
+    await annotateBucket(
+      this.#options,
+      await this.#options.gateway.buckets.refresh(bucket),
+      position === undefined
+        ? { type: "removeAttributes", names: [POSITION_XATTR] }
+        : { type: "setAttributes", attributes: new Map([[POSITION_XATTR, position]]) },
+    );
   }
 
   async #applyRules(bucket: Bucket): Promise<void> {

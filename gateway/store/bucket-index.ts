@@ -191,6 +191,10 @@ export class BucketIndex {
     return this.#locator.list();
   }
 
+  locate(position: IndexPosition): Promise<Shard> {
+    return this.#locator.locate(position);
+  }
+
   /** Visits each shard at least once, several at a time. Stops at the first error. */
   forEachShard(visit: (shard: Shard) => Promise<void> | void): Promise<void> {
     return fanOut(this.#options, {

@@ -70,6 +70,15 @@ export async function collectGarbage(
   options: CollectorOptions,
   signal: AbortSignal,
 ): Promise<void> {
+  await collectStripes(options, signal);
+  await maintainShards(options, signal);
+}
+
+/** Abandons expired intents, and executes the deferred deletes whose grace period has ended. */
+export async function collectStripes(
+  options: CollectorOptions,
+  signal: AbortSignal,
+): Promise<void> {
   const { clock, intentExpiryMs = INTENT_EXPIRY_MS } = options;
   const slots = new Semaphore(DELETE_CONCURRENCY);
   // The shard decides by its own clock. A wrong clock here delays a visit by at most twice the age.
@@ -89,10 +98,19 @@ export async function collectGarbage(
       await executeDeletes(options, shard, deletes, slots);
     await refreshMark(options, shard, "deletes");
   });
-  for await (const { isShard, ...shard } of listDue("maintenance", 0))
+}
+
+/** Recovers splits, merges empty shards, and removes what remains of deleted buckets. */
+export async function maintainShards(
+  options: CollectorOptions,
+  signal: AbortSignal,
+): Promise<void> {
+  for await (const { isShard, ...shard } of listMarkedShards(options, "maintenance")) {
+    if (signal.aborted || options.client.mayHaveReverted(options.pool)) return;
     await isolateErrors(options, shard, () =>
       (isShard ? collectShard : removeTombstone)(options, shard),
     );
+  }
 }
 
 function visitShards(

@@ -86,18 +86,23 @@ export class ClientOperations {
     }
   }
 
-  /** Jobs repeat this listing, so it omits missing objects instead of forcing their recovery. */
+  /** A missing object may have any mark, so it is always listed (invariant G25). */
   async listMarked(
     range: PositionRange,
     limit: number,
     mark: Mark,
   ): Promise<OsdMessageOf<"objectList">> {
-    const { host, local, interval } = this.#context;
-    const listed = await host.store.listMarked({ pool: local.pg.pool, limit, ...range }, mark);
+    const { host, local, interval, replication } = this.#context;
+    const missing = local.missing.within(range);
+    const found = await host.store.listMarked({ pool: local.pg.pool, limit, ...range }, mark);
+    const entries = found.map(({ name, ...rest }) => ({ key: { name }, size: 0, ...rest }));
+    const listed = withUnfound(entries, missing, limit);
+    await replication.untilAllCommitted();
+    await waitForLease(this.#context);
     interval.throwIfEnded();
     return {
       type: "objectList",
-      objects: listed.map(({ name, markMs }) => ({ name, size: 0, markMs })),
+      objects: listed.map(({ key: { name }, size, markMs = 0 }) => ({ name, size, markMs })),
       cursor: nextCursor(listed, limit),
     };
   }
@@ -136,6 +141,7 @@ export class ClientOperations {
 
 type ListEntry = Pick<ListedObject, "position" | "size"> & {
   readonly key: { readonly name: string };
+  readonly markMs?: number;
 };
 
 /**
@@ -171,10 +177,7 @@ function totalBytes({ size, omapBytes }: Pick<ObjectHead, "size" | "omapBytes">)
 }
 
 /** Returns the position after a full page, or undefined for the last page. */
-function nextCursor(
-  listed: readonly Pick<ListEntry, "position">[],
-  limit: number,
-): Position | undefined {
+function nextCursor(listed: readonly ListEntry[], limit: number): Position | undefined {
   const last = listed[limit - 1];
   return last && successorOf(last.position);
 }

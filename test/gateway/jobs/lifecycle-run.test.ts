@@ -202,6 +202,21 @@ test("a failing bucket or shard raises an alert and does not stop the others", a
   expect(await remaining()).toEqual(["a"]);
 });
 
+test("another gateway continues a long scan, and the next scan starts over", async () => {
+  const { fixture, remaining } = await startExpiring();
+  fixture.clock.advance(3 * DAY_MS);
+  const gateway = fixture.startGateway();
+  gateway.client.before("listVersions", async () => fixture.clock.advance(DAY_MS));
+  await run(fixture, gateway);
+  expect(await remaining()).toEqual(["z", "upload"]);
+  await fixture.caller().put("/bucket/a", "again");
+  fixture.clock.advance(3 * DAY_MS);
+  await run(fixture);
+  expect(await remaining()).toEqual(["a"]);
+  await run(fixture);
+  expect(await remaining()).toEqual([]);
+});
+
 describe("clock skew", () => {
   const ALL = ["a", "z", "upload"];
 

@@ -131,6 +131,14 @@ test("the ledger converges if a reporter stalls at any step during writes and a 
   }
 });
 
+test("a merge removes the usage of a shard that never reported its last deletion", async () => {
+  const { fixture, alice, keys, jobs, usage } = await start();
+  await alice.delete(`/bucket/${keys[3]}`);
+  await fixture.collect();
+  await jobs.report();
+  expect(await usage()).toMatchObject({ objects: 5, shards: 5, isDelayed: true });
+});
+
 test("a write between a report and its confirmation is reported next", async () => {
   const { alice, jobs, usage } = await start();
   await alice.put("/bucket/a", "x");

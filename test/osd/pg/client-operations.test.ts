@@ -5,6 +5,7 @@ import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { encodeMark, MARK_XATTRS } from "../../../cluster/message/object-mark.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { removalChange } from "../../../osd/pg/backend/pg-writer.ts";
@@ -191,6 +192,25 @@ test("a listing includes objects that the primary is missing", async () => {
   const names = [...page.objects, ...rest.objects].map(({ name }) => name);
   expect(names.sort()).toEqual(["a", "b", "c"]);
   expect(rest.cursor).toBeUndefined();
+});
+
+test("a listing by mark finds an object before and after the primary recovers it", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  for (const name of ["a", "b"]) await cluster.put(name, "one");
+  const [first] = cluster.acting as ThreeOsds;
+  cluster.stop(first);
+  const attributes = new Map([[MARK_XATTRS.deletes, encodeMark(5)]]);
+  await cluster.execute("a", [{ type: "setAttributes", attributes }]);
+  cluster.shouldDrop = (message) => message.type === "pull";
+  await cluster.restart(first);
+  const isBack = () => cluster.acting[0] === first && cluster.primary?.phase === "active";
+  await cluster.until("the original primary", isBack);
+  const range = { from: EMPTY_BYTES, until: undefined };
+  const list = () => cluster.waitFor(primaryPg(cluster).primary.list(range, 9, "deletes"));
+  expect((await list()).objects).toMatchObject([{ name: "a", markMs: 0 }]);
+  cluster.shouldDrop = () => false;
+  await cluster.untilClean();
+  expect((await list()).objects).toMatchObject([{ name: "a", markMs: 5 }]);
 });
 
 test("a write fails if its client is blocklisted while it waits", async () => {
