@@ -1,5 +1,6 @@
 import { agingBench } from "./aging/aging.ts";
 import { agingShardsBench } from "./aging/shards.ts";
+import { agingStoreBench } from "./aging/store.ts";
 import { bucketsBench } from "./cluster/buckets.ts";
 import { budgetBench } from "./cluster/budget.ts";
 import { clusterBench } from "./cluster/cluster.ts";
@@ -37,6 +38,7 @@ export const BENCHES: readonly Bench[] = [
   wireBench,
   kvBench,
   storeBench,
+  agingStoreBench,
   treeBench,
   simBench,
   crushBench,

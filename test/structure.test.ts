@@ -92,6 +92,8 @@ const FILE_WRITERS = [
   /^cluster\/kv\//,
   // The object store's segments, ballast and disposable copy.
   /^osd\/(?:store\/(?:disk-space|offline-store)|blob\/segment-files)\.ts$/,
+  // The conversion to partitions, which hard-links tables.
+  /^osd\/blob\/partition-recovery\.ts$/,
   // Logs.
   /^(?:agent\/supervisor\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.

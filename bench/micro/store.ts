@@ -10,7 +10,8 @@ import { epoch, poolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes, randomInt, randomU32 } from "../../cluster/base/prng.ts";
 import { openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
-import { EXTENT_STORE_OPTIONS, openLevelObjectStore } from "../../osd/store/level-object-store.ts";
+import { EXTENT_STORE_OPTIONS } from "../../osd/blob/partition-files.ts";
+import { openLevelObjectStore } from "../../osd/store/level-object-store.ts";
 import type { ObjectStore } from "../../osd/store/object-store.ts";
 import {
   type Bench,

@@ -123,11 +123,17 @@ export async function verifyTableFile(
 }
 
 /** Returns `size` bytes, with zeros in place of bad sectors and of a missing tail or file. */
-export async function readDamagedFile(path: string, size: number): Promise<Buffer> {
-  const bytes = Buffer.alloc(size);
+export async function readDamagedFile(
+  path: string,
+  size: number,
+  buffer = Buffer.allocUnsafeSlow(size),
+): Promise<Buffer> {
+  const bytes = buffer.subarray(0, size);
   const file = await ignoreMissing(open(path));
   try {
-    if (file === undefined || (await tryRead(file, bytes, 0))) return bytes;
+    if (file === undefined) return bytes.fill(0);
+    if (await tryRead(file, bytes, 0)) return bytes;
+    bytes.fill(0);
     const end = Math.min(size, (await file.stat()).size);
     for (let at = 0; at < end; at += PAGE_SIZE) {
       await tryRead(file, bytes.subarray(at, at + PAGE_SIZE), at);

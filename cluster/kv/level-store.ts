@@ -67,7 +67,6 @@ export interface LevelStoreOptions {
 type Database = Level<Uint8Array, Uint8Array> & {
   approximateSize(from: Uint8Array, to: Uint8Array): Promise<number>;
   compactRange(from: Uint8Array, to: Uint8Array): Promise<void>;
-  getProperty(name: string): string;
 };
 type EntryIterator = LevelIterator<Database, Uint8Array, Uint8Array>;
 type ReadTarget = readonly Uint8Array[] | KeyRange;
@@ -164,12 +163,6 @@ export class LevelStore implements KvStore {
   /** Puts and deletes since the store was opened. */
   get recordsWritten(): number {
     return this.#recordsWritten;
-  }
-
-  /** Whether LevelDB has a compaction backlog, which stalls writes if it keeps growing. */
-  get isBacklogged(): boolean {
-    this.#requireOpen();
-    return hasCompactionBacklog(this.#database.getProperty("leveldb.stats"));
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -486,20 +479,6 @@ async function openDatabase(
   });
   await database.open();
   return database as Database;
-}
-
-/** LevelDB compacts level 0 at 4 tables, slows writes at 8 and stops them at 12. */
-const BACKLOG_LEVEL_0_TABLES = 6;
-/** LevelDB compacts level n from 1 to 5 when it exceeds 10^n MiB. Level 6 has no size limit. */
-const BACKLOG_EXCESS_MIB = 32;
-
-/** Each row of the `leveldb.stats` table starts with a level, its table count and its MiB. */
-export function hasCompactionBacklog(stats: string): boolean {
-  return [...stats.matchAll(/^ *([0-5]) +(\d+) +(\d+) /gm)].some(([, level, tables, mebibytes]) =>
-    level === "0"
-      ? Number(tables) >= BACKLOG_LEVEL_0_TABLES
-      : Number(mebibytes) >= 10 ** Number(level) + BACKLOG_EXCESS_MIB,
-  );
 }
 
 const CODES: Readonly<Record<string, ClusterErrorCode>> = {

@@ -44,15 +44,3 @@ export interface BlobStore {
   /** Waits for pending writes and deletes. Later calls fail with STORE_CLOSED. */
   close(): Promise<void>;
 }
-
-/** A blob store in which deleted blobs take up disk space until their range is compacted. */
-export interface CompactableBlobStore extends BlobStore {
-  /** Whether more deletes or compactions now could stall writes. */
-  readonly isBacklogged: boolean;
-  /** Estimates the disk space of a range, or of the whole store, including deleted blobs. */
-  diskBytes(range?: BlobRange): Promise<number>;
-  /** Measures the disk space that a range would take after compaction. */
-  liveBytes(range: BlobRange): Promise<number>;
-  /** Frees the space of deleted blobs. Temporarily needs up to `liveBytes` of free space. */
-  compact(range: BlobRange): Promise<void>;
-}

@@ -1,16 +1,13 @@
 /**
- * Blob stores on a key-value database. Each blob is one value, keyed by its number as a big-endian
- * u64. The database holds nothing else and keys ascend, so new LevelDB tables rarely overlap old
- * ones and write amplification stays near 2 (invariant R3).
+ * A blob store on one key-value store, for OSDs in memory. Each blob is one value, keyed by its
+ * number as a big-endian u64. Partitions on disk (partitioned-blob-store.ts) have the same keys.
  */
 import { writeU53BE } from "../../cluster/base/bytes.ts";
-import { type LevelStore, TABLE_RECORD_OVERHEAD_BYTES } from "../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
-import type { BlobRange, BlobStore, CompactableBlobStore, NumberedBlob } from "./blob-store.ts";
+import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 
 export const BLOB_KEY_SIZE = 8;
 const DURABLE = { durable: true };
-const ANCHORS_PER_COMPACTION = 128;
 
 export class KvBlobStore implements BlobStore {
   readonly #store: KvStore;
@@ -25,9 +22,7 @@ export class KvBlobStore implements BlobStore {
   }
 
   write(blobs: readonly NumberedBlob[]): Promise<void> {
-    const writes = blobs.map(
-      ({ number, bytes }): Write => ({ type: "put", key: blobKey(number), value: bytes }),
-    );
+    const writes = blobs.map(putBlob);
     return this.#store.batch(writes, DURABLE);
   }
 
@@ -47,44 +42,8 @@ export class KvBlobStore implements BlobStore {
   }
 }
 
-/** Adds compaction: LevelDB by itself never rewrites the old tables of an ascending key space. */
-export class LevelBlobStore extends KvBlobStore implements CompactableBlobStore {
-  readonly database: LevelStore;
-
-  constructor(database: LevelStore) {
-    super(database);
-    this.database = database;
-  }
-
-  get isBacklogged(): boolean {
-    return this.database.isBacklogged;
-  }
-
-  diskBytes(range?: BlobRange): Promise<number> {
-    if (range === undefined) return this.database.tableBytes();
-    return this.database.approximateSize(blobKey(range.first), blobKey(range.end));
-  }
-
-  async liveBytes({ first, end }: BlobRange): Promise<number> {
-    // `diskBytes` counts only tables, so flush the memtable to make the two comparable.
-    await this.database.flush();
-    let bytes = 0;
-    const range = { gte: blobKey(first), lt: blobKey(end) };
-    for await (const [key, value] of this.database.iterate(range)) {
-      bytes += key.byteLength + value.byteLength + TABLE_RECORD_OVERHEAD_BYTES;
-    }
-    return bytes;
-  }
-
-  async compact({ first, end }: BlobRange): Promise<void> {
-    // Compaction rewrites the tables that contain an anchor key. Anchors are spread evenly, not
-    // taken from live keys, because a table may hold no live key at all.
-    const anchors = Array.from({ length: ANCHORS_PER_COMPACTION }, (_, index) =>
-      blobKey(first + Math.floor(((end - first) * index) / ANCHORS_PER_COMPACTION)),
-    );
-    await this.database.compact(blobKey(first), blobKey(end), anchors);
-    await this.database.flush();
-  }
+export function putBlob({ number, bytes }: NumberedBlob): Write {
+  return { type: "put", key: blobKey(number), value: bytes };
 }
 
 export function blobKey(number: number): Uint8Array {

@@ -6,10 +6,16 @@
  * checkpoint (segment-index.ts). A delete only updates the index; `clean` frees the space by moving
  * a segment's live blobs to the end of the log and removing the segment (invariant R7).
  */
-import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
+import {
+  asReadError,
+  type CleanableStore,
+  type CleanOptions,
+  UsageTable,
+} from "./cleanable-store.ts";
 import { ReadTracker } from "./read-tracker.ts";
 import type { SegmentFiles } from "./segment-files.ts";
 import { type LocationChange, SegmentIndex } from "./segment-index.ts";
@@ -38,7 +44,8 @@ export interface SegmentUsage {
   readonly liveBytes: number;
 }
 
-export class SegmentBlobStore implements BlobStore {
+export class SegmentBlobStore implements BlobStore, CleanableStore<number> {
+  readonly units = new UsageTable<number>();
   readonly #smallBlobs: BlobStore;
   readonly #files: SegmentFiles;
   readonly #index: SegmentIndex;
@@ -54,21 +61,23 @@ export class SegmentBlobStore implements BlobStore {
     this.#files = options.files;
     this.#index = index;
     this.#log = log;
+    this.#updateUnits(log.sizes.keys());
   }
 
   /** On success the store takes ownership of its components; on failure the caller closes them. */
   static async open(options: SegmentBlobStoreOptions): Promise<SegmentBlobStore> {
     const { name, files, isIndexRepaired = false } = options;
     const remedy = "recover this OSD from its peers";
-    const index = await SegmentIndex.open(
+    const index = new SegmentIndex(
       await openChecksummedStore(options.index, {
         name,
         remedy,
         hasRepairedFiles: isIndexRepaired,
       }),
     );
+    const sizes = await index.load();
     if (isIndexRepaired) await index.rebuild();
-    const log = await SegmentLog.open(files, await index.readCheckpoint());
+    const log = await SegmentLog.open(files, await index.readCheckpoint(), sizes);
     return new SegmentBlobStore(options, index, log);
   }
 
@@ -89,7 +98,7 @@ export class SegmentBlobStore implements BlobStore {
       const large = blobs.filter(isLarge);
       const small = blobs.filter((blob) => !isLarge(blob));
       await Promise.all([
-        large.length > 0 && this.#log.append(large),
+        large.length > 0 && this.#append(large),
         small.length > 0 && this.#smallBlobs.write(small),
       ]);
       if (this.#log.unindexed.size < MAX_UNINDEXED_BLOBS || this.#closed !== undefined) return;
@@ -102,7 +111,7 @@ export class SegmentBlobStore implements BlobStore {
       const deleteLarge = async (): Promise<void> => {
         // Move the checkpoint past the blobs first, or replay would resurrect them.
         await this.#checkpoint();
-        await this.#index.update(numbers.map((number) => [number, undefined]));
+        await this.#updateIndex(numbers.map((number) => [number, undefined]));
       };
       await Promise.all([
         this.#withIndexLock(deleteLarge),
@@ -131,21 +140,15 @@ export class SegmentBlobStore implements BlobStore {
 
   /** Returns the disk space of the segments and their index, without the small blobs. */
   async diskBytes(): Promise<number> {
-    let bytes = await this.#index.diskBytes();
-    for (const size of this.#log.sizes.values()) bytes += size;
-    return bytes;
+    return (await this.#index.diskBytes()) + this.units.liveBytes + this.units.garbageBytes;
   }
 
-  /**
-   * Relocates a segment's live blobs and removes the segment. If a live blob is unreadable, keeps
-   * the segment and returns the read error. Calls must not overlap.
-   */
-  async clean(segment: number): Promise<ClusterError | undefined> {
+  async clean(segment: number, options: CleanOptions = {}): Promise<ClusterError | undefined> {
     await this.#mutate(() => this.#log.seal(segment));
     await this.#indexAll();
-    let error = await this.#relocateAll(segment, this.#index.listSegment(segment));
+    let error = await this.#relocateAll(segment, this.#index.listSegment(segment), options);
     if (error === undefined && !this.#index.isKnownEmpty(segment)) {
-      error = await this.#relocateAll(segment, this.#index.searchSegment(segment));
+      error = await this.#relocateAll(segment, this.#index.searchSegment(segment), options);
     }
     if (error !== undefined) return error;
     await this.#readTracker.waitForEarlierReads();
@@ -154,6 +157,7 @@ export class SegmentBlobStore implements BlobStore {
       await this.#files.remove(segment);
     });
     this.#log.sizes.delete(segment);
+    this.units.delete(segment);
     return undefined;
   }
 
@@ -171,19 +175,21 @@ export class SegmentBlobStore implements BlobStore {
   async #relocateAll(
     segment: number,
     listing: Promise<number[]>,
+    { onCopied }: CleanOptions,
   ): Promise<ClusterError | undefined> {
     const numbers = await listing.catch(asReadError);
     if (numbers instanceof ClusterError) return numbers;
     for (let from = 0; from < numbers.length; from += BLOBS_PER_RELOCATION) {
       const batch = numbers.slice(from, from + BLOBS_PER_RELOCATION);
-      const error = await this.#withIndexLock(() => this.#relocate(segment, batch));
-      if (error !== undefined) return error;
+      const copied = await this.#withIndexLock(() => this.#relocate(segment, batch));
+      if (copied instanceof ClusterError) return copied;
+      if (copied > 0) await onCopied?.(copied);
     }
     return undefined;
   }
 
-  /** The caller must hold the index lock, so that no blob is deleted while it is being moved. */
-  async #relocate(segment: number, numbers: readonly number[]): Promise<ClusterError | undefined> {
+  /** Returns the bytes copied. Needs the index lock, so that no blob is deleted while it moves. */
+  async #relocate(segment: number, numbers: readonly number[]): Promise<ClusterError | number> {
     const readIfLive = async (number: number): Promise<NumberedBlob[]> => {
       const location = await this.#index.locate(number);
       if (location?.segment !== segment) return [];
@@ -195,8 +201,8 @@ export class SegmentBlobStore implements BlobStore {
       number,
       await this.#log.appendCopy(bytes),
     ];
-    await this.#index.update(await Promise.all(live.flat().map(copy)));
-    return undefined;
+    await this.#updateIndex(await Promise.all(live.flat().map(copy)));
+    return live.flat().reduce((sum, { bytes }) => sum + bytes.byteLength, 0);
   }
 
   /** Indexes the unindexed blobs if there are at least `minBlobs`. Needs the index lock. */
@@ -204,9 +210,25 @@ export class SegmentBlobStore implements BlobStore {
     const { unindexed, end } = this.#log;
     if (unindexed.size < minBlobs) return;
     const changes = [...unindexed];
-    await this.#index.update(changes, end);
+    const segments = await this.#index.update(changes, this.#log.sizes, end);
     for (const [number, location] of changes) {
       if (unindexed.get(number) === location) unindexed.delete(number);
+    }
+    this.#updateUnits(segments);
+  }
+
+  async #append(blobs: readonly NumberedBlob[]): Promise<void> {
+    this.#updateUnits([(await this.#log.append(blobs)).segment]);
+  }
+
+  async #updateIndex(changes: readonly LocationChange[]): Promise<void> {
+    this.#updateUnits(await this.#index.update(changes, this.#log.sizes));
+  }
+
+  #updateUnits(segments: Iterable<number>): void {
+    for (const { segment, diskBytes, liveBytes } of this.usage(segments)) {
+      if (!this.#log.sizes.has(segment)) continue;
+      this.units.set(segment, { liveBytes, garbageBytes: diskBytes - liveBytes });
     }
   }
 
@@ -245,12 +267,6 @@ export class SegmentBlobStore implements BlobStore {
 
 function isLarge({ bytes }: NumberedBlob): boolean {
   return bytes.byteLength >= MIN_SEGMENT_BLOB_BYTES;
-}
-
-/** Returns an I/O or corruption error, and throws any other. */
-function asReadError(error: unknown): ClusterError {
-  if (isClusterError(error, "STORE_CORRUPT") || isClusterError(error, "STORE_FAILED")) return error;
-  throw error;
 }
 
 async function* mergeAscending(

@@ -2,17 +2,15 @@
 import { constants } from "node:fs";
 import { type FileHandle, open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import {
   createDirectory,
   ignoreMissing,
   needsDriveCacheFlush,
   syncDirectory,
 } from "../../cluster/kv/durable-directory.ts";
-import { isDiskFull } from "../../cluster/kv/level-store.ts";
+import { FileReader, fileError } from "./file-reader.ts";
 
-/** Maximum number of segments that are kept open for reading. */
-export const MAX_OPEN_SEGMENTS = 128;
 /** Direct I/O needs offsets, lengths and memory that are aligned to this size. */
 export const BLOCK_BYTES = 4 << 10;
 /** Smaller appends go through the page cache, where reads then find them. */
@@ -36,10 +34,12 @@ export interface SegmentWriter {
   close(): Promise<void>;
 }
 
+export type KnownSize = (segment: number) => number | undefined;
+
 /** Errors are ClusterErrors. */
 export interface SegmentFiles {
-  /** Returns the size of each segment, by segment number. */
-  list(): Promise<Map<number, number>>;
+  /** Returns the size of each segment, by segment number. A known size saves a system call. */
+  list(knownSize?: KnownSize): Promise<Map<number, number>>;
   /** Creates an empty segment. Resolves when its directory entry is durable. */
   create(segment: number): Promise<SegmentWriter>;
   /** Rejects with STORE_CORRUPT if the segment ends before the range does. */
@@ -51,8 +51,7 @@ export interface SegmentFiles {
 
 export class SegmentDirectory implements SegmentFiles {
   readonly #directory: string;
-  /** Read handles, least recently used first. */
-  readonly #handles = new Map<number, Promise<FileHandle>>();
+  readonly #reader = new FileReader();
   /** Shared by all writers, because the log appends to one segment at a time. */
   #directBuffer: Uint8Array | undefined;
 
@@ -68,13 +67,15 @@ export class SegmentDirectory implements SegmentFiles {
     return new SegmentDirectory(directory);
   }
 
-  async list(): Promise<Map<number, number>> {
+  async list(knownSize?: KnownSize): Promise<Map<number, number>> {
     const fail = rethrow("list", this.#directory);
     const sizes = new Map<number, number>();
     for (const name of await readdir(this.#directory).catch(fail)) {
       if (!NAME_PATTERN.test(name)) continue;
-      const { size } = await stat(join(this.#directory, name)).catch(fail);
-      sizes.set(Number.parseInt(name, 10), size);
+      const segment = Number.parseInt(name, 10);
+      const size =
+        knownSize?.(segment) ?? (await stat(join(this.#directory, name)).catch(fail)).size;
+      sizes.set(segment, size);
     }
     return sizes;
   }
@@ -112,51 +113,18 @@ export class SegmentDirectory implements SegmentFiles {
     };
   }
 
-  async read(segment: number, offset: number, length: number): Promise<Uint8Array> {
-    const bytes = Buffer.allocUnsafeSlow(length);
-    let bytesRead: number;
-    try {
-      const handle = await this.#openHandle(segment);
-      ({ bytesRead } = await handle.read(bytes, 0, length, offset));
-    } catch (error) {
-      await this.#closeHandle(segment);
-      throw fileError(error, "read", this.#pathOf(segment));
-    }
-    if (bytesRead === length) return bytes;
-    const problem = `is truncated: cannot read ${length} bytes at offset ${offset}`;
-    throw new ClusterError("STORE_CORRUPT", `${this.#pathOf(segment)} ${problem}`);
+  read(segment: number, offset: number, length: number): Promise<Uint8Array> {
+    return this.#reader.read(this.#pathOf(segment), offset, length);
   }
 
   async remove(segment: number): Promise<void> {
     const path = this.#pathOf(segment);
-    await this.#closeHandle(segment);
+    await this.#reader.close(path);
     await rm(path, { force: true }).catch(rethrow("remove", path));
   }
 
-  async close(): Promise<void> {
-    await Promise.all([...this.#handles.keys()].map((segment) => this.#closeHandle(segment)));
-  }
-
-  #openHandle(segment: number): Promise<FileHandle> {
-    const handle = this.#handles.get(segment) ?? open(this.#pathOf(segment), "r");
-    this.#handles.delete(segment);
-    this.#handles.set(segment, handle);
-    if (this.#handles.size > MAX_OPEN_SEGMENTS) {
-      const [oldest = segment] = this.#handles.keys();
-      void this.#closeHandle(oldest);
-    }
-    return handle;
-  }
-
-  /**
-   * Safe while reads are in flight: reads that await the same promise start first, and
-   * `FileHandle.close` waits for them.
-   */
-  async #closeHandle(segment: number): Promise<void> {
-    const handle = this.#handles.get(segment);
-    this.#handles.delete(segment);
-    // A failed open has been reported to its readers, and closing a read handle loses no data.
-    await handle?.then((opened) => opened.close()).catch(() => undefined);
+  close(): Promise<void> {
+    return this.#reader.close();
   }
 
   #pathOf(segment: number): string {
@@ -213,10 +181,4 @@ function rethrow(action: string, path: string): (error: unknown) => never {
   return (error) => {
     throw fileError(error, action, path);
   };
-}
-
-function fileError(error: unknown, action: string, path: string): ClusterError {
-  const text = messageOf(error);
-  const code = isDiskFull(error) ? "STORE_FULL" : "STORE_FAILED";
-  return new ClusterError(code, `cannot ${action} ${path}: ${text}`, { cause: error });
 }

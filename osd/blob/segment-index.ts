@@ -4,7 +4,7 @@
  *   "b" | u64 blob                  location of the blob
  *   "c"                             checkpoint: the log is indexed up to this position
  *   "s" | u64 segment | u64 blob    empty; lists a segment's blobs for the cleaner
- *   "u" | u64 segment               live bytes of the segment; used to pick segments to clean
+ *   "u" | u64 segment               live and total bytes; used to pick segments to clean
  *
  * A lost or stale location makes a read fail its checksum, like any damaged blob. The "s" and "u"
  * records are derived from the locations, and the cleaner trusts them only if they agree.
@@ -14,8 +14,16 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { END_KEY } from "../../cluster/kv/level-store.ts";
 import type { ScanOptions, Write } from "../../cluster/kv/store.ts";
-import { decode, encode, record, type TypeOf, u32, u53 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import {
+  decode,
+  encode,
+  optional,
+  record,
+  type TypeOf,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
+import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 import type { BlobRange } from "./blob-store.ts";
 import { BLOB_KEY_SIZE, blobKey, decodeBlobKey } from "./kv-blob-store.ts";
 
@@ -30,7 +38,7 @@ export const logPosition = versioned(1, record({ segment: u53, offset: u53 }));
 export type LogPosition = TypeOf<typeof logPosition>;
 const locationRecord = versioned(1, record({ segment: u53, offset: u53, length: u32 }));
 export type BlobLocation = TypeOf<typeof locationRecord>;
-const usageRecord = versioned(1, record({ liveBytes: u53 }));
+const usageRecord = extendedRecord({ liveBytes: u53 }, { diskBytes: optional(u53) });
 
 /** A blob's new location, or undefined to delete the blob. */
 export type LocationChange = readonly [number: number, location: BlobLocation | undefined];
@@ -39,18 +47,22 @@ export class SegmentIndex {
   readonly #store: ChecksummedStore;
   readonly #liveBytes = new Map<number, number>();
 
-  private constructor(store: ChecksummedStore) {
+  constructor(store: ChecksummedStore) {
     this.#store = store;
   }
 
-  static async open(store: ChecksummedStore): Promise<SegmentIndex> {
-    const index = new SegmentIndex(store);
-    for await (const [key, record] of store.iterateLenient({ gte: USAGE })) {
+  /** Loads the usage records. Returns the size that each segment had at its last update. */
+  async load(): Promise<Map<number, number>> {
+    const sizes = new Map<number, number>();
+    for await (const [key, record] of this.#store.iterateLenient({ gte: USAGE })) {
       // A segment with a corrupt record looks empty, so the cleaner rewrites it.
-      if (record !== undefined)
-        index.#liveBytes.set(numberOf(key), decode(usageRecord, record).liveBytes);
+      if (record === undefined) continue;
+      const segment = numberOf(key);
+      const { liveBytes, diskBytes } = decode(usageRecord, record);
+      this.#liveBytes.set(segment, liveBytes);
+      if (diskBytes !== undefined) sizes.set(segment, diskBytes);
     }
-    return index;
+    return sizes;
   }
 
   /** Without a checkpoint, replay covers every segment. Deleted blobs then return as orphans. */
@@ -118,8 +130,12 @@ export class SegmentIndex {
     return numbers;
   }
 
-  /** Applies the changes atomically and durably. Calls must not overlap. */
-  async update(changes: readonly LocationChange[], checkpoint?: LogPosition): Promise<void> {
+  /** Applies the changes atomically and durably, and returns their segments. Calls must not overlap. */
+  async update(
+    changes: readonly LocationChange[],
+    sizes: ReadonlyMap<number, number>,
+    checkpoint?: LogPosition,
+  ): Promise<number[]> {
     const oldLocations = await this.#locateMany(changes.map(([number]) => number));
     const writes: Write[] = [];
     const usage = new Map<number, number>();
@@ -141,11 +157,13 @@ export class SegmentIndex {
       } else if (old !== undefined) writes.push(remove(keyOf(LOCATIONS, number)));
     }
     for (const [segment, liveBytes] of usage) {
-      writes.push(put(keyOf(USAGE, segment), encode(usageRecord, { liveBytes })));
+      const diskBytes = sizes.get(segment);
+      writes.push(put(keyOf(USAGE, segment), encode(usageRecord, { liveBytes, diskBytes })));
     }
     if (checkpoint !== undefined) writes.push(put(CHECKPOINT_KEY, encode(logPosition, checkpoint)));
     if (writes.length > 0) await this.#store.batch(writes, DURABLE);
     for (const [segment, liveBytes] of usage) this.#liveBytes.set(segment, liveBytes);
+    return [...usage.keys()];
   }
 
   /** Deletes the remaining records of a segment that holds no blobs. */

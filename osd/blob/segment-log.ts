@@ -22,7 +22,7 @@ import {
 import { type BlobLocation, type LogPosition, logPosition } from "./segment-index.ts";
 
 /** A segment is sealed once it has this size. The cleaner rewrites one segment at a time. */
-const SEGMENT_BYTES = 32 << 20;
+export const SEGMENT_BYTES = 32 << 20;
 /** A group of this size accepts no further appends. Bounds the latency of one sync. */
 const MAX_GROUP_BYTES = 8 << 20;
 const SIZE_BYTES = 4;
@@ -73,8 +73,15 @@ export class SegmentLog {
   }
 
   /** Loads the blobs after `checkpoint` into `unindexed`. */
-  static async open(files: SegmentFiles, checkpoint: LogPosition): Promise<SegmentLog> {
-    const sizes = await files.list();
+  static async open(
+    files: SegmentFiles,
+    checkpoint: LogPosition,
+    recordedSizes: ReadonlyMap<number, number>,
+  ): Promise<SegmentLog> {
+    // Replay needs exact sizes. The others only steer the cleaner.
+    const sizes = await files.list((segment) =>
+      segment < checkpoint.segment ? recordedSizes.get(segment) : undefined,
+    );
     const recent = [...sizes.keys()]
       .filter((segment) => segment >= checkpoint.segment)
       .sort((left, right) => left - right);
@@ -94,7 +101,7 @@ export class SegmentLog {
   }
 
   /** Resolves when the blobs are durable and in `unindexed`. */
-  append(blobs: readonly NumberedBlob[]): Promise<unknown> {
+  append(blobs: readonly NumberedBlob[]): Promise<LogPosition> {
     const group = this.#joinGroup();
     for (const { number, bytes } of blobs) {
       group.blobs.push({ number, offset: addPart(group, bytes), length: bytes.byteLength });

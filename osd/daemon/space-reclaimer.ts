@@ -4,11 +4,11 @@ import type { Scheduler } from "../scheduler/scheduler.ts";
 import type { ObjectStore } from "../store/object-store.ts";
 
 /**
- * Compaction waits for a pause in writes of this length, so that it does not rewrite data that a
- * bulk delete is about to remove.
+ * The OSD is idle after a pause in writes of this length. Optional cleaning waits for that, so that
+ * it does not rewrite data that a bulk delete is about to remove.
  */
 const QUIET_MS = 3_000;
-export const MAX_DELAY_MS = 3 * 60_000;
+const ROUND_INTERVAL_MS = 3_000;
 /**
  * Bytes per admission request. Larger work is split, because the scheduler caps the cost that it
  * charges per request.
@@ -40,8 +40,7 @@ export class SpaceReclaimer {
     if (this.#isRunning) return;
     this.#msSinceLastRound += elapsedMs;
     const isIdle = () => this.#idleMs >= QUIET_MS;
-    const delayMs = isUrgent || isIdle() ? QUIET_MS : MAX_DELAY_MS;
-    if (this.#msSinceLastRound < delayMs) return;
+    if (this.#msSinceLastRound < ROUND_INTERVAL_MS) return;
     this.#isRunning = true;
     this.#msSinceLastRound = 0;
     const { store, log, fail } = this.#options;

@@ -2,8 +2,7 @@
  * Deferred deletion of the extents and omap entries of removed or overwritten objects.
  *
  * A transaction only records what it frees, in a delete list that it writes to the metadata
- * database. The data is deleted later and in bulk: a few tombstones among new extents would produce
- * a LevelDB table that overlaps all others and is rewritten over and over (invariant R3). A list is
+ * database. The data is deleted later and in bulk, so that many deletes share a sync. A list is
  * removed only after its deletes are durable, so a crash cannot leak data.
  */
 
@@ -13,7 +12,6 @@ import { decode, encode, list, record, type TypeOf, u53 } from "../../cluster/wi
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import type { ReadTracker } from "../blob/read-tracker.ts";
-import type { GarbageLedger } from "./garbage-ledger.ts";
 import { NO_OMAP, type StoredHead } from "./head-record.ts";
 import { kindRange, numberedKey } from "./meta-keys.ts";
 import { listExtents } from "./object-data.ts";
@@ -34,8 +32,6 @@ export type DeleteList = TypeOf<typeof deleteList>;
 /** Start a sweep once this many extents (up to 128 MiB) or delete lists are pending. */
 const SWEEP_AFTER_EXTENTS = 512;
 const SWEEP_AFTER_LISTS = 1024;
-/** A compaction backlog postpones a sweep until this many extents or delete lists are pending. */
-const MAX_POSTPONED_DELETES = 65_536;
 const RECORDS_PER_BATCH = 1000;
 const OMAP_DELETE_CONCURRENCY = 64;
 const DURABLE = { durable: true };
@@ -48,8 +44,6 @@ interface QueuedDeleteList extends DeleteList {
 export class DeferredDeletes {
   readonly #meta: ChecksummedStore;
   readonly #blobs: BlobStore;
-  readonly #ledger: GarbageLedger | undefined;
-  readonly #isBacklogged: () => boolean;
   readonly #readTracker: ReadTracker;
   readonly #fail: (error: unknown) => unknown;
   #queue: QueuedDeleteList[] = [];
@@ -60,17 +54,12 @@ export class DeferredDeletes {
   constructor(options: {
     readonly meta: ChecksummedStore;
     readonly blobs: BlobStore;
-    readonly ledger?: GarbageLedger | undefined;
-    /** Whether the blob store has a compaction backlog. If so, `add` postpones sweeps. */
-    readonly isBacklogged?: () => boolean;
     /** Tracks the reads in flight, which may still need the listed data. */
     readonly readTracker: ReadTracker;
     readonly fail: (error: unknown) => unknown;
   }) {
     this.#meta = options.meta;
     this.#blobs = options.blobs;
-    this.#ledger = options.ledger;
-    this.#isBacklogged = options.isBacklogged ?? (() => false);
     this.#readTracker = options.readTracker;
     this.#fail = options.fail;
   }
@@ -89,9 +78,7 @@ export class DeferredDeletes {
     this.#extentCount += extents.length;
     const isDue =
       this.#extentCount >= SWEEP_AFTER_EXTENTS || this.#queue.length >= SWEEP_AFTER_LISTS;
-    if (!isDue || this.#running !== undefined || this.#isClosed) return;
-    const isOverdue = Math.max(this.#extentCount, this.#queue.length) >= MAX_POSTPONED_DELETES;
-    if (isOverdue || !this.#isBacklogged()) void this.sweep();
+    if (isDue && this.#running === undefined && !this.#isClosed) void this.sweep();
   }
 
   /** Deletes everything that has been queued so far. */
@@ -117,7 +104,7 @@ export class DeferredDeletes {
     this.#extentCount = 0;
     await this.#readTracker.waitForEarlierReads();
     const numbers = lists.flatMap(({ extents }) => extents).sort((left, right) => left - right);
-    await this.#removeExtents(numbers);
+    await this.#blobs.delete(numbers, DURABLE);
     const omaps = lists.flatMap((each) => each.omaps);
     // Delete several omaps concurrently so that they share syncs.
     for (let from = 0; from < omaps.length; from += OMAP_DELETE_CONCURRENCY) {
@@ -132,11 +119,6 @@ export class DeferredDeletes {
     );
   }
 
-  async #removeExtents(numbers: readonly number[]): Promise<void> {
-    await this.#blobs.delete(numbers, DURABLE);
-    await this.#ledger?.recordDeleted(numbers);
-  }
-
   async #removeOmap(omapId: number): Promise<void> {
     const lt = numberedKey("r", omapId + 1);
     let gte = numberedKey("r", omapId);
@@ -148,7 +130,7 @@ export class DeferredDeletes {
       const extents = await findReplacedExtents(this.#meta, writes);
       // Delete extents before the omap entries that reference them, or a crash in between would
       // leak the extents.
-      if (extents.length > 0) await this.#removeExtents(extents);
+      if (extents.length > 0) await this.#blobs.delete(extents, DURABLE);
       if (writes.length > 0) await this.#meta.batch(writes, DURABLE);
       const last = writes.at(-1);
       if (last === undefined || writes.length < RECORDS_PER_BATCH) return;

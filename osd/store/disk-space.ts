@@ -26,6 +26,8 @@ const SMALL_STORE_BYTES = 2 ** 30;
 const ROOMY_DISK_BYTES = 4 * 2 ** 30;
 /** Node has no fallocate, so each measurement appends up to this much. */
 const BALLAST_STEP_BYTES = 8 << 20;
+/** Bounds the tables that LevelDB maps into memory, and those that a start has to read. */
+export const MAX_PARTITION_BYTES = 64 << 20;
 
 interface DiskUsage {
   readonly usedBytes: number;
@@ -63,6 +65,11 @@ export class DiskSpace {
     if (shortfall <= 0 || shortfall > (await this.#ballastBytes())) return freeBytes;
     await this.#release();
     return (await this.#usage()).freeBytes;
+  }
+
+  /** Returns the size of a partition: small enough that the ballast has room for a copy. */
+  async choosePartitionBytes(): Promise<number> {
+    return Math.min(MAX_PARTITION_BYTES, Math.floor((await this.#usage()).reserveBytes / 8));
   }
 
   /** Call this before opening the store. */

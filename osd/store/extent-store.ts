@@ -8,6 +8,7 @@ import { concatBytes } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { freshXxh64 } from "../../cluster/wire/checksum.ts";
 import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
+import type { WritePacer } from "./cleaner.ts";
 import {
   type Chunk,
   type Extent,
@@ -25,13 +26,15 @@ const MAX_CACHED_BYTES = 16 << 10;
 
 export class ExtentStore {
   readonly #blobs: BlobStore;
+  readonly #pacer: WritePacer | undefined;
   /**
    * The last large extent read. It is kept because operation planning reads an extent just before
    * the store merges its chunk.
    */
   #lastRead: { readonly extent: Extent; readonly bytes: Uint8Array } | undefined;
 
-  constructor(blobs: BlobStore) {
+  constructor(blobs: BlobStore, pacer?: WritePacer) {
+    this.#pacer = pacer;
     this.#blobs = blobs;
   }
 
@@ -75,7 +78,7 @@ export class ExtentStore {
     let batch: NumberedBlob[] = [];
     let bytes = 0;
     const flush = (): void => {
-      written.push(this.#blobs.write(batch));
+      written.push(this.#writeBatch(batch, bytes));
       batch = [];
       bytes = 0;
     };
@@ -108,6 +111,11 @@ export class ExtentStore {
 
   close(): Promise<void> {
     return this.#blobs.close();
+  }
+
+  #writeBatch(batch: readonly NumberedBlob[], bytes: number): Promise<void> {
+    const write = () => this.#blobs.write(batch);
+    return this.#pacer?.admit(bytes)?.then(write) ?? write();
   }
 
   async #readOnce({ number, checksum }: Extent): Promise<Uint8Array | undefined> {

@@ -48,8 +48,6 @@ const appliedRange = versioned(1, record({ end: u53 }));
 export type ExtentRange = BlobRange;
 
 export class IdAllocator {
-  /** Extents that a crash left unreferenced and that `open` deleted. */
-  readonly orphans: readonly ExtentRange[];
   readonly #journalId: bigint;
   #bypassCount: number;
   #nextId: number;
@@ -60,11 +58,7 @@ export class IdAllocator {
   /** Applied ranges at or above the low-water mark. Each is persisted under an "n" key. */
   #appliedAhead: ExtentRange[] = [];
 
-  private constructor(
-    { nextId, lowWaterMark, journalId, bypassCount }: AllocatorState,
-    orphans: readonly ExtentRange[],
-  ) {
-    this.orphans = orphans;
+  private constructor({ nextId, lowWaterMark, journalId, bypassCount }: AllocatorState) {
     this.#journalId = journalId;
     this.#bypassCount = bypassCount;
     this.#nextId = nextId;
@@ -94,7 +88,7 @@ export class IdAllocator {
     const advanced = { ...state, lowWaterMark: next };
     if (next > lowWaterMark || covered.length > 0)
       await meta.batch([...covered.map(deleteAppliedRange), putAllocatorState(advanced)], DURABLE);
-    return new IdAllocator(advanced, orphans);
+    return new IdAllocator(advanced);
   }
 
   /** Allocates an ID for an omap, a temporary object or a delete list. */

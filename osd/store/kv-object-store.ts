@@ -26,7 +26,6 @@ import type { ObjectChange } from "../types/object-change.ts";
 import { type CompactionTarget, Compactor } from "./compactor.ts";
 import { DeferredDeletes, listReferences } from "./deferred-deletes.ts";
 import { ExtentStore } from "./extent-store.ts";
-import { GarbageLedger } from "./garbage-ledger.ts";
 import { decodeHead, NO_OMAP } from "./head-record.ts";
 import { IdAllocator } from "./id-allocator.ts";
 import type { Journal } from "./journal.ts";
@@ -107,9 +106,7 @@ export async function openObjectStore(options: ObjectStoreOptions): Promise<KvOb
   });
   const journal = await recoverJournal(options.journal, { meta, blobs });
   const allocator = await IdAllocator.open(meta, blobs);
-  const { compaction } = options;
-  const compactor =
-    compaction && new Compactor(compaction, await GarbageLedger.open(meta, allocator), allocator);
+  const compactor = options.compaction && new Compactor(options.compaction);
   const store = new KvObjectStore(options, { meta, journal, allocator, compactor });
   await store.recover();
   return store;
@@ -150,7 +147,7 @@ export class KvObjectStore implements ObjectStore {
     this.fileRepairCount = options.fileRepairCount ?? 0;
     this.#name = name;
     this.#meta = meta;
-    this.#extents = new ExtentStore(blobs);
+    this.#extents = new ExtentStore(blobs, compactor?.cleaner.pacer);
     this.#omaps = new OmapStore(meta);
     this.#values = new OmapValues(this.#extents, cacheBytes / 2);
     this.#allocator = allocator;
@@ -165,17 +162,8 @@ export class KvObjectStore implements ObjectStore {
     this.#objects = new OpenObjects(records, cacheBytes);
     const fail = (error: unknown): unknown => this.#fail(error);
     this.#compactor = compactor;
-    const ledger = compactor?.ledger;
     const readTracker = this.#readTracker;
-    const isBacklogged = () => options.compaction?.extents.isBacklogged === true;
-    const deferredDeletes = new DeferredDeletes({
-      meta,
-      blobs,
-      ledger,
-      isBacklogged,
-      readTracker,
-      fail,
-    });
+    const deferredDeletes = new DeferredDeletes({ meta, blobs, readTracker, fail });
     this.#deferredDeletes = deferredDeletes;
     const shared = { extents: this.#extents, fail };
     this.#wal = new WriteAheadLog({ ...shared, journal, meta, allocator, deferredDeletes });
@@ -365,7 +353,7 @@ export class KvObjectStore implements ObjectStore {
   async space(): Promise<StoreSpace> {
     const space = await this.#space();
     if (this.#compactor === undefined) return space;
-    return { garbageBytes: await this.#compactor.estimateGarbage(), ...space };
+    return { garbageBytes: this.#compactor.cleaner.garbageBytes, ...space };
   }
 
   async reclaim(options: ReclaimOptions): Promise<void> {

@@ -1,7 +1,7 @@
 /**
- * The on-disk object store of an OSD: the LevelDB databases `meta/`, `witness/` and `extent/`, and
+ * The on-disk object store of an OSD: the LevelDB databases `meta/`, `witness/` and `partitions/*`, and
  * the file `journal`, all in one directory. With `--blob-store files`, large extents are in
- * `segments/` and their locations in a fourth database, `segment-index/`.
+ * `segments/` and their locations in another database, `segment-index/`.
  * Everything except the extents can be on a second device (metadata-device.ts).
  *
  * LevelDB does not verify what it reads. Each metadata record is therefore verified against its
@@ -21,7 +21,9 @@ import {
 } from "../../cluster/kv/level-store.ts";
 import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import type { BlobStore, BlobStoreKind } from "../blob/blob-store.ts";
-import { LevelBlobStore } from "../blob/kv-blob-store.ts";
+import { removeDirectory } from "../blob/partition-files.ts";
+import { convertExtentDatabase, openIndexDatabase } from "../blob/partition-recovery.ts";
+import { PartitionedBlobStore } from "../blob/partitioned-blob-store.ts";
 import { SegmentBlobStore } from "../blob/segment-blob-store.ts";
 import { SegmentDirectory } from "../blob/segment-files.ts";
 import { detectDeviceClass } from "./device-class.ts";
@@ -30,18 +32,6 @@ import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
 import { advanceGeneration, locateMetadata } from "./metadata-device.ts";
 
-/**
- * Compression is off because object data is usually compressed already. Keys ascend, so small
- * tables are not merged repeatedly. The write buffer is small because syncing a table delays
- * journal writes, four times longer with a 16 MiB buffer.
- */
-export const EXTENT_STORE_OPTIONS = {
-  compression: false,
-  writeBufferBytes: 4 << 20,
-  // LevelDB lets a table of tombstones overlap ten times this much data on the next level, and
-  // rewrites all of it in one compaction. The table size therefore bounds the temporary space.
-  tableBytes: 4 << 20,
-} as const;
 /**
  * LevelDB maps at most 1,000 tables per process, and copies the index and filter of any further one
  * to the heap. The limits on open tables stay below that, so the kernel can evict all of it.
@@ -99,7 +89,7 @@ export interface LevelStores {
   readonly witness: LevelStore;
   /** All extents, wherever they are kept. Closing it closes `extents` and `segments`. */
   readonly blobs: BlobStore;
-  readonly extents: LevelBlobStore;
+  readonly extents: PartitionedBlobStore;
   readonly segments: SegmentBlobStore | undefined;
   readonly journal: JournalFile;
   readonly databases: readonly LevelStore[];
@@ -168,7 +158,7 @@ class StoreOpener {
     const meta = await this.#openMeta(writeBufferBytes, await WitnessedStore.isBuilt(witness));
     const metadataDirectory = this.#metadata.directory;
     await advanceGeneration(directory, metadataDirectory);
-    const extents = new LevelBlobStore(await this.#openDatabase("extent", EXTENT_STORE_OPTIONS));
+    const extents = await this.#openPartitions();
     const journal = this.#track(
       await openJournalFile(join(metadataDirectory, "journal"), { create }),
     );
@@ -206,6 +196,33 @@ class StoreOpener {
       const message = `${cause.message}; kelp osd fsck --repair can rebuild a damaged table`;
       throw new ClusterError("STORE_CORRUPT", message, { cause });
     });
+  }
+
+  async #openPartitions(): Promise<PartitionedBlobStore> {
+    const { directory, create, verifyAll, onRepair } = this.#options;
+    const options = {
+      directory: join(directory, "partitions"),
+      partitionBytes: await new DiskSpace(directory).choosePartitionBytes(),
+      create,
+      verifyAll,
+      async beforeRepair(problem: string) {
+        await countRepair(directory);
+        onRepair?.(`partition ${problem}`);
+      },
+    };
+    const unpartitioned = join(directory, "extent");
+    const exists = async (path: string) => (await ignoreMissing(stat(path))) !== undefined;
+    if ((await exists(unpartitioned)) && !(await exists(options.directory))) {
+      await convertExtentDatabase(unpartitioned, options);
+    }
+    // Only a completed conversion has an index, so it must not be created beside the old database.
+    const isConverted = await exists(unpartitioned);
+    const index = await openIndexDatabase(
+      isConverted ? { ...options, create: false, verifyAll: false } : options,
+    );
+    this.databases.push(index);
+    await removeDirectory(unpartitioned);
+    return this.#track(await PartitionedBlobStore.open(index, options));
   }
 
   async #openSegments(smallBlobs: BlobStore): Promise<SegmentBlobStore> {

@@ -4,8 +4,7 @@
  *
  *   "b" | u8 mark | head key   copy of a mark xattr, for listing: object-mark.ts
  *   "c" | caller's key         PG and OSD metadata (`Transaction.records`)
- *   "g" | u64 first extent     deleted bytes that await compaction: garbage-ledger.ts
- *   "h"                        progress of the one-time audit: garbage-ledger.ts
+ *   "g", "h"                   unused; an older store may have such records
  *   "l" | u64 ID               delete list: deferred-deletes.ts
  *   "m"                        allocator state: id-allocator.ts
  *   "n" | u64 first extent     extent range of an applied transaction: id-allocator.ts
@@ -25,16 +24,15 @@ import type { KeyRange } from "../../cluster/kv/store.ts";
 import { MARKS, type Mark } from "../../cluster/message/object-mark.ts";
 import type { Position } from "./object-store.ts";
 
-export type KeyKind = "c" | "g" | "l" | "n" | "o" | "r" | "t";
+export type KeyKind = "c" | "l" | "n" | "o" | "r" | "t";
 
 const NUMBER_SIZE = 8;
 const OBJECT_PREFIX_SIZE = 1 + NUMBER_SIZE;
 
 export const ALLOCATOR_KEY: Uint8Array = utf8("m");
-export const AUDIT_KEY: Uint8Array = utf8("h");
 
 /** Builds a key from a kind and a number. For kind "r", this is the prefix of an omap's entries. */
-export function numberedKey(kind: "g" | "l" | "n" | "r" | "t", number: number): Uint8Array {
+export function numberedKey(kind: "l" | "n" | "r" | "t", number: number): Uint8Array {
   const key = transientBytes(1 + NUMBER_SIZE);
   key[0] = kind.charCodeAt(0);
   writeU53BE(key, 1, number);

@@ -120,7 +120,7 @@ export interface StoreSpace {
   readonly diskId?: string;
   /** The part of `usedBytes` that this store occupies. */
   readonly storeBytes?: number;
-  /** Upper estimate of the deleted data in `storeBytes`. */
+  /** The deleted extents in `storeBytes`. */
   readonly garbageBytes?: number;
 }
 

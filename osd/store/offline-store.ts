@@ -139,14 +139,16 @@ async function copyDirectory(source: string, target: string): Promise<void> {
   const manifest = await readDatabaseFiles(source).catch(() => undefined);
   for (const name of await readdir(source)) {
     const [from, to] = [join(source, name), join(target, name)];
-    if (manifest?.tables.has(name) || name.endsWith(".seg")) await symlink(from, to);
+    // A sealed partition needs no manifest.
+    const isTable = manifest?.tables.has(name) ?? name.endsWith(".ldb");
+    if (isTable || name.endsWith(".seg")) await symlink(from, to);
     // LevelDB may reuse the number of an unlisted table, and would write through a link.
     else if (name.endsWith(".ldb")) await writeFile(to, "");
     else if (name === "LOCK") await shareLock(from, to);
     else if (COPIED_FILES.test(name)) await ignoreMissing(copyFile(from, to));
     else if ((await ignoreMissing(stat(from)))?.isDirectory()) {
       await mkdir(to);
-      await copyDirectory(from, to);
+      await ignoreMissing(copyDirectory(from, to));
     }
   }
 }

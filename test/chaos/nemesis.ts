@@ -123,7 +123,7 @@ async function corruptStore(cluster: ChaosCluster, osd: number): Promise<undefin
   try {
     await corruptTable(
       { directory: `${directory}/${name}` },
-      { store: blobStoreOf(osd) === "files" ? "segments" : "extent", part: "object records" },
+      { store: blobStoreOf(osd) === "files" ? "segments" : "partitions", part: "object records" },
     );
   } finally {
     supervisor.run(daemon);

@@ -1,10 +1,12 @@
 /**
  * Preloaded into the damaged OSD, whose store is too small to need maintenance. SIGWINCH runs the
  * deferred deletes and writes the memtables to tables. SIGUSR2 also compacts every database.
+ * Partitions are tiny, so that most extents are in sealed ones.
  */
 import { setFlagsFromString } from "node:v8";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { END_KEY, LevelStore } from "../../cluster/kv/level-store.ts";
+import { DiskSpace } from "../../osd/store/disk-space.ts";
 import { KvObjectStore } from "../../osd/store/kv-object-store.ts";
 
 /** Returns a set that collects the instances on which a method is called. */
@@ -20,6 +22,8 @@ function collectInstances<T extends object>(prototype: T, method: keyof T): Read
 
 // The process lives for seconds, which is too short to repay the optimizing compiler.
 setFlagsFromString("--no-opt");
+
+DiskSpace.prototype.choosePartitionBytes = async () => 512 << 10;
 
 const stores = collectInstances(KvObjectStore.prototype, "commit");
 const databases = collectInstances(LevelStore.prototype, "batch");

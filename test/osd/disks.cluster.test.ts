@@ -34,8 +34,8 @@ describe.runIf(KELP_LONG === "1")("an OSD under load", () => {
   );
 
   test.each<readonly [Corruption["store"], Corruption["part"]]>([
-    ["extent", "object records"],
-    ["extent", "index"],
+    ["partitions", "object records"],
+    ["partitions", "index"],
     ["meta", "object records"],
     ["meta", "OSD metadata"],
     ["meta", "index"],

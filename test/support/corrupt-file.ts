@@ -8,7 +8,8 @@ export async function largestFile(
   directory: string,
   extension: ".log" | ".ldb" | ".seg",
 ): Promise<{ path: string; size: number }> {
-  const names = (await readdir(directory)).filter((name) => name.endsWith(extension));
+  const all = await readdir(directory, { recursive: true });
+  const names = all.filter((name) => name.endsWith(extension));
   const paths = names.map((name) => join(directory, name));
   const files = await Promise.all(
     paths.map(async (path) => ({ path, size: (await stat(path)).size })),

@@ -72,7 +72,7 @@ export function formatSpaceReport(report: SpaceReport, options: TableOptions = {
     ["raw used", formatBytes(report.rawUsedBytes), "all replicas, journals and deleted data"],
     ["pending reclamation"],
     ["  garbage collection", ...pendingGc],
-    ["  compaction", formatBytes(pendingCompactionBytes), "deleted data on the OSDs, estimated"],
+    ["  compaction", formatBytes(pendingCompactionBytes), "deleted data on the OSDs"],
   ];
   const columns = [{ title: "" }, { title: "", align: "right" }, { title: "" }] as const;
   const summary = formatTable(columns, rows, { ...options, omitHeader: true });

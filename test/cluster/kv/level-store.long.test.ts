@@ -40,26 +40,6 @@ kvStoreSuite("ChecksummedStore on a simulated disk", () => {
   return { persistent: true, open, dispose: fixture.runInBackground() };
 });
 
-test("detects a compaction backlog from the statistics of a real database", async () => {
-  const directory = temporaryDirectory();
-  const write = async (count: number) => {
-    const store = await openLevelStore({ create: true, directory });
-    for (let index = 0; index < count; index++) {
-      await store.batch([put("key", "x".repeat(100_000))], { durable: false });
-    }
-    expect(store.isBacklogged).toBe(false);
-    await store.close();
-  };
-  await write(1);
-  await write(10);
-  // The first write is now in a table. Truncating it makes compaction fail, so the backlog stays.
-  await truncate((await largestFile(directory, ".ldb")).path);
-  // With a small buffer, recovery turns each of the other writes into a level-0 table.
-  const store = await openLevelStore({ create: true, directory, ...SMALL_BUFFERS });
-  expect(store.isBacklogged).toBe(true);
-  await store.close();
-});
-
 /** LevelDB's log consists of 32 KiB blocks. After a bad record it skips to the next block. */
 describe("a corrupt LevelDB log", () => {
   const BLOCK_BYTES = 32 << 10;

@@ -7,11 +7,7 @@ import { promisify } from "node:util";
 import { Level } from "level";
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import {
-  hasCompactionBacklog,
-  isDiskFull,
-  openLevelStore,
-} from "../../../cluster/kv/level-store.ts";
+import { isDiskFull, openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
 import { put } from "../../conformance/kv-store-suite.ts";
 import { expectRejection } from "../../support/expect-rejection.ts";
@@ -255,19 +251,3 @@ async function findFile(directory: string, pattern: RegExp): Promise<string> {
   expect(name, `a file like ${pattern}`).toBeDefined();
   return join(directory, name ?? "");
 }
-
-test.each([
-  ["no tables", "", false],
-  [
-    "levels near their limits",
-    "  0        4       16         9\n  2       30      110         3",
-    false,
-  ],
-  ["many level-0 tables", "  0        7       28         9", true],
-  ["an oversized level", "  1        2        8         0\n  2      120      450        80", true],
-  ["a last level of 2 TB", "  6   500000  2000000        80", false],
-])("detects a compaction backlog from statistics with %s", (_, records, expected) => {
-  expect(hasCompactionBacklog(`Level  Files Size(MB) Time(sec)\n-----\n${records}\n`)).toBe(
-    expected,
-  );
-});

@@ -1,5 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
+const PARTITION_TEST = "test/osd/blob/partitioned-blob-store.long.test.ts";
+
 export const RECLAIM_MUTANTS: readonly Mutant[] = [
   {
     name: "reclaim/deletes-pinned-stripes",
@@ -57,6 +59,46 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     find: "outputBytes + SPARE_BYTES",
     replace: "Math.min(outputBytes, SPARE_BYTES)",
     killedBy: { test: "test/osd/store/compactor.long.test.ts", title: "postpones a compaction" },
+  },
+  {
+    name: "reclaim/trusts-incomplete-index",
+    invariant: "R13: the cleaner drops only blobs that are marked as deleted.",
+    file: "osd/blob/partitioned-blob-store.ts",
+    find: "entries.length === partition.entryCount",
+    replace: "entries.length <= partition.entryCount",
+    killedBy: { test: PARTITION_TEST, title: "loses no blob" },
+  },
+  {
+    name: "reclaim/discards-committed-copy",
+    invariant: "R13: a start completes a cleaning that the index has committed.",
+    file: "osd/blob/partition-recovery.ts",
+    find: "await renameDurably(this.#pathOf(entry), this.#pathOf(name));\n        names.add(name);",
+    replace: "await removeDirectory(this.#pathOf(entry));",
+    killedBy: { test: PARTITION_TEST, title: "a crash at any step" },
+  },
+  {
+    name: "reclaim/trusts-flush",
+    invariant: "R13: a copy replaces its sources only if its tables hold every blob.",
+    file: "osd/blob/partition-writer.ts",
+    find: "isComplete ? contents : undefined",
+    replace: "isComplete ? contents : { ...contents }",
+    killedBy: { test: PARTITION_TEST, title: "a flush that fails silently" },
+  },
+  {
+    name: "reclaim/removes-partition-under-read",
+    invariant: "R13: a partition is removed only after earlier reads have finished.",
+    file: "osd/blob/partitioned-blob-store.ts",
+    find: "await this.#readTracker.waitForEarlierReads();",
+    replace: "void this.#readTracker.waitForEarlierReads();",
+    killedBy: { test: PARTITION_TEST, title: "waits for a read" },
+  },
+  {
+    name: "reclaim/partition-write-not-synced",
+    invariant: "R3: a write to the active partition is synced.",
+    file: "osd/blob/partitioned-blob-store.ts",
+    find: "{ durable: true }",
+    replace: "{ durable: false }",
+    killedBy: { test: PARTITION_TEST, title: "syncs each write" },
   },
   {
     name: "reclaim/commits-before-stripes-are-stored",

@@ -35,8 +35,8 @@ export const SEGMENT_MUTANTS: readonly Mutant[] = [
     name: "segments/removes-before-relocations-are-durable",
     invariant: "R7: a segment is removed only after its relocations are durable.",
     file: STORE,
-    find: "await this.#index.update(await Promise.all(live.flat().map(copy)));",
-    replace: "void Promise.all(live.flat().map(copy)).then((moved) => this.#index.update(moved));",
+    find: "await this.#updateIndex(await Promise.all(live.flat().map(copy)));",
+    replace: "void Promise.all(live.flat().map(copy)).then((moved) => this.#updateIndex(moved));",
     killedBy: { test: TEST, title: "during cleaning loses no blob" },
   },
   {

@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
-import { MAX_OPEN_SEGMENTS, SegmentDirectory } from "../../../osd/blob/segment-files.ts";
+import { MAX_OPEN_FILES } from "../../../osd/blob/file-reader.ts";
+import { SegmentDirectory } from "../../../osd/blob/segment-files.ts";
 import { inodeOf, recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
 import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
@@ -18,11 +19,11 @@ async function writeSegment(files: SegmentDirectory, segment: number, parts: Uin
 
 test("reads concurrently from more segments than it keeps open", async () => {
   const files = await openDirectory(temporaryDirectory());
-  const segments = Array.from({ length: MAX_OPEN_SEGMENTS + 20 }, (_, segment) => segment);
+  const segments = Array.from({ length: MAX_OPEN_FILES + 20 }, (_, segment) => segment);
   await Promise.all(segments.map((each) => writeSegment(files, each, [Uint8Array.of(0, each)])));
   const twice = [...segments, ...segments];
   const found = await Promise.all(twice.map((segment) => files.read(segment, 1, 1)));
-  expect(found.map(([byte]) => byte)).toEqual(twice);
+  expect(found.map(([byte]) => byte)).toEqual(twice.map((segment) => segment % 256));
 });
 
 test("keeps the order of appends that use and that bypass the page cache", async () => {

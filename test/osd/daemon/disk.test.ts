@@ -5,7 +5,7 @@ import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { DiskWatchdog, HANG_TIMEOUT_MS } from "../../../osd/daemon/disk-watchdog.ts";
 import { directoryDisk, memoryDisk } from "../../../osd/daemon/osd-disk.ts";
-import { MAX_DELAY_MS, SpaceReclaimer } from "../../../osd/daemon/space-reclaimer.ts";
+import { SpaceReclaimer } from "../../../osd/daemon/space-reclaimer.ts";
 import type { ObjectStore, ReclaimOptions } from "../../../osd/store/object-store.ts";
 import { objectStoreSuite } from "../../conformance/object-store-suite.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
@@ -74,7 +74,7 @@ describe("SpaceReclaimer", () => {
 
   test.each([
     { isBusy: false, isUrgent: false, seconds: 3 },
-    { isBusy: true, isUrgent: false, seconds: MAX_DELAY_MS / 1_000 },
+    { isBusy: true, isUrgent: false, seconds: 3 },
     { isBusy: true, isUrgent: true, seconds: 3 },
   ])(
     "starts one round after $seconds s (busy: $isBusy, urgent: $isUrgent)",
@@ -90,7 +90,7 @@ describe("SpaceReclaimer", () => {
 
   test("tells a running round that clients have resumed writing", () => {
     const { reclaimer, rounds } = start();
-    reclaimer.tick(MAX_DELAY_MS, { commits: 0, isUrgent: false });
+    reclaimer.tick(3_000, { commits: 0, isUrgent: false });
     expect(rounds[0]?.isIdle()).toBe(true);
     reclaimer.tick(1_000, { commits: 1, isUrgent: false });
     expect(rounds[0]?.isIdle()).toBe(false);
@@ -98,7 +98,7 @@ describe("SpaceReclaimer", () => {
 
   test("charges all compaction I/O to the background scheduler", async () => {
     const { reclaimer, rounds, admitted } = start();
-    reclaimer.tick(MAX_DELAY_MS, { commits: 0, isUrgent: false });
+    reclaimer.tick(3_000, { commits: 0, isUrgent: false });
     await rounds[0]?.throttle(9 << 20);
     expect(admitted).toEqual([4 << 20, 4 << 20, 1 << 20]);
   });

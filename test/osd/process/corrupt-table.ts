@@ -15,7 +15,7 @@ const OFFSETS = {
 } as const;
 
 export interface Corruption {
-  readonly store: "meta" | "extent" | "segments";
+  readonly store: "meta" | "partitions" | "segments";
   /**
    * The part of the table to corrupt: the OSD's own metadata, the object records that sort after
    * it, or the index block.

@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
@@ -22,31 +21,23 @@ import { directoryBytes } from "../../support/directory-bytes.ts";
 
 const MIB = 1 << 20;
 
-/**
- * Writes `count` objects. With `hasLedger` false, deletes are not recorded in the garbage ledger.
- */
-async function fillStore(
-  blobStore: BlobStoreKind,
-  { count = 24, size = MIB, hasLedger = true } = {},
-) {
+async function fillStore(blobStore: BlobStoreKind, { count = 24, size = MIB } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "kelp-compactor-"));
   const disk = { freeBytes: 1 << 30 };
-  const open = async (compacts: boolean) => {
+  const open = async () => {
     const levels = await openLevelStores(directory, { blobStore, create: true });
     const compaction = { ...levels, freeBytes: async () => disk.freeBytes };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });
-    const store = await openObjectStore({ ...levels, space, ...(compacts && { compaction }) });
+    const store = await openObjectStore({ ...levels, space, compaction });
     return { levels, store };
   };
-  let { levels, store } = await open(hasLedger);
+  let { levels, store } = await open();
   onTestFinished(async () => {
     await store.close();
     await rm(directory, { recursive: true });
   });
   const reclaim = (isUrgent = false, isIdle = true) =>
     store.reclaim({ isUrgent, isIdle: () => isIdle, log: SILENT_LOG, throttle: async () => {} });
-  // Completes the initial audit, which would otherwise find garbage without the ledger.
-  await reclaim();
   const bytes = patternOf(size, 1);
   const live = new Set(Array.from({ length: count }, (_, index) => index));
   const object = (index: number) => store.open(keyOf(`object-${index}`));
@@ -68,7 +59,7 @@ async function fillStore(
     async restart() {
       await store.sweep();
       await store.close();
-      ({ levels, store } = await open(true));
+      ({ levels, store } = await open());
     },
     async verify() {
       for (const index of live)
@@ -79,7 +70,7 @@ async function fillStore(
 
 describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
   test.each([
-    ["several windows of large extents", 72, MIB],
+    ["several units of large extents", 72, MIB],
     ["small extents", 1_000, 8 << 10],
     ["extents that are still in the memtable", 3, MIB],
     ["objects stored in the metadata database", 4_000, 1_000],
@@ -90,11 +81,8 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
     expect(store.mebibytes()).toBeLessThan((count * size) / MIB / 10);
   });
 
-  test.each([
-    ["deleted before a restart", true],
-    ["leaked by a version without a ledger", false],
-  ])("frees space %s and keeps the live data", async (_, hasLedger) => {
-    const store = await fillStore(blobStore, { hasLedger });
+  test("frees space that was deleted before a restart, and keeps the live data", async () => {
+    const store = await fillStore(blobStore);
     await store.remove((index) => index % 2 === 0);
     await store.restart();
     expect(store.mebibytes()).toBeGreaterThan(20);
@@ -104,7 +92,7 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
     await store.verify();
   });
 
-  test("rewrites a mostly live window only when the disk is nearly full", async () => {
+  test("rewrites a mostly live unit only when the disk is nearly full", async () => {
     const store = await fillStore(blobStore);
     await store.remove((index) => index === 3 || index === 9);
     await store.reclaim();
@@ -116,7 +104,7 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
   test("postpones a compaction until its output fits on the disk", async () => {
     const store = await fillStore(blobStore);
     const { extents, segments } = store.levels;
-    const compact = segments ? vi.spyOn(segments, "clean") : vi.spyOn(extents.database, "compact");
+    const compact = segments ? vi.spyOn(segments, "clean") : vi.spyOn(extents, "clean");
     await store.remove((index) => index % 2 === 0);
     store.disk.freeBytes = 20 * MIB;
     await store.reclaim();
@@ -130,7 +118,7 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
     const store = await fillStore(blobStore, { count: 8 });
     await store.remove((index) => index < 4);
     await store.reclaim(true);
-    const calls = [store.levels.meta, store.levels.extents.database].flatMap((level) =>
+    const calls = store.levels.databases.flatMap((level) =>
       (["approximateSize", "iterate", "flush", "batch"] as const).map((name) =>
         vi.spyOn(level, name),
       ),
@@ -152,39 +140,16 @@ test("does not scan the metadata database again until a share of it has been wri
   expect(scan).toHaveBeenCalled();
 });
 
-test("postpones compaction under client load while LevelDB has a backlog", async () => {
-  const store = await fillStore("leveldb");
-  const { database } = store.levels.extents;
-  const isBacklogged = vi.spyOn(database, "isBacklogged", "get").mockReturnValue(true);
-  const compact = vi.spyOn(database, "compact");
-  await store.remove();
-  await store.reclaim(false, false);
-  expect(compact).not.toHaveBeenCalled();
-  isBacklogged.mockRestore();
-  await store.reclaim(false, false);
-  expect(store.mebibytes()).toBeLessThan(3);
-});
-
-test("retries a window that was unreadable after a restart", async () => {
-  const store = await fillStore("leveldb");
-  await store.remove();
-  vi.spyOn(store.levels.extents.database, "iterate").mockImplementation(() => {
-    throw new ClusterError("STORE_FAILED", "read error");
-  });
-  await store.reclaim();
-  await store.restart();
-  expect(store.mebibytes()).toBeGreaterThan(20);
-  await store.reclaim();
-  expect(store.mebibytes()).toBeLessThan(3);
-});
-
-test("removes a segment without live data even if the disk is full", async () => {
-  const store = await fillStore("files");
-  await store.remove();
-  store.disk.freeBytes = 0;
-  await store.reclaim();
-  expect(store.mebibytes()).toBeLessThan(1);
-});
+test.each(BLOB_STORE_KINDS)(
+  "removes a unit without live data even if the disk is full (%s)",
+  async (kind) => {
+    const store = await fillStore(kind);
+    await store.remove();
+    store.disk.freeBytes = 0;
+    await store.reclaim();
+    expect(store.mebibytes()).toBeLessThan(1);
+  },
+);
 
 test("skips an unreadable segment until its live data changes", async () => {
   const store = await fillStore("files");

@@ -1,15 +1,20 @@
 /** Missing and damaged files of an on-disk store. */
 import { spawnSync } from "node:child_process";
-import { cp, readFile, rm, truncate } from "node:fs/promises";
-import { join } from "node:path";
+import { cp, readdir, readFile, rm, truncate } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { SegmentIndex } from "../../../osd/blob/segment-index.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import type { Finding } from "../../../osd/store/fsck.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
-import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
+import {
+  closeLevelStores,
+  openLevelObjectStore,
+  openLevelStores,
+} from "../../../osd/store/level-object-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { fsckDirectory, openStoreCopy } from "../../../osd/store/offline-store.ts";
 import { keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
@@ -18,7 +23,7 @@ import { expectRejection } from "../../support/expect-rejection.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 const blobStore = "files";
-/** The last object is in a segment, and the others are in the extent database. */
+/** The last object is in a segment, and the others are in a partition. */
 const SIZES = [8_000, 8_001, 8_002, 20_000];
 const LEVEL_STORE = new URL("../../../dist/cluster/kv/level-store.js", import.meta.url);
 
@@ -71,7 +76,7 @@ async function findNewestEntry(): Promise<number> {
   return at - (at % BLOCK_BYTES);
 }
 
-test.each(["meta", "extent", "segment-index", "segments", "journal"])(
+test.each(["meta", "partitions", "partitions/index", "segment-index", "segments", "journal"])(
   "an OSD does not create a missing %s",
   async (name) => {
     await rm(join(directory, name), { recursive: true });
@@ -90,8 +95,8 @@ describe("offline readers", () => {
     await cp(directory, `${directory}-crashed`, { recursive: true });
     await running.close();
     directory += "-crashed";
-    await rm(join(directory, "extent", "CURRENT"));
-    await truncate((await tableOf("extent")).path, 20_000);
+    await rm(join(directory, "meta", "CURRENT"));
+    await truncate((await tableOf("partitions")).path, 20_000);
     const before = await hashFiles(directory);
     expect(await runFsck()).toEqual(["store", "object"]);
     const copy = await openStoreCopy({ directory, blobStore });
@@ -122,19 +127,22 @@ describe("offline readers", () => {
   });
 
   test("fsck repairs a table on request", async () => {
-    await flipBit((await tableOf("extent")).path, 100);
+    await flipBit((await tableOf("partitions")).path, 100);
     expect([await runFsck(true), await runFsck()]).toEqual([["store"], []]);
     await expectAfterStart(4, 1);
   });
 });
 
 describe("a damaged table", () => {
-  test.each(["meta", "witness", "extent", "segment-index"])("of %s is rebuilt", async (name) => {
-    const { path, size } = await tableOf(name);
-    await truncate(path, size - 60);
-    await expectAfterStart(4, 1);
-    await expectAfterStart(4, 1);
-  });
+  test.each(["meta", "witness", "partitions/index", "segment-index"])(
+    "of %s is rebuilt",
+    async (name) => {
+      const { path, size } = await tableOf(name);
+      await truncate(path, size - 60);
+      await expectAfterStart(4, 1);
+      await expectAfterStart(4, 1);
+    },
+  );
 
   test("of meta is not repaired without witnesses", async () => {
     await rm(join(directory, "witness"), { recursive: true });
@@ -177,11 +185,29 @@ describe("a damaged table", () => {
 
   test("that a read runs into makes the store ask for a restart", async () => {
     const store = await open();
-    await overwriteBytes((await tableOf("extent")).path, 0, Buffer.alloc(16, 0xff));
-    expect(await countIntact(store)).toBe(3);
+    const index = join(directory, "partitions", "index");
+    const newest = (await readdir(index)).sort().findLast((name) => name.endsWith(".ldb"));
+    await overwriteBytes(join(index, `${newest}`), 0, Buffer.alloc(16, 0xff));
+    expect(await countIntact(store)).toBe(1);
     await vi.waitFor(() => expectRejection(store.space(), "STORE_FAILED"), 10_000);
     await store.close();
-    await expectAfterStart(3, 1);
+    await expectAfterStart(4, 1);
+  });
+
+  test("of a sealed partition affects only the damaged extents, and needs no restart", async () => {
+    const store = await open();
+    await truncate((await tableOf("partitions")).path, 20_000);
+    expect(await countIntact(store)).toBe(3);
+    await write(store, 8_002);
+    await store.reclaim({
+      isUrgent: true,
+      isIdle: () => true,
+      log: SILENT_LOG,
+      throttle: async () => {},
+    });
+    await store.space();
+    await store.close();
+    await expectAfterStart(4, 0);
   });
 
   test("that recovery runs into is repaired by the same start", async () => {
@@ -190,13 +216,18 @@ describe("a damaged table", () => {
   });
 
   test("that aborts a compaction is repaired by the next start", async () => {
+    const store = await open();
+    for (const size of SIZES) await write(store, size);
+    await store.close();
+    const active = dirname((await largestFile(join(directory, "partitions"), ".log")).path);
+    await (await openLevelStore({ directory: active, compression: false })).close();
     // The first key becomes the greatest.
-    await flipBit((await tableOf("extent")).path, 4);
+    await flipBit((await largestFile(active, ".ldb")).path, 4);
     const script = `
       const { openLevelStore, END_KEY } = await import(${JSON.stringify(LEVEL_STORE)});
       const store = await openLevelStore({ directory: process.argv[1] });
       await store.compact(Uint8Array.of(0), END_KEY, []);`;
-    const args = ["--input-type=module", "-e", script, join(directory, "extent")];
+    const args = ["--input-type=module", "-e", script, active];
     expect(spawnSync(process.execPath, args, { cwd: directory }).signal).toBe("SIGABRT");
     await expectAfterStart(4, 1);
   });
@@ -210,11 +241,10 @@ test("a torn write of an object that contains a LevelDB log is not damage", asyn
   }
   await store.close();
   const embedded = await readFile((await largestFile(join(directory, "meta"), ".log")).path);
-  const extents = await openLevelStore({ directory: join(directory, "extent") });
-  const value = Buffer.concat([embedded, patternOf(100, 1)]);
-  await extents.batch([{ type: "put", key: new Uint8Array(8), value }], { durable: true });
-  await extents.close();
-  const { path, size } = await largestFile(join(directory, "extent"), ".log");
+  const stores = await openLevelStores(directory, { blobStore });
+  await stores.extents.write([{ number: 0, bytes: Buffer.concat([embedded, patternOf(100, 1)]) }]);
+  await closeLevelStores(stores);
+  const { path, size } = await largestFile(join(directory, "partitions"), ".log");
   await truncate(path, size - 50);
   await expectAfterStart(4, 0);
 });

@@ -1,4 +1,4 @@
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { MARKER_COUNT } from "../../../cluster/kv/batch-markers.ts";
 import { ChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
@@ -28,7 +28,6 @@ class Fixture {
   );
   readonly extents = new MemoryStore();
   readonly readTracker = new ReadTracker();
-  isBacklogged = false;
   readonly deferredDeletes = this.open();
 
   open(): DeferredDeletes {
@@ -37,8 +36,7 @@ class Fixture {
       throw error;
     };
     const blobs = new KvBlobStore(extents);
-    const isBacklogged = () => this.isBacklogged;
-    return new DeferredDeletes({ meta, blobs, isBacklogged, readTracker, fail });
+    return new DeferredDeletes({ meta, blobs, readTracker, fail });
   }
 
   /** Stores extents and omap entries, and queues a delete list for them. */
@@ -54,29 +52,6 @@ class Fixture {
     this.deferredDeletes.add(key, list);
   }
 }
-
-test("does not start a sweep while the blob store has a compaction backlog", async () => {
-  const fixture = new Fixture();
-  fixture.isBacklogged = true;
-  await fixture.addDeleteList(1, 600);
-  await new Promise(setImmediate);
-  expect(await countRecords(fixture.extents)).toBe(600);
-  fixture.isBacklogged = false;
-  await fixture.addDeleteList(2, 1);
-  await expect.poll(() => countRecords(fixture.extents)).toBe(0);
-});
-
-test("a compaction backlog postpones only a bounded number of deletes", () => {
-  const fixture = new Fixture();
-  fixture.isBacklogged = true;
-  const sweep = vi.spyOn(fixture.deferredDeletes, "sweep").mockResolvedValue();
-  const add = (count: number) =>
-    fixture.deferredDeletes.add(numberedKey("l", count), { extents: Array(count), omaps: [] });
-  add(65_535);
-  expect(sweep).not.toHaveBeenCalled();
-  add(1);
-  expect(sweep).toHaveBeenCalled();
-});
 
 test("a sweep deletes the data in the delete lists and the lists themselves, and nothing else", async () => {
   const fixture = new Fixture();

@@ -2,12 +2,10 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compareBytes } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { BlobRange, BlobStore } from "../../../osd/blob/blob-store.ts";
 import { blobKey, decodeBlobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { ExtentStore } from "../../../osd/store/extent-store.ts";
-import { GarbageLedger } from "../../../osd/store/garbage-ledger.ts";
 import {
   type ChangedData,
   changeData,
@@ -185,36 +183,5 @@ describe("KvBlobStore", () => {
         );
       }),
     );
-  });
-});
-
-describe("GarbageLedger", () => {
-  const ALL = { first: 0, end: 1_024 };
-  const ALLOCATOR = { nextExtent: ALL.end, orphans: [] };
-  const openMeta = () => openChecksummedStore(new MemoryStore(), { name: "meta", remedy: "none" });
-
-  test("keeps deletes recorded while the compactor measures a range, even across a restart", async () => {
-    const meta = await openMeta();
-    const ledger = await GarbageLedger.open(meta, ALLOCATOR);
-    await ledger.recordDeleted([1, 130, 131, 300]);
-    const estimates = ledger.entriesIn(ALL);
-    await ledger.recordDeleted([132]);
-    await ledger.replace(estimates, [0, 7]);
-    for (const each of [ledger, await GarbageLedger.open(meta, ALLOCATOR)]) {
-      expect(Object.fromEntries(each.entriesIn(ALL))).toEqual({ 0: 7, 128: EXTENT_BYTES });
-      expect(each.totalBytes).toBe(EXTENT_BYTES + 7);
-    }
-  });
-
-  test("resumes the garbage audit after a restart and records extents orphaned by a crash", async () => {
-    const meta = await openMeta();
-    const before = await GarbageLedger.open(meta, ALLOCATOR);
-    expect(before.auditEnd).toBe(ALL.end);
-    await before.setAuditEnd(512);
-    const after = await GarbageLedger.open(meta, {
-      ...ALLOCATOR,
-      orphans: [{ first: 127, end: 129 }],
-    });
-    expect([after.auditEnd, after.takeDue(), after.takeDue()]).toEqual([512, [128, 0], []]);
   });
 });

@@ -66,28 +66,31 @@ describe("an on-disk store", () => {
     await store.close();
   });
 
-  test("counts segment files and their garbage in its space", async () => {
-    const store = await openLevelObjectStore({ create: true, directory, blobStore: "files" });
-    const { storeBytes: emptyBytes = 0 } = await store.space();
-    const measureMebibytes = async () => {
-      const { storeBytes = 0, garbageBytes = 0 } = await store.space();
-      return [storeBytes - emptyBytes, garbageBytes].map((bytes) => Math.round(bytes / 2 ** 20));
-    };
-    const object = await store.open(keyOf("a"));
-    await writeFull(store, object, patternOf(4 << 20, 1));
-    expect(await measureMebibytes()).toEqual([4, 0]);
-    await writeFull(store, object, patternOf(2 << 20, 2));
-    await store.sweep();
-    expect(await measureMebibytes()).toEqual([6, 4]);
-    await store.reclaim({
-      isUrgent: false,
-      isIdle: () => true,
-      log: SILENT_LOG,
-      throttle: async () => {},
-    });
-    expect(await measureMebibytes()).toEqual([2, 0]);
-    await store.close();
-  });
+  test.each(BLOB_STORE_KINDS)(
+    "counts extents and their garbage in its space (%s)",
+    async (blobStore) => {
+      const store = await openLevelObjectStore({ create: true, directory, blobStore });
+      const { storeBytes: emptyBytes = 0 } = await store.space();
+      const measureMebibytes = async () => {
+        const { storeBytes = 0, garbageBytes = 0 } = await store.space();
+        return [storeBytes - emptyBytes, garbageBytes].map((bytes) => Math.round(bytes / 2 ** 20));
+      };
+      const object = await store.open(keyOf("a"));
+      await writeFull(store, object, patternOf(4 << 20, 1));
+      expect(await measureMebibytes()).toEqual([4, 0]);
+      await writeFull(store, object, patternOf(2 << 20, 2));
+      await store.sweep();
+      expect(await measureMebibytes()).toEqual([6, 4]);
+      await store.reclaim({
+        isUrgent: false,
+        isIdle: () => true,
+        log: SILENT_LOG,
+        throttle: async () => {},
+      });
+      expect(await measureMebibytes()).toEqual([2, 0]);
+      await store.close();
+    },
+  );
 
   test.each(BLOB_STORE_KINDS)(
     "stores objects that are larger than its write buffers (%s)",

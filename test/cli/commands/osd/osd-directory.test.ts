@@ -2,9 +2,12 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import { epoch, poolId } from "../../../../cluster/base/ids.ts";
-import { openLevelStore } from "../../../../cluster/kv/level-store.ts";
 import { storeDirectory } from "../../../../osd/daemon/data-directory.ts";
-import { openLevelObjectStore } from "../../../../osd/store/level-object-store.ts";
+import {
+  closeLevelStores,
+  openLevelObjectStore,
+  openLevelStores,
+} from "../../../../osd/store/level-object-store.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
@@ -75,11 +78,9 @@ describe("kelp osd mkfs and fsck", () => {
       exitCode: 0,
       out: expect.stringMatching(/1 object, .*no errors found/),
     });
-    const extents = await openLevelStore({ directory: join(directory, "extent") });
-    for await (const [key] of extents.iterate({})) {
-      await extents.batch([{ type: "put", key, value: new Uint8Array(5) }], { durable: true });
-    }
-    await extents.close();
+    const stores = await openLevelStores(directory);
+    await stores.blobs.write([{ number: 1, bytes: new Uint8Array(5) }]);
+    await closeLevelStores(stores);
     const { out, err, exitCode } = await fsck("d");
     expect(out).toContain('object "photo" in pool 1');
     expect(err).toContain("found the corruption listed above");

@@ -109,7 +109,7 @@ describe("df", () => {
     raw used              1.8 GiB  all replicas, journals and deleted data
     pending reclamation
       garbage collection  300 MiB  deleted S3 data, before replication
-      compaction          236 MiB  deleted data on the OSDs, estimated
+      compaction          236 MiB  deleted data on the OSDs
     "
   `);
   });

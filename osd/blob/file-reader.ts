@@ -1,0 +1,76 @@
+/** Reads ranges of tables and segments through a bounded cache of file descriptors. */
+import { close, open, read } from "node:fs";
+import { promisify } from "node:util";
+import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { isDiskFull } from "../../cluster/kv/level-store.ts";
+
+/** Maximum number of files that one reader keeps open between reads. */
+export const MAX_OPEN_FILES = 256;
+
+// Most reads of a large store open a file, and plain descriptors are cheaper than FileHandles.
+const [openFile, readRange, closeFile] = [promisify(open), promisify(read), promisify(close)];
+
+interface OpenFile {
+  readonly descriptor: Promise<number>;
+  /** The reads in flight, plus one while the file is in the cache. */
+  references: number;
+}
+
+export class FileReader {
+  /** Least recently used first. */
+  readonly #files = new Map<string, OpenFile>();
+
+  /** Rejects with STORE_CORRUPT if the file ends before the range does. */
+  async read(path: string, offset: number, length: number): Promise<Uint8Array> {
+    const bytes = Buffer.allocUnsafeSlow(length);
+    const file = this.#acquire(path);
+    try {
+      const { bytesRead } = await readRange(await file.descriptor, bytes, 0, length, offset);
+      if (bytesRead === length) return bytes;
+    } catch (error) {
+      await this.#evict(path);
+      throw fileError(error, "read", path);
+    } finally {
+      void release(file);
+    }
+    const problem = `is truncated: cannot read ${length} bytes at offset ${offset}`;
+    throw new ClusterError("STORE_CORRUPT", `${path} ${problem}`);
+  }
+
+  /** Closes the files whose paths start with `prefix`. Reads in flight are not affected. */
+  async close(prefix = ""): Promise<void> {
+    const paths = [...this.#files.keys()].filter((path) => path.startsWith(prefix));
+    await Promise.all(paths.map((path) => this.#evict(path)));
+  }
+
+  #acquire(path: string): OpenFile {
+    const file = this.#files.get(path) ?? { descriptor: openFile(path, "r"), references: 1 };
+    file.references += 1;
+    this.#files.delete(path);
+    this.#files.set(path, file);
+    if (this.#files.size > MAX_OPEN_FILES) {
+      const [oldest = path] = this.#files.keys();
+      void this.#evict(oldest);
+    }
+    return file;
+  }
+
+  #evict(path: string): Promise<void> | undefined {
+    const file = this.#files.get(path);
+    this.#files.delete(path);
+    return file && release(file);
+  }
+}
+
+function release(file: OpenFile): Promise<void> | undefined {
+  file.references -= 1;
+  if (file.references > 0) return undefined;
+  // A failed open has been reported to its readers, and closing a read-only file loses no data.
+  return file.descriptor.then(closeFile).catch(() => undefined);
+}
+
+export function fileError(error: unknown, action: string, path: string): ClusterError {
+  if (error instanceof ClusterError) return error;
+  const code = isDiskFull(error) ? "STORE_FULL" : "STORE_FAILED";
+  return new ClusterError(code, `cannot ${action} ${path}: ${messageOf(error)}`, { cause: error });
+}

@@ -1,0 +1,215 @@
+/**
+ * Brings the partition index into agreement with the directories, after a crash or damage. A start
+ * reads only the tables of partitions that were open or have no record (invariants R8, R9 and R13).
+ */
+import { link, mkdir, readdir, stat } from "node:fs/promises";
+import { join } from "node:path";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { renameDurably } from "../../cluster/kv/durable-file.ts";
+import { readDatabaseFiles, type TableFile } from "../../cluster/kv/level-manifest.ts";
+import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
+import {
+  closeDatabase,
+  createPartitionName,
+  EXTENT_STORE_OPTIONS,
+  listTables,
+  numberOfName,
+  PARTITION_NAME,
+  removeDirectory,
+  repairTables,
+  STAGING_SUFFIX,
+  TableScanner,
+} from "./partition-files.ts";
+import { type Partition, PartitionIndex } from "./partition-index.ts";
+
+const INDEX_DIRECTORY = "index";
+const INDEX_OPTIONS = {
+  compression: false,
+  writeBufferBytes: 1 << 20,
+  verifyFiles: "indexes",
+  maxStartupChecks: 16,
+  // Bounds the mapped memory at 128 MiB.
+  maxOpenTables: 64,
+} as const;
+
+export interface PartitionOptions {
+  readonly directory: string;
+  /** A partition is sealed once its blobs have this size. */
+  readonly partitionBytes: number;
+  readonly create?: boolean | undefined;
+  /** Verifies and repairs every table, and rebuilds an index that cannot be opened. */
+  readonly verifyAll?: boolean | undefined;
+  /** Awaited before each repair, which may drop blobs. */
+  readonly beforeRepair: (problem: string) => Promise<void>;
+}
+
+export async function openIndexDatabase(options: PartitionOptions): Promise<LevelStore> {
+  const { create, verifyAll } = options;
+  const directory = join(options.directory, INDEX_DIRECTORY);
+  const beforeRepair = (problem: string) => options.beforeRepair(`index ${problem}`);
+  const common = { directory, beforeRepair, ...INDEX_OPTIONS };
+  if (!verifyAll) return await openLevelStore({ create, ...common });
+  return await openLevelStore({ create, ...common, verifyFiles: "all" }).catch(async (error) => {
+    const names = await readdir(options.directory).catch(() => undefined);
+    if (!isClusterError(error, "STORE_CORRUPT") || names === undefined) throw error;
+    await beforeRepair("is missing or damaged");
+    await removeDirectory(directory);
+    return await openLevelStore({ create: true, ...common });
+  });
+}
+
+export class PartitionRecovery {
+  readonly #options: PartitionOptions;
+  readonly #index: PartitionIndex;
+
+  constructor(options: PartitionOptions, index: PartitionIndex) {
+    this.#options = options;
+    this.#index = index;
+  }
+
+  /** Returns all partitions, sealed and from the oldest to the newest. */
+  async recoverAll(): Promise<Partition[]> {
+    const records = await this.#index.listPartitions();
+    const names = await this.#resolveStaging(records);
+    for (const { name, state } of records.values()) {
+      if (state !== "obsolete" && names.has(name)) continue;
+      if (state !== "obsolete") await this.#options.beforeRepair(`${name} is missing`);
+      await this.remove(name);
+      names.delete(name);
+    }
+    const partitions: Partition[] = [];
+    for (const name of [...names].sort()) {
+      const record = records.get(name);
+      if (record?.state === "sealed") {
+        const isRepaired = this.#options.verifyAll && (await this.#repair(name));
+        partitions.push(isRepaired ? await this.reindex(name) : record);
+        continue;
+      }
+      if (record !== undefined || (await hasLogRecords(this.#pathOf(name))))
+        await this.replayLog(name);
+      partitions.push(await this.reindex(name));
+    }
+    return partitions;
+  }
+
+  /** Has LevelDB move the records in a partition's log to a table. */
+  async replayLog(name: string): Promise<void> {
+    const directory = this.#pathOf(name);
+    const beforeRepair = (problem: string) => this.#options.beforeRepair(`${name} ${problem}`);
+    const options = { directory, beforeRepair, ...EXTENT_STORE_OPTIONS };
+    await closeDatabase(await openLevelStore({ verifyFiles: "all", ...options }), directory);
+  }
+
+  /** Derives a closed partition's entries from its verified tables. */
+  async reindex(name: string): Promise<Partition> {
+    const directory = this.#pathOf(name);
+    await this.#repair(name);
+    return this.#index.seal(
+      name,
+      await new TableScanner().scan(directory, await listTables(directory)),
+    );
+  }
+
+  /** The records go last, because a directory without a record counts as live. */
+  async remove(name: string): Promise<void> {
+    await removeDirectory(this.#pathOf(name));
+    await syncDirectory(this.#options.directory);
+    await this.#index.remove(name);
+  }
+
+  async #repair(name: string): Promise<boolean> {
+    const directory = this.#pathOf(name);
+    return repairTables(directory, await listTables(directory), async (problem) => {
+      await this.#options.beforeRepair(`${name} ${problem}`);
+      // A repair moves the blobs within their table.
+      await this.#index.invalidate(name);
+    });
+  }
+
+  /** Completes or discards an interrupted cleaning. Returns the names of the partitions on disk. */
+  async #resolveStaging(records: ReadonlyMap<string, Partition>): Promise<Set<string>> {
+    const names = new Set<string>();
+    for (const entry of await readdir(this.#options.directory)) {
+      if (PARTITION_NAME.test(entry)) names.add(entry);
+      if (!entry.endsWith(STAGING_SUFFIX)) continue;
+      const name = entry.slice(0, -STAGING_SUFFIX.length);
+      // An obsolete source also proves the commit, in case the copy's own record is damaged.
+      if (records.has(name) || [...records.values()].some(({ state }) => state === "obsolete")) {
+        await renameDurably(this.#pathOf(entry), this.#pathOf(name));
+        names.add(name);
+      } else await removeDirectory(this.#pathOf(entry));
+    }
+    return names;
+  }
+
+  #pathOf(name: string): string {
+    return join(this.#options.directory, name);
+  }
+}
+
+async function hasLogRecords(directory: string): Promise<boolean> {
+  for (const name of await readdir(directory)) {
+    if (name.endsWith(".log") && (await stat(join(directory, name))).size > 0) return true;
+  }
+  return false;
+}
+
+/**
+ * Divides the single extent database of an older store into partitions, by hard-linking its tables.
+ * The final rename commits the conversion, after which the caller removes `source`.
+ */
+export async function convertExtentDatabase(
+  source: string,
+  options: PartitionOptions,
+): Promise<void> {
+  const { beforeRepair, partitionBytes } = options;
+  await (
+    await openLevelStore({ directory: source, beforeRepair, ...EXTENT_STORE_OPTIONS })
+  ).close();
+  const groups = groupTables(
+    [...(await readDatabaseFiles(source)).tables.values()],
+    partitionBytes,
+  );
+  const lastKeys = groups.map((tables) => tables.at(-1)?.largest).sort();
+  const staging = options.directory + STAGING_SUFFIX;
+  await removeDirectory(staging);
+  const database = await openIndexDatabase({ ...options, directory: staging, create: true });
+  try {
+    const index = await PartitionIndex.open(database);
+    const scanner = new TableScanner();
+    for (const tables of groups) {
+      await repairTables(source, tables, beforeRepair);
+      const name = createPartitionName(lastKeys.indexOf(tables.at(-1)?.largest));
+      const directory = join(staging, name);
+      await mkdir(directory, { mode: 0o700 });
+      for (const table of tables) await link(join(source, table.name), join(directory, table.name));
+      await syncDirectory(directory);
+      await index.seal(name, await scanner.scan(directory, tables));
+    }
+  } finally {
+    await database.close();
+  }
+  await syncDirectory(staging);
+  await renameDurably(staging, options.directory);
+}
+
+/** Groups adjacent tables of each level, in the order in which LevelDB would search them. */
+function groupTables(tables: TableFile[], maxBytes: number): TableFile[][] {
+  tables.sort((left, right) => {
+    if (left.level !== right.level) return left.level - right.level;
+    if (left.level === 0) return numberOfName(right.name) - numberOfName(left.name);
+    return left.smallest < right.smallest || left.largest < right.largest ? -1 : 1;
+  });
+  const groups: TableFile[][] = [];
+  let bytes = 0;
+  for (const table of tables) {
+    if (groups.at(-1)?.[0]?.level !== table.level || bytes + table.size > maxBytes) {
+      groups.push([]);
+      bytes = 0;
+    }
+    groups.at(-1)?.push(table);
+    bytes += table.size;
+  }
+  return groups;
+}

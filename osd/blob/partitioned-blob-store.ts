@@ -1,0 +1,421 @@
+/**
+ * A blob store on many LevelDB databases of bounded size, called partitions. One database would
+ * slow down as it grows, because LevelDB's cost per new table is linear in the number of tables.
+ *
+ * The active partition takes all writes. When it is full, or at the next start, it is sealed: its
+ * database is closed for good, and the position of each blob goes to the index (partition-index.ts).
+ * Reads then go straight to the table files. A delete only marks the blob in the index. `clean`
+ * frees the space by copying a partition's live blobs to a new one (invariant R13).
+ *
+ * After a journal replay, several partitions can hold a blob. The newest one counts.
+ */
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import { renameDurably } from "../../cluster/kv/durable-file.ts";
+import type { KvStore } from "../../cluster/kv/store.ts";
+import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
+import {
+  asReadError,
+  type CleanableStore,
+  type CleanOptions,
+  UsageTable,
+} from "./cleanable-store.ts";
+import { FileReader, fileError } from "./file-reader.ts";
+import {
+  createPartitionName,
+  numberOfName,
+  removeDirectory,
+  STAGING_SUFFIX,
+  tableName,
+} from "./partition-files.ts";
+import { type BlobEntry, isLive, type Partition, PartitionIndex } from "./partition-index.ts";
+import { PartitionList } from "./partition-list.ts";
+import { type PartitionOptions, PartitionRecovery } from "./partition-recovery.ts";
+import { PartitionWriter } from "./partition-writer.ts";
+import { ReadTracker } from "./read-tracker.ts";
+
+/** Writes wait for the next partition once the active one has this multiple of its target size. */
+const MAX_OVERFILL = 1.5;
+/** Cleaning absorbs neighbours whose live blobs fill less than this share of a partition. */
+const SMALL_PARTITION_SHARE = 0.25;
+const MAX_MERGED_PARTITIONS = 32;
+const DELETES_PER_BATCH = 4096;
+const COPY_BATCH = { blobs: 64, bytes: 2 << 20 } as const;
+
+interface OpenPartition {
+  readonly partition: Partition;
+  readonly writer: PartitionWriter;
+}
+
+interface SealedBlob {
+  readonly source: string;
+  readonly entry: BlobEntry;
+}
+
+export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
+  readonly units = new UsageTable<string>();
+  readonly #options: PartitionOptions;
+  readonly #index: PartitionIndex;
+  readonly #recovery: PartitionRecovery;
+  readonly #sealed = new PartitionList();
+  readonly #files = new FileReader();
+  readonly #readTracker = new ReadTracker();
+  /** The partitions that are not sealed yet, newest first. There are at most two. */
+  #open: OpenPartition[] = [];
+  /** Created by the first write, so that a start needs no space for it. */
+  #active: OpenPartition | undefined;
+  /** The partition that `clean` is writing. */
+  #copy: PartitionWriter | undefined;
+  /** Stays set after a failure, which then fails all writes (invariant R5). */
+  #rotation: Promise<void> | undefined;
+  #hasFailed = false;
+  /** Settles when the last queued holder of the index lock has released it. */
+  #lockTail: Promise<unknown> = Promise.resolve();
+  #closed: Promise<void> | undefined;
+
+  private constructor(options: PartitionOptions, index: PartitionIndex) {
+    this.#options = options;
+    this.#index = index;
+    this.#recovery = new PartitionRecovery(options, index);
+  }
+
+  /** On success the store takes ownership of `index`; on failure the caller closes it. */
+  static async open(index: KvStore, options: PartitionOptions): Promise<PartitionedBlobStore> {
+    const store = new PartitionedBlobStore(options, await PartitionIndex.open(index));
+    const partitions = await store.#withIndexLock(() => store.#recovery.recoverAll());
+    for (const partition of partitions) store.#setSealed(partition);
+    return store;
+  }
+
+  async read(number: number): Promise<Uint8Array | undefined> {
+    this.#requireOpen();
+    const open = this.#open.find(({ writer }) => writer.lengths.has(number));
+    if (open?.writer.isReadable) return open.writer.read(number);
+    if (open !== undefined) await this.#rotation;
+    const group = this.#readTracker.begin();
+    try {
+      const blob = await this.#locate(number);
+      return blob && isLive(blob.entry) ? await this.#readSealed(blob) : undefined;
+    } finally {
+      this.#readTracker.end(group);
+    }
+  }
+
+  async write(blobs: readonly NumberedBlob[]): Promise<void> {
+    this.#requireOpen();
+    while (this.#hasFailed || this.#isFilledTo(MAX_OVERFILL)) await this.#rotate(true);
+    const { partition, writer } = assertDefined(this.#active, "the active partition");
+    const written = writer.write(blobs, { durable: true });
+    this.units.set(partition.name, writer);
+    // The next write reports a failure.
+    if (this.#isFilledTo(1)) this.#rotate(true).catch(() => undefined);
+    await written;
+  }
+
+  async delete(numbers: readonly number[]): Promise<void> {
+    for (let from = 0; from < numbers.length; from += DELETES_PER_BATCH) {
+      this.#requireOpen();
+      await this.#withIndexLock(() =>
+        this.#markDeleted(numbers.slice(from, from + DELETES_PER_BATCH)),
+      );
+    }
+  }
+
+  /** Must not overlap with `clean`. */
+  async *list(range: BlobRange): AsyncIterable<number> {
+    for (let { first } = range; first < range.end; ) {
+      this.#requireOpen();
+      const step = { first, end: Math.min(range.end, this.#sealed.boundaryAfter(first)) };
+      const unsealed = this.#open.flatMap(({ writer }) => [...writer.lengths.keys()]);
+      const numbers = new Set(
+        unsealed.filter((number) => number >= step.first && number < step.end),
+      );
+      for (const { name } of this.#sealed.find(step)) {
+        const entries = await this.#index.listEntries(name, step);
+        for (const { number } of entries.filter(isLive)) numbers.add(number);
+      }
+      yield* [...numbers].sort((left, right) => left - right);
+      first = step.end;
+    }
+  }
+
+  /** Omits LevelDB's overhead of about 60 bytes per blob. */
+  async diskBytes(): Promise<number> {
+    return (await this.#index.diskBytes()) + this.units.liveBytes + this.units.garbageBytes;
+  }
+
+  /** Only seals a partition that is still open, because it may have grown since it was chosen. */
+  async clean(name: string, options: CleanOptions = {}): Promise<ClusterError | undefined> {
+    this.#requireOpen();
+    const partition = this.#sealed.get(name);
+    if (partition === undefined) return void (await this.#rotate(false));
+    const sources = this.#addSmallNeighbours(partition, options.maxBytes ?? 0);
+    const error = await this.#merge(sources, options);
+    // An unreadable neighbour must not prevent the cleaning of this partition.
+    return error && sources.length > 1 ? await this.#merge([name], options) : error;
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    await this.#rotation?.catch(() => undefined);
+    await this.#lockTail;
+    const parts = [...this.#open.map(({ writer }) => writer), this.#copy, this.#index, this.#files];
+    await Promise.all(parts.map((part) => part?.close()));
+  }
+
+  async #locate(number: number): Promise<SealedBlob | undefined> {
+    const candidates = this.#sealed.find({ first: number, end: number + 1 });
+    for (const { name } of candidates) {
+      const entry = await this.#index.locate(name, number);
+      if (entry !== undefined) return { source: name, entry };
+    }
+    // The caller expects the blob to exist, so the index may have lost a page.
+    for (const { name } of candidates) {
+      const entry = (await this.#listVerified(name)).find((each) => each.number === number);
+      if (entry !== undefined) return { source: name, entry };
+    }
+    return undefined;
+  }
+
+  #readSealed({ source, entry }: SealedBlob): Promise<Uint8Array> {
+    this.#requireOpen();
+    const path = `${this.#pathOf(source)}/${tableName(entry.table)}`;
+    return this.#files.read(path, entry.offset, entry.length);
+  }
+
+  /** Lists all entries of a sealed partition, and restores any that the index has lost. */
+  #listVerified(name: string): Promise<BlobEntry[]> {
+    this.#requireOpen();
+    return this.#withIndexLock(async () => {
+      const entries = await this.#index.listEntries(name);
+      const partition = this.#sealed.get(name);
+      if (partition === undefined || entries.length === partition.entryCount) return entries;
+      this.#setSealed(await this.#recovery.reindex(name));
+      await this.#files.close(this.#pathOf(name));
+      return await this.#index.listEntries(name);
+    });
+  }
+
+  async #markDeleted(numbers: readonly number[]): Promise<void> {
+    const deletes = new Map<Partition, number[]>();
+    for (const number of numbers) {
+      const holders = this.#sealed.find({ first: number, end: number + 1 });
+      for (const { partition, writer } of this.#open) {
+        if (!writer.lengths.has(number)) continue;
+        writer.markDeleted(number);
+        this.units.set(partition.name, writer);
+        holders.push(partition);
+      }
+      for (const holder of holders) {
+        if (!deletes.has(holder)) deletes.set(holder, []);
+        deletes.get(holder)?.push(number);
+      }
+    }
+    for (const partition of await this.#index.markDeleted(deletes)) this.#setSealed(partition);
+  }
+
+  #isFilledTo(share: number): boolean {
+    if (this.#active === undefined) return true;
+    const { liveBytes, garbageBytes } = this.#active.writer;
+    return liveBytes + garbageBytes >= share * this.#options.partitionBytes;
+  }
+
+  /** Seals the active partition, or joins the rotation that is in progress. */
+  #rotate(needsSuccessor: boolean): Promise<void> {
+    this.#requireOpen();
+    this.#rotation ??= this.#replaceActive(needsSuccessor).then(
+      () => {
+        this.#rotation = undefined;
+      },
+      (error: unknown) => {
+        this.#hasFailed = true;
+        throw fileError(error, "write to", this.#options.directory);
+      },
+    );
+    return this.#rotation;
+  }
+
+  /** The old partition takes writes until its successor is ready. */
+  async #replaceActive(needsSuccessor: boolean): Promise<void> {
+    const old = this.#active;
+    this.#active = needsSuccessor ? await this.#createPartition() : undefined;
+    if (old === undefined) return;
+    const { name } = old.partition;
+    const contents = await old.writer.finish();
+    if (contents === undefined) await this.#recovery.replayLog(name);
+    await this.#withIndexLock(async () => {
+      this.#setSealed(
+        await (contents ? this.#index.seal(name, contents) : this.#recovery.reindex(name)),
+      );
+      this.#open = this.#open.filter((each) => each !== old);
+    });
+  }
+
+  async #createPartition(): Promise<OpenPartition> {
+    const newest = this.#active?.partition ?? this.#sealed.newest;
+    const name = createPartitionName(newest === undefined ? 1 : numberOfName(newest.name) + 1);
+    const writer = await PartitionWriter.create(this.#pathOf(name));
+    try {
+      const created = { partition: await this.#index.add(name), writer };
+      this.#open.unshift(created);
+      return created;
+    } catch (error) {
+      await writer.close();
+      throw error;
+    }
+  }
+
+  /** Merging keeps the number of partitions proportional to the live data. */
+  #addSmallNeighbours({ name, liveBytes }: Partition, maxBytes: number): string[] {
+    const { partitionBytes } = this.#options;
+    const names = [name];
+    let roomBytes = Math.min(maxBytes, partitionBytes) - liveBytes;
+    for (const direction of [-1, 1]) {
+      for (let distance = 1; names.length < MAX_MERGED_PARTITIONS; distance++) {
+        const neighbour = this.#sealed.get(name, direction * distance);
+        const limit = Math.min(roomBytes, SMALL_PARTITION_SHARE * partitionBytes);
+        if (neighbour === undefined || neighbour.liveBytes >= limit) break;
+        names.push(neighbour.name);
+        roomBytes -= neighbour.liveBytes;
+      }
+    }
+    // Copying a single neighbour of an empty partition would not reduce the count.
+    const holders = names.filter((each) => this.units.get(each)?.liveBytes !== 0);
+    return holders.length > 1 ? names.sort() : [name];
+  }
+
+  /** `sources` are adjacent partitions, oldest first. */
+  async #merge(
+    sources: readonly string[],
+    options: CleanOptions,
+  ): Promise<ClusterError | undefined> {
+    const blobs = await this.#listLive(sources).catch(asReadError);
+    if (blobs instanceof ClusterError) return blobs;
+    if (blobs.length > 0) {
+      const error = await this.#replaceWithCopy(sources, blobs, options);
+      if (error !== undefined) return error;
+    } else {
+      await this.#withIndexLock(async () => {
+        await this.#index.retire(sources);
+        this.#forget(sources);
+      });
+    }
+    await this.#readTracker.waitForEarlierReads();
+    for (const source of sources) {
+      await this.#files.close(this.#pathOf(source));
+      this.#requireOpen();
+      await this.#withIndexLock(() => this.#recovery.remove(source));
+    }
+    return undefined;
+  }
+
+  async #listLive(sources: readonly string[]): Promise<SealedBlob[]> {
+    const blobs = new Map<number, SealedBlob>();
+    for (const source of sources) {
+      const entries = await this.#listVerified(source);
+      for (const entry of entries.filter(isLive)) blobs.set(entry.number, { source, entry });
+    }
+    return [...blobs.values()].sort((left, right) => left.entry.number - right.entry.number);
+  }
+
+  async #replaceWithCopy(
+    sources: readonly string[],
+    blobs: readonly SealedBlob[],
+    { onCopied }: CleanOptions,
+  ): Promise<ClusterError | undefined> {
+    const name = createPartitionName(Math.max(...sources.map(numberOfName)));
+    const staging = this.#pathOf(name) + STAGING_SUFFIX;
+    const copy = await PartitionWriter.create(staging);
+    this.#copy = copy;
+    const read = async (blob: SealedBlob) => ({
+      number: blob.entry.number,
+      bytes: await this.#readSealed(blob),
+    });
+    try {
+      for (const { batch, bytes } of splitIntoBatches(blobs)) {
+        const found = await Promise.all(batch.map(read)).catch(asReadError);
+        if (found instanceof ClusterError) {
+          await copy.close();
+          await removeDirectory(staging);
+          return found;
+        }
+        await copy.write(found, { durable: false });
+        await onCopied?.(bytes);
+      }
+      const contents = await copy.finish();
+      if (contents === undefined) {
+        throw new ClusterError(
+          "STORE_FAILED",
+          `cannot write the tables in ${staging}; check the disk`,
+        );
+      }
+      await this.#withIndexLock(async () => {
+        const deleted = await this.#findDeleted(blobs);
+        const partition = await this.#index.replace(sources, name, contents, deleted);
+        await renameDurably(staging, this.#pathOf(name));
+        this.#forget(sources);
+        this.#setSealed(partition);
+      });
+      return undefined;
+    } finally {
+      this.#copy = undefined;
+      await copy.close();
+    }
+  }
+
+  /** A mark applies only to its own partition, because the number of an orphan can be reused. */
+  async #findDeleted(blobs: readonly SealedBlob[]): Promise<Set<number>> {
+    const marks = new Map<string, Set<number>>();
+    const deleted = new Set<number>();
+    for (const { source, entry } of blobs) {
+      if (!marks.has(source)) marks.set(source, await this.#index.listDeleted(source));
+      if (marks.get(source)?.has(entry.number)) deleted.add(entry.number);
+    }
+    return deleted;
+  }
+
+  #setSealed(partition: Partition): void {
+    this.#sealed.set(partition);
+    this.units.set(partition.name, partition);
+  }
+
+  #forget(names: readonly string[]): void {
+    for (const name of names) {
+      this.#sealed.delete(name);
+      this.units.delete(name);
+    }
+  }
+
+  /** Serializes changes to the index. Writes and ordinary reads do not take this lock. */
+  #withIndexLock<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#lockTail.then(work).catch((error: unknown) => {
+      throw fileError(error, "update", this.#options.directory);
+    });
+    this.#lockTail = result.catch(() => undefined);
+    return result;
+  }
+
+  #pathOf(name: string): string {
+    return `${this.#options.directory}/${name}`;
+  }
+
+  #requireOpen(): void {
+    if (this.#closed === undefined) return;
+    throw new ClusterError("STORE_CLOSED", "the blob store is closed");
+  }
+}
+
+function* splitIntoBatches(blobs: readonly SealedBlob[]) {
+  let [from, bytes] = [0, 0];
+  for (const [at, { entry }] of blobs.entries()) {
+    const end = at + 1;
+    bytes += entry.length;
+    if (end < blobs.length && end - from < COPY_BATCH.blobs && bytes < COPY_BATCH.bytes) continue;
+    yield { batch: blobs.slice(from, end), bytes };
+    [from, bytes] = [end, 0];
+  }
+}

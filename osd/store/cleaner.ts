@@ -1,0 +1,157 @@
+/**
+ * The cleaning policy of both blob stores. It is greedy: the unit with the highest share of garbage
+ * goes first, because it frees the most space per byte copied.
+ *
+ * Under client load, garbage may accumulate up to a limit, because units get cheaper to clean as
+ * more of their blobs are deleted. "Pressure" is the garbage as a share of that limit:
+ *
+ *   below 0.7   only units that are almost all garbage are cleaned
+ *   from 0.7    cleaning runs as throttled background work
+ *   from 0.8    cleaning runs at full speed, and writers are paced by its progress
+ *   at 1        writers may write only as many bytes as the cleaner frees
+ */
+import { type CleanableStore, garbageShare, type Usage } from "../blob/cleanable-store.ts";
+import type { ReclaimOptions } from "./object-store.ts";
+
+const MIB = 1 << 20;
+/** The limit is this share of the live data, but at most half of the space that is not live. */
+const GARBAGE_PER_LIVE_BYTE = 0.45;
+const MIN_GARBAGE_LIMIT_BYTES = 512 * MIB;
+const CLEANING_PRESSURE = 0.7;
+const PACING_PRESSURE = 0.8;
+/** Bytes to free per byte written. The cap keeps writers moving after a bulk delete. */
+const MAX_PRICE = 1.25;
+/** Credit that writers may save up or borrow, to bridge the pauses between two units. */
+export const BURST_BYTES = 16 * MIB;
+
+/** The lowest share of garbage at which a unit is cleaned. */
+const MIN_SHARE = { busy: 0.9, normal: 0.12, urgent: 0.02 } as const;
+/** A smaller gain does not repay the syncs of a cleaning. */
+const MIN_GAIN_BYTES = { busy: 16 * MIB, normal: MIB, urgent: MIB / 4 } as const;
+type Mode = keyof typeof MIN_SHARE;
+
+export interface CleanerSpace {
+  /** Returns the disk space that a copy may use. */
+  spareBytes(): Promise<number>;
+  /** May release the ballast file. */
+  hasSpaceFor(outputBytes: number, options: ReclaimOptions): Promise<boolean>;
+}
+
+interface Candidate extends Usage {
+  readonly store: CleanableStore;
+  readonly unit: unknown;
+}
+
+export class Cleaner {
+  readonly pacer = new WritePacer();
+  readonly #stores: readonly CleanableStore[];
+  readonly #space: CleanerSpace;
+  /** Live bytes of each unit that could not be read. It is tried again when they change. */
+  readonly #unreadable = new Map<unknown, number>();
+  #spareBytes = 0;
+
+  constructor(stores: readonly CleanableStore[], space: CleanerSpace) {
+    this.#stores = stores;
+    this.#space = space;
+  }
+
+  get garbageBytes(): number {
+    return this.#stores.reduce((sum, { units }) => sum + units.garbageBytes, 0);
+  }
+
+  /** Cleans until no unit is worth cleaning or fits on the disk. Calls must not overlap. */
+  async run(options: ReclaimOptions): Promise<void> {
+    let maxLiveBytes = Number.POSITIVE_INFINITY;
+    try {
+      for (;;) {
+        this.#spareBytes = await this.#space.spareBytes();
+        const candidate = this.#select(this.#chooseMode(options), maxLiveBytes);
+        if (candidate === undefined) return;
+        const { liveBytes } = candidate;
+        if (liveBytes === 0 || (await this.#space.hasSpaceFor(liveBytes, options))) {
+          await this.#clean(candidate, options);
+        } else maxLiveBytes = Math.min(liveBytes - 1, this.#spareBytes);
+      }
+    } finally {
+      // Writers never wait for a cleaner that is not running.
+      this.pacer.update(0, 0);
+    }
+  }
+
+  get #pressure(): number {
+    const { garbageBytes } = this;
+    const liveBytes = this.#stores.reduce((sum, { units }) => sum + units.liveBytes, 0);
+    const limit = Math.max(GARBAGE_PER_LIVE_BYTE * liveBytes, MIN_GARBAGE_LIMIT_BYTES);
+    return garbageBytes && garbageBytes / Math.min(limit, (this.#spareBytes + garbageBytes) / 2);
+  }
+
+  #chooseMode({ isUrgent, isIdle }: ReclaimOptions): Mode {
+    if (isUrgent) return "urgent";
+    return isIdle() || this.#pressure >= CLEANING_PRESSURE ? "normal" : "busy";
+  }
+
+  #select(mode: Mode, maxLiveBytes: number): Candidate | undefined {
+    const candidates: Candidate[] = [];
+    for (const store of this.#stores) {
+      for (const [unit, usage] of store.units.byGarbageShare(MIN_SHARE[mode])) {
+        const { liveBytes, garbageBytes } = usage;
+        if (liveBytes > maxLiveBytes || this.#unreadable.get(unit) === liveBytes) continue;
+        if (garbageBytes < MIN_GAIN_BYTES[mode] && (liveBytes > 0 || mode === "busy")) continue;
+        candidates.push({ store, unit, ...usage });
+        break;
+      }
+    }
+    return candidates.sort((left, right) => garbageShare(right) - garbageShare(left))[0];
+  }
+
+  async #clean(candidate: Candidate, options: ReclaimOptions): Promise<void> {
+    const { store, unit, liveBytes, garbageBytes } = candidate;
+    const onProgress = async (copiedBytes: number, freedBytes: number): Promise<void> => {
+      const excess = (this.#pressure - PACING_PRESSURE) / (1 - PACING_PRESSURE);
+      // Pacing writers by a unit with very little garbage would all but stop them.
+      const isPaced = excess > 0 && garbageShare(candidate) >= MIN_SHARE.normal;
+      this.pacer.update(isPaced ? Math.min(excess, MAX_PRICE) : 0, freedBytes);
+      if (!isPaced) await options.throttle(copiedBytes);
+    };
+    const onCopied = (bytes: number) =>
+      onProgress(bytes, (bytes * garbageBytes) / Math.max(liveBytes, bytes));
+    const error = await store.clean(unit, { maxBytes: this.#spareBytes, onCopied });
+    if (liveBytes === 0) await onProgress(0, garbageBytes);
+    this.#unreadable.delete(unit);
+    if (error === undefined) return;
+    this.#unreadable.set(unit, liveBytes);
+    options.log.warn("cleaning skipped unreadable extents; a deep scrub repairs them", { error });
+  }
+}
+
+/** A token bucket that the cleaner fills with the bytes that it frees. Writers wait in order. */
+export class WritePacer {
+  #price = 0;
+  #creditBytes = BURST_BYTES;
+  readonly #waiters: { readonly bytes: number; readonly resume: () => void }[] = [];
+
+  /** Returns undefined, rather than a resolved promise, if the write may start immediately. */
+  admit(bytes: number): Promise<void> | undefined {
+    if (this.#creditBytes <= 0)
+      return new Promise((resume) => this.#waiters.push({ bytes, resume }));
+    this.#charge(bytes);
+    return undefined;
+  }
+
+  /** `price` is the credit that each written byte costs. Zero releases all writers. */
+  update(price: number, freedBytes: number): void {
+    this.#price = price;
+    this.#creditBytes = price === 0 ? BURST_BYTES : this.#creditBytes + freedBytes;
+    while (this.#creditBytes > 0) {
+      const waiter = this.#waiters.shift();
+      if (waiter === undefined) break;
+      this.#charge(waiter.bytes);
+      waiter.resume();
+    }
+    this.#creditBytes = Math.min(this.#creditBytes, BURST_BYTES);
+  }
+
+  #charge(bytes: number): void {
+    this.#creditBytes -= Math.min(bytes * this.#price, BURST_BYTES);
+  }
+}

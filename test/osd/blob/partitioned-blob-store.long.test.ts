@@ -1,0 +1,344 @@
+/** These tests run on real LevelDB, with tiny partitions. */
+import { cpSync, existsSync } from "node:fs";
+import { readdir, rm, stat, truncate } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
+import { LevelStore, openLevelStore } from "../../../cluster/kv/level-store.ts";
+import type { Write } from "../../../cluster/kv/store.ts";
+import { FileReader } from "../../../osd/blob/file-reader.ts";
+import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
+import {
+  EXTENT_STORE_OPTIONS,
+  PARTITION_NAME,
+  TableScanner,
+} from "../../../osd/blob/partition-files.ts";
+import { convertExtentDatabase, openIndexDatabase } from "../../../osd/blob/partition-recovery.ts";
+import { PartitionedBlobStore } from "../../../osd/blob/partitioned-blob-store.ts";
+import { recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
+import { largestFile } from "../../support/corrupt-file.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+const BLOB_BYTES = 1000;
+const DURABLE = { durable: true };
+const SLOW = { timeout: 120_000 };
+const MERGING = { maxBytes: 1 << 30 };
+
+const range = (first: number, end: number) =>
+  Array.from({ length: end - first }, (_, at) => first + at);
+const blobOf = (number: number) => ({ number, bytes: Buffer.alloc(BLOB_BYTES, `${number},`) });
+const isOdd = (number: number) => number % 2 === 1;
+
+afterEach(() => void vi.restoreAllMocks());
+
+class Fixture {
+  readonly repairs: string[] = [];
+  readonly options;
+  readonly root: string;
+  index!: LevelStore;
+  store!: PartitionedBlobStore;
+
+  constructor(root = temporaryDirectory()) {
+    const beforeRepair = async (problem: string) => void this.repairs.push(problem);
+    this.root = root;
+    this.options = {
+      directory: join(root, "partitions"),
+      partitionBytes: 200 * BLOB_BYTES,
+      beforeRepair,
+    };
+    onTestFinished(() => this.store?.close());
+  }
+
+  /** Creates a store with one sealed partition for each list of numbers. */
+  static async create(...partitions: number[][]): Promise<Fixture> {
+    const fixture = new Fixture();
+    await fixture.restart({ create: true });
+    for (const numbers of partitions) {
+      await fixture.store.write(numbers.map(blobOf));
+      await fixture.clean(-1);
+    }
+    return fixture;
+  }
+
+  async restart(flags = {}): Promise<void> {
+    await this.store?.close();
+    const options = { ...this.options, ...flags };
+    this.index = await openIndexDatabase(options);
+    this.store = await PartitionedBlobStore.open(this.index, options);
+  }
+
+  async names(): Promise<string[]> {
+    return (await readdir(this.options.directory))
+      .filter((name) => PARTITION_NAME.test(name))
+      .sort();
+  }
+
+  async pathOf(at: number): Promise<string> {
+    return join(this.options.directory, `${(await this.names()).at(at)}`);
+  }
+
+  async clean(at: number, options = {}) {
+    return this.store.clean(`${(await this.names()).at(at)}`, options);
+  }
+
+  async cleanAll(): Promise<void> {
+    for (;;) {
+      const [next] = this.store.units.byGarbageShare(0.01);
+      if (next === undefined) return;
+      expect(await this.store.clean(next[0], MERGING)).toBeUndefined();
+    }
+  }
+
+  async expectReadable(numbers: readonly number[]): Promise<void> {
+    const found = await Promise.all(numbers.map((number) => this.store.read(number)));
+    expect(
+      numbers.filter((number, at) => !blobOf(number).bytes.equals(found[at] ?? Buffer.of())),
+    ).toEqual([]);
+  }
+
+  async expectExactly(numbers: readonly number[]): Promise<void> {
+    const listed: number[] = [];
+    for await (const number of this.store.list({ first: 0, end: 2 ** 40 })) listed.push(number);
+    expect(listed).toEqual(numbers.toSorted((left, right) => left - right));
+    await this.expectReadable(numbers);
+  }
+
+  /** Copies the files before each directory sync and after each database batch of `work`. */
+  async recordCrashes(work: () => Promise<unknown>): Promise<Fixture[]> {
+    const images: Fixture[] = [];
+    const record = async () => {
+      const image = new Fixture();
+      cpSync(this.root, image.root, { recursive: true });
+      images.push(image);
+    };
+    const { batch } = LevelStore.prototype;
+    vi.spyOn(LevelStore.prototype, "batch").mockImplementation(function (
+      this: LevelStore,
+      ...args
+    ) {
+      return batch.apply(this, args).then(record);
+    });
+    await recordSyncs(record);
+    await work();
+    vi.restoreAllMocks();
+    expect(images.length).toBeGreaterThan(8);
+    return images;
+  }
+}
+
+test("matches a model under concurrent, reordered and replayed operations", SLOW, async () => {
+  const prng = createPrng(1);
+  const fixture = await Fixture.create();
+  let live: number[] = [];
+  for (let round = 0; round < 7; round++) {
+    const { store } = fixture;
+    const added = range(400 * round, 400 * (round + 1));
+    const deleted = live.filter(() => randomInt(prng, 2) === 0);
+    live = live.filter((number) => !deleted.includes(number));
+    const write = async () => {
+      await store.write(live.slice(-5).map(blobOf));
+      for (const lane of [3, 0, 2, 1]) {
+        const numbers = added.filter((number) => number % 4 === lane);
+        await store.write(numbers.map(blobOf));
+        await fixture.expectReadable([...numbers, ...live]);
+      }
+    };
+    await Promise.all([write(), fixture.cleanAll(), store.delete(deleted)]);
+    live.push(...added);
+    if (round % 3 === 2) await fixture.restart();
+    await fixture.expectExactly(live);
+  }
+  await fixture.store.delete(live);
+  await fixture.cleanAll();
+  expect(fixture.store.units).toMatchObject({ liveBytes: 0, garbageBytes: 0 });
+  expect([await fixture.names(), fixture.repairs]).toEqual([[], []]);
+  expect(await fixture.index.getRange({ gte: utf8("b") })).toEqual([]);
+});
+
+test("syncs each write and delete", async () => {
+  const { store } = await Fixture.create();
+  const batch = vi.spyOn(LevelStore.prototype, "batch");
+  await store.write([blobOf(1)]);
+  await store.delete([1]);
+  expect(batch.mock.calls.map(([, { durable }]) => durable)).toEqual([true, true, true]);
+});
+
+test("a start reads only the open partition, and counts repeated deletes once", async () => {
+  const fixture = await Fixture.create(range(0, 10), range(10, 20));
+  await fixture.store.write(range(20, 30).map(blobOf));
+  await fixture.store.delete([1, 11, 21, 99]);
+  const scan = vi.spyOn(TableScanner.prototype, "scan");
+  await fixture.restart();
+  expect(scan).toHaveBeenCalledOnce();
+  await fixture.store.delete([1, 11, 21]);
+  expect(fixture.store.units).toMatchObject({
+    liveBytes: 27 * BLOB_BYTES,
+    garbageBytes: 3 * BLOB_BYTES,
+  });
+});
+
+describe("cleaning", () => {
+  test("merges small neighbours, and applies the deletes that arrive meanwhile", async () => {
+    const fixture = await Fixture.create([1], [2, 3], [4], range(5, 100));
+    await fixture.clean(1, { onCopied: () => fixture.store.delete([1, 3]), ...MERGING });
+    expect(await fixture.names()).toHaveLength(2);
+    await fixture.expectExactly([2, ...range(4, 100)]);
+  });
+
+  test("keeps a blob that has reused the number of a deleted orphan", async () => {
+    const fixture = await Fixture.create([1, 2]);
+    await fixture.store.delete([2]);
+    await fixture.store.write([blobOf(2)]);
+    await fixture.restart();
+    await fixture.cleanAll();
+    expect(await fixture.names()).toHaveLength(1);
+    await fixture.expectExactly([1, 2]);
+  });
+
+  test("waits for a read of the old partition", async () => {
+    const fixture = await Fixture.create([1]);
+    const [started, resumed] = [new Latch(), new Latch()];
+    vi.spyOn(FileReader.prototype, "read").mockImplementationOnce(async function (
+      this: FileReader,
+      ...args
+    ) {
+      started.release();
+      await resumed.released;
+      return this.read(...args);
+    });
+    const reading = fixture.expectReadable([1]);
+    await started.released;
+    const cleaning = fixture.clean(0);
+    await Promise.race([cleaning, delay(1000)]);
+    resumed.release();
+    await Promise.all([reading, cleaning]);
+  });
+
+  test("keeps a partition until its unreadable blobs are deleted", async () => {
+    const fixture = await Fixture.create([1, 2], [3]);
+    await truncate((await largestFile(await fixture.pathOf(0), ".ldb")).path, 1.5 * BLOB_BYTES);
+    expect(await fixture.clean(0)).toMatchObject({ code: "STORE_CORRUPT" });
+    expect(await fixture.clean(1, MERGING)).toBeUndefined();
+    await fixture.store.delete([2]);
+    await fixture.cleanAll();
+    await fixture.expectExactly([1, 3]);
+  });
+});
+
+test("a flush that fails silently loses nothing", async () => {
+  vi.spyOn(LevelStore.prototype, "flush").mockResolvedValue();
+  const fixture = await Fixture.create([1, 2]);
+  await expect(fixture.clean(0)).rejects.toMatchObject({ code: "STORE_FAILED" });
+  await fixture.restart();
+  await fixture.expectExactly([1, 2]);
+});
+
+test(
+  "a crash at any step of creating, sealing and cleaning loses and leaks nothing",
+  SLOW,
+  async () => {
+    const fixture = await Fixture.create([1, 2, 3]);
+    await fixture.store.write([4, 5].map(blobOf));
+    await fixture.store.delete([2, 4]);
+    const images = await fixture.recordCrashes(async () => {
+      await fixture.cleanAll();
+      await fixture.store.write([blobOf(6)]);
+    });
+    for (const image of images) {
+      await image.restart();
+      await image.cleanAll();
+      const expected = image === images.at(-1) ? [1, 3, 5, 6] : [1, 3, 5];
+      await image.expectExactly(expected);
+      expect([image.store.units.liveBytes, image.repairs]).toEqual([
+        expected.length * BLOB_BYTES,
+        [],
+      ]);
+      expect((await readdir(image.options.directory)).sort()).toEqual([
+        ...(await image.names()),
+        "index",
+      ]);
+    }
+  },
+);
+
+describe("damage", () => {
+  test.each(["lost", "corrupt", "stale"])(
+    "a %s index record loses no blob",
+    SLOW,
+    async (fault) => {
+      // The records are the partition's two pages and its summary.
+      for (const at of [0, 1, 2]) {
+        const fixture = await Fixture.create();
+        await fixture.store.write(range(60, 70).map(blobOf));
+        await fixture.store.delete([60, 68]);
+        const records = await fixture.index.getRange({ gte: utf8("b") });
+        await fixture.clean(0);
+        await fixture.store.delete([62, 64, 66]);
+        const writes = records.map(([key, value]): Write => {
+          if (fault === "lost") return { type: "delete", key };
+          return { type: "put", key, value: fault === "stale" ? value : value.toReversed() };
+        });
+        await fixture.index.batch(writes.slice(at, at + 1), DURABLE);
+        await fixture.restart();
+        // Either a read or the cleaner is the first to notice.
+        if (at === 1) await fixture.expectReadable([69]);
+        await fixture.clean(0);
+        await fixture.expectReadable(range(60, 70).filter(isOdd));
+      }
+    },
+  );
+
+  test("a missing partition counts as one repair", async () => {
+    const fixture = await Fixture.create([1], [2]);
+    await rm(await fixture.pathOf(0), { recursive: true });
+    await expect(fixture.store.read(1)).rejects.toMatchObject({ code: "STORE_FAILED" });
+    await fixture.restart();
+    await fixture.restart();
+    expect(fixture.repairs).toHaveLength(1);
+    await fixture.expectExactly([2]);
+  });
+
+  test("only a full verification rebuilds a missing index", async () => {
+    const fixture = await Fixture.create([1]);
+    await fixture.store.write([blobOf(2)]);
+    await fixture.store.close();
+    await rm(join(fixture.options.directory, "index"), { recursive: true });
+    await expect(fixture.restart()).rejects.toMatchObject({ code: "STORE_CORRUPT" });
+    await fixture.restart({ verifyAll: true });
+    await fixture.expectExactly([1, 2]);
+  });
+});
+
+test("converts a single extent database without copying it, despite crashes", SLOW, async () => {
+  const fixture = new Fixture();
+  const directory = join(fixture.root, "extent");
+  const database = await openLevelStore({ directory, create: true, ...EXTENT_STORE_OPTIONS });
+  const old = new KvBlobStore(database);
+  for (const first of [0, 150, 300]) {
+    await old.write(range(first, first + 150).map(blobOf));
+    await database.flush();
+  }
+  await old.delete(
+    range(0, 450).filter((number) => !isOdd(number)),
+    DURABLE,
+  );
+  await database.flush();
+  await old.write([blobOf(448)]);
+  await old.close();
+  const convert = ({ root, options }: Fixture) =>
+    convertExtentDatabase(join(root, "extent"), options);
+  const images = await fixture.recordCrashes(() => convert(fixture));
+  expect((await stat((await largestFile(directory, ".ldb")).path)).nlink).toBe(2);
+  const live = [448, ...range(0, 450).filter(isOdd)];
+  for (const image of [...images.filter((_, at) => at % 3 === 0), fixture]) {
+    if (!existsSync(image.options.directory)) await convert(image);
+    await image.restart();
+    expect(image.store.units).toMatchObject({ size: 5, garbageBytes: 225 * BLOB_BYTES });
+    await image.expectExactly(live);
+  }
+  await fixture.cleanAll();
+  await fixture.expectExactly(live);
+});

@@ -1,0 +1,79 @@
+import { expect, test } from "vitest";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { type CleanOptions, UsageTable } from "../../../osd/blob/cleanable-store.ts";
+import { BURST_BYTES, Cleaner } from "../../../osd/store/cleaner.ts";
+
+const MIB = 1 << 20;
+
+/** Each unit has 100 MiB, of which the given percentage is garbage. */
+function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
+  const units = new UsageTable<number>();
+  for (const [unit, garbage] of percentages.entries()) {
+    units.set(unit, { liveBytes: (100 - garbage) * MIB, garbageBytes: garbage * MIB });
+  }
+  const state = { cleaned: [] as number[], throttledBytes: 0, afterBatch: async () => {} };
+  const clean = async (unit: number, { onCopied }: CleanOptions = {}) => {
+    const { liveBytes = 0 } = units.get(unit) ?? {};
+    for (let copied = 0; copied < liveBytes; copied += MIB) {
+      await onCopied?.(MIB);
+      await state.afterBatch();
+    }
+    units.set(unit, { liveBytes, garbageBytes: 0 });
+    state.cleaned.push(percentages[unit] ?? 0);
+    return undefined;
+  };
+  const cleaner = new Cleaner([{ units, clean }], {
+    spareBytes: async () => spareBytes,
+    hasSpaceFor: async (bytes) => bytes <= spareBytes,
+  });
+  const throttle = async (bytes: number) => {
+    state.throttledBytes += bytes;
+  };
+  const run = (mode = "busy") =>
+    cleaner.run({
+      isUrgent: mode === "urgent",
+      isIdle: () => mode === "idle",
+      throttle,
+      log: SILENT_LOG,
+    });
+  return { units, state, run, pacer: cleaner.pacer };
+}
+
+test.each([
+  ["busy", [95]],
+  ["idle", [95, 50, 13]],
+  ["urgent", [95, 50, 13, 5]],
+])("when %s, cleans units with %j percent of garbage", async (mode, expected) => {
+  const { state, run } = createCleaner([1, 50, 5, 95, 13]);
+  await run(mode);
+  expect(state.cleaned).toEqual(expected);
+  expect(state.throttledBytes / MIB).toBe(expected.reduce((sum, each) => sum + 100 - each, 0));
+});
+
+test.each([
+  [1_000_000, 0.31],
+  [1_000, 0.1],
+])("under load with %d MiB free, leaves %d bytes of garbage per live byte", async (free, ratio) => {
+  const { units, run } = createCleaner(Array(100).fill(50), free * MIB);
+  await run();
+  expect(units.garbageBytes / units.liveBytes).toBeCloseTo(ratio, 2);
+});
+
+test("paces writers by its progress, and releases them when it fails", async () => {
+  const { state, run, pacer } = createCleaner(Array(100).fill(50));
+  const writes: Promise<unknown>[] = [];
+  const admitted: number[] = [];
+  let count = 0;
+  state.afterBatch = async () => {
+    while (writes.length < 100) writes.push(Promise.resolve(pacer.admit(MIB)).then(() => count++));
+    await new Promise(setImmediate);
+    if (admitted.push(count) > 10) throw new Error("disk failure");
+  };
+  await expect(run()).rejects.toThrow();
+  // Each batch frees 1 MiB, and each write costs 1.25 MiB.
+  expect(admitted).toEqual(
+    admitted.map((_, batch) => Math.ceil((BURST_BYTES / MIB + batch) / 1.25)),
+  );
+  expect(state.throttledBytes).toBe(0);
+  await Promise.all(writes);
+});
