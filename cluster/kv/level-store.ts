@@ -55,7 +55,7 @@ export interface LevelStoreOptions {
   /** The database is reopened when its manifest has doubled, and grown by this much more. */
   readonly manifestGrowthBytes?: number;
   /** False disables `getNow`, for a disk on which even one cache miss would block for too long. */
-  readonly allowSyncReads?: boolean;
+  readonly allowSyncReads?: boolean | undefined;
   /**
    * Enables the repair of damaged files (level-repair.ts), which needs `compression: false`. Each
    * repair may drop records, and starts when the returned promise resolves.

@@ -6,6 +6,7 @@
 
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import { freshXxh64 } from "../../cluster/wire/checksum.ts";
 import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
 import type { WritePacer } from "./cleaner.ts";
@@ -27,14 +28,16 @@ const MAX_CACHED_BYTES = 16 << 10;
 export class ExtentStore {
   readonly #blobs: BlobStore;
   readonly #pacer: WritePacer | undefined;
+  readonly #readSlots: Semaphore | undefined;
   /**
    * The last large extent read. It is kept because operation planning reads an extent just before
    * the store merges its chunk.
    */
   #lastRead: { readonly extent: Extent; readonly bytes: Uint8Array } | undefined;
 
-  constructor(blobs: BlobStore, pacer?: WritePacer) {
+  constructor(blobs: BlobStore, pacer?: WritePacer, maxReads?: number) {
     this.#pacer = pacer;
+    this.#readSlots = maxReads === undefined ? undefined : new Semaphore(maxReads);
     this.#blobs = blobs;
   }
 
@@ -119,6 +122,7 @@ export class ExtentStore {
   }
 
   async #readOnce({ number, checksum }: Extent): Promise<Uint8Array | undefined> {
+    if (this.#readSlots !== undefined) await this.#readSlots.acquire();
     try {
       const bytes = await this.#blobs.read(number);
       if (bytes === undefined) return undefined;
@@ -129,6 +133,8 @@ export class ExtentStore {
         return undefined;
       }
       throw error;
+    } finally {
+      this.#readSlots?.release();
     }
   }
 }

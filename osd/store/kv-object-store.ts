@@ -79,6 +79,8 @@ export interface ObjectStoreOptions {
   readonly witness: KvStore;
   readonly blobs: BlobStore;
   readonly journal: JournalFile;
+  /** Limits concurrent reads of `blobs`. Unlimited by default. */
+  readonly maxExtentReads?: number | undefined;
   /** Used in error messages, for example "the store in /var/lib/kelp/osd.3". */
   readonly name?: string;
   readonly space: () => Promise<StoreSpace>;
@@ -147,7 +149,7 @@ export class KvObjectStore implements ObjectStore {
     this.fileRepairCount = options.fileRepairCount ?? 0;
     this.#name = name;
     this.#meta = meta;
-    this.#extents = new ExtentStore(blobs, compactor?.cleaner.pacer);
+    this.#extents = new ExtentStore(blobs, compactor?.cleaner.pacer, options.maxExtentReads);
     this.#omaps = new OmapStore(meta);
     this.#values = new OmapValues(this.#extents, cacheBytes / 2);
     this.#allocator = allocator;

@@ -56,6 +56,8 @@ const REPAIRS_FILE = "repairs";
 /** Exists from before a repair of the segment index until its derived records have been rebuilt. */
 const REBUILD_FILE = "rebuild-index";
 const MAX_OPEN_ATTEMPTS = 4;
+/** Leaves one of Node's four I/O threads free, so that journal writes do not queue behind seeks. */
+const MAX_HDD_READS = 3;
 /** Table indexes per database that a start waits for. The rest are verified in the background. */
 const MAX_STARTUP_CHECKS = 16;
 
@@ -203,6 +205,7 @@ class StoreOpener {
     const options = {
       directory: join(directory, "partitions"),
       partitionBytes: await new DiskSpace(directory).choosePartitionBytes(),
+      allowSyncReads: (await detectDeviceClass(directory)) !== "hdd",
       create,
       verifyAll,
       async beforeRepair(problem: string) {
@@ -296,6 +299,7 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
       ...stores,
       ...(memory !== undefined && { cacheBytes: memory.cacheBytes }),
       name: `the store in ${directory}`,
+      maxExtentReads: (await detectDeviceClass(directory)) === "hdd" ? MAX_HDD_READS : undefined,
       async space() {
         const failure = findTableFailure(stores);
         if (failure !== undefined) throw failure;

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { compareBytes } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
@@ -9,6 +9,7 @@ import { ExtentStore } from "../../../osd/store/extent-store.ts";
 import {
   type ChangedData,
   changeData,
+  createExtent,
   EXTENT_BYTES,
   NO_DATA,
   type ObjectData,
@@ -17,6 +18,21 @@ import {
 const SIZE = 3 * EXTENT_BYTES;
 /** A write of this size is too large for an overlay, so it merges its chunk. */
 const MERGED_BYTES = 200_000;
+
+test("limits concurrent reads, and frees the slot of a failed one", async () => {
+  const blobs = new KvBlobStore(new MemoryStore());
+  let [running, peak] = [0, 0];
+  vi.spyOn(blobs, "read").mockImplementation(async () => {
+    running += 1;
+    peak = Math.max(peak, running);
+    await new Promise(setImmediate);
+    running -= 1;
+    throw new ClusterError("STORE_FAILED", "a bad sector");
+  });
+  const extents = new ExtentStore(blobs, undefined, 2);
+  await Promise.all([1, 2, 3, 4].map((number) => extents.read(createExtent(number, 0n))));
+  expect(peak).toBe(2);
+});
 
 /** Injects one fault from `faults` into each read. */
 class FaultyStore extends MemoryStore {
