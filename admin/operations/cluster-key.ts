@@ -205,7 +205,7 @@ async function distributeKeys(
   if (outdated.size > 0)
     return await waitUntil(whyNot, { ...caller, timeoutMs: REGISTRATION_WAIT_MS, hint });
   const problem = await whyNot();
-  if (problem !== undefined) throw refusalError(problem, hint);
+  if (problem !== undefined) throw errorWithHint("REJECTED", problem, hint);
 }
 
 async function listOutdatedMonitors(session: Session, { bothKeys }: RotationFiles) {

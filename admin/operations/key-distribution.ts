@@ -196,7 +196,7 @@ export async function listOutdatedDaemons({
       const owners = node?.acl.filter(({ perms }) => perms === PERMS.ALL).map(({ id }) => id.id);
       if (owners === undefined || owners.join() === expected) continue;
       const id = kind === "controller" ? tryDecode(controllerAddress, data)?.name : undefined;
-      outdated.push(`${kind}.${id ?? name}`);
+      outdated.push(id ?? `${kind}.${name}`);
     }
   }
   return outdated;

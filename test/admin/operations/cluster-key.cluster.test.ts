@@ -116,7 +116,7 @@ test("without agents, each stage waits until the operator has restarted the daem
     await kelp(command);
   await cluster.issue("alice", "admin");
   await cluster.issue("leaver", "admin");
-  await kelp(ROTATE, REJECTED);
+  expect((await kelp(ROTATE, REJECTED)).err).toMatch(/\scontroller\.(?!controller)/);
   await kelp(`${ROTATE} --retire --yes`, REJECTED);
   await deploy();
   await cluster.startOsd("osds");
