@@ -13,6 +13,7 @@ import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
+import { RESERVATIONS_OBJECT } from "../../../gateway/store/reservations.ts";
 import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
 import { ShardDirectory } from "../../../gateway/store/shard-directory.ts";
 import { recoverSplit } from "../../../gateway/store/splitter.ts";
@@ -726,6 +727,17 @@ describe("stripes", () => {
     const source = { "x-amz-copy-source": "/bucket/a?versionId=null" };
     expect((await alice.put("/bucket/copy", "", source)).outcome).toBe(FAILED);
     expect([...fixture.damaged]).toEqual(["bucket bucket"]);
+  });
+
+  test("names a version whose reserved stripe is missing, and ignores a lost reservation", async () => {
+    const { fixture, client, alice, check } = await start();
+    for (const key of ["a", "b"]) await alice.put(`/bucket/${key}`, LARGE.subarray(0, 20_000));
+    await removeObject(client, { pool: INDEX_POOL, object: RESERVATIONS_OBJECT });
+    expect(await check()).toEqual([]);
+    const reserved = fixture.cluster.namesIn(DATA_POOL).filter((name) => name.includes("-"));
+    for (const object of reserved) await removeObject(client, { pool: DATA_POOL, object });
+    expect(await check()).toEqual(["damaged bucket b"]);
+    expect((await alice.get("/bucket/b")).outcome).toBe(FAILED);
   });
 
   test("names what depends on the selected objects", async () => {

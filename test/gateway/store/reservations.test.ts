@@ -103,7 +103,19 @@ describe("writes", () => {
     expect(s.stripes()).toHaveLength(2 * RESERVED_IDS + 1);
   });
 
-  test("writes use intents until their reservation is durable", async () => {
+  test("a reservation remains while one of its writes is in flight", async () => {
+    const s = await start();
+    s.writer.client.before("put", async () => {
+      s.writer.reservations.stop();
+      await setImmediate();
+      expect(await s.hasReservations()).toBe(true);
+    });
+    expect(await s.put("key")).toBe("200");
+    await setImmediate();
+    expect(await s.hasReservations()).toBe(false);
+  });
+
+  test("PUTs use intents until their reservation is durable", async () => {
     const { fixture, alice, stripes } = await start();
     const { client } = fixture.gateway;
     const operate = client.operate.bind(client);

@@ -73,7 +73,7 @@ export const RESERVATION_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/reservations.ts",
     find: "inFlight > 0 || ",
     replace: "",
-    killedBy: { test, title: "only the uncommitted" },
+    killedBy: { test, title: "is in flight" },
   },
   {
     name: "reservations/misses-late-write",
