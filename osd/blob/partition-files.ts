@@ -29,6 +29,8 @@ export const PARTITION_NAME = /^\d{10}-[0-9a-f]{12}$/;
 /** Ends the name of a directory whose contents have not been committed. */
 export const STAGING_SUFFIX = ".tmp";
 const PUT = 1;
+/** The size of an empty table, which a repair needs at least. */
+const MIN_TABLE_BYTES = 74;
 /** The bits of an integer that V8 stores without allocating. */
 const WORD_BITS = 30;
 
@@ -66,7 +68,7 @@ export async function listTables(directory: string): Promise<TableFile[]> {
   const manifest = await readDatabaseFiles(directory).catch(() => undefined);
   const describe = async (name: string): Promise<TableFile> => {
     const { size } = manifest?.tables.get(name) ?? (await stat(join(directory, name)));
-    return { name, size, level: 0, smallest: "", largest: "" };
+    return { name, size: Math.max(size, MIN_TABLE_BYTES), level: 0, smallest: "", largest: "" };
   };
   const names = (await readdir(directory)).filter((name) => name.endsWith(".ldb"));
   return Promise.all(

@@ -95,12 +95,20 @@ export class PartitionRecovery {
     return partitions;
   }
 
-  /** Has LevelDB move the records in a partition's log to a table. */
+  /**
+   * Has LevelDB move the records in a partition's log to a table. Without a usable manifest, the
+   * log's blobs are lost, and the tables are still indexed.
+   */
   async replayLog(name: string): Promise<void> {
     const directory = this.#pathOf(name);
     const beforeRepair = (problem: string) => this.#options.beforeRepair(`${name} ${problem}`);
     const options = { directory, beforeRepair, ...EXTENT_STORE_OPTIONS };
-    await closeDatabase(await openLevelStore({ verifyFiles: "all", ...options }), directory);
+    try {
+      await closeDatabase(await openLevelStore({ verifyFiles: "all", ...options }), directory);
+    } catch (error) {
+      if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+      await beforeRepair(`cannot be opened: ${error.message}`);
+    }
   }
 
   /** Derives a closed partition's entries from its verified tables. */

@@ -8,7 +8,7 @@ import type { ObjectStore } from "../store/object-store.ts";
  * it does not rewrite data that a bulk delete is about to remove.
  */
 const QUIET_MS = 3_000;
-const ROUND_INTERVAL_MS = 3_000;
+const ROUND_INTERVAL_MS = 1_000;
 /**
  * Bytes per admission request. Larger work is split, because the scheduler caps the cost that it
  * charges per request.

@@ -1,6 +1,6 @@
 /** These tests run on real LevelDB, with tiny partitions. */
 import { cpSync, existsSync } from "node:fs";
-import { readdir, rm, stat, truncate } from "node:fs/promises";
+import { readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -299,6 +299,20 @@ describe("damage", () => {
     await fixture.restart();
     expect(fixture.repairs).toHaveLength(1);
     await fixture.expectExactly([2]);
+  });
+
+  test("an open partition without a manifest loses only its log", async () => {
+    const fixture = await Fixture.create([1]);
+    await fixture.store.write([blobOf(2)]);
+    await fixture.store.close();
+    const directory = await fixture.pathOf(1);
+    await (await openLevelStore({ directory, ...EXTENT_STORE_OPTIONS })).close();
+    const manifest = (await readdir(directory)).find((name) => name.startsWith("MANIFEST"));
+    await rm(join(directory, `${manifest}`));
+    await writeFile(join(directory, "000099.ldb"), "");
+    await fixture.restart();
+    expect(fixture.repairs).toHaveLength(2);
+    await fixture.expectExactly([1, 2]);
   });
 
   test("only a full verification rebuilds a missing index", async () => {

@@ -73,9 +73,9 @@ describe("SpaceReclaimer", () => {
   }
 
   test.each([
-    { isBusy: false, isUrgent: false, seconds: 3 },
-    { isBusy: true, isUrgent: false, seconds: 3 },
-    { isBusy: true, isUrgent: true, seconds: 3 },
+    { isBusy: false, isUrgent: false, seconds: 1 },
+    { isBusy: true, isUrgent: false, seconds: 1 },
+    { isBusy: true, isUrgent: true, seconds: 1 },
   ])(
     "starts one round after $seconds s (busy: $isBusy, urgent: $isUrgent)",
     ({ isBusy, isUrgent, seconds }) => {
