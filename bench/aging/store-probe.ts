@@ -2,7 +2,7 @@
 import { randomBytes, randomInt } from "node:crypto";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
-import { openLevelStores } from "../../osd/store/level-object-store.ts";
+import { closeLevelStores, openLevelStores } from "../../osd/store/level-object-store.ts";
 
 const IN_FLIGHT = 4;
 
@@ -34,7 +34,8 @@ async function measureCpuMs(count: number, operation: () => Promise<unknown>): P
 }
 
 const request: ProbeRequest = JSON.parse(process.argv[2] ?? "");
-const { blobs } = await openLevelStores(request.directory, { blobStore: request.blobStore });
+const stores = await openLevelStores(request.directory, { blobStore: request.blobStore });
+const { blobs } = stores;
 const startMs = performance.now();
 const bytes = randomBytes(256 << 10);
 let next = request.blobCount;
@@ -46,5 +47,5 @@ const readCpuMs = await measureCpuMs(request.readCount, async () =>
 );
 const residentBytes = process.memoryUsage.rss();
 // The listener keeps this process alive until its parent kills it.
-process.on("disconnect", () => process.exit(1));
+process.on("disconnect", () => void closeLevelStores(stores));
 process.send?.({ startMs, writeCpuMs, readCpuMs, residentBytes } satisfies ProbeResult);
