@@ -21,7 +21,13 @@ import type { Mark } from "../../cluster/message/object-mark.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { isBucketDeleted } from "./bucket-record.ts";
 import type { JobAlerts } from "./job-alerts.ts";
-import { listMarkedShards, type MarkListing, refreshMark, type ShardRef } from "./marks.ts";
+import {
+  listMarkedShards,
+  type MarkListing,
+  refreshMark,
+  type ShardRef,
+  WHOLE_POOL,
+} from "./marks.ts";
 import { callIndex, isIndexError, objectExists, removeObject } from "./operation.ts";
 import { minSafeAgeMs } from "./read-tracker.ts";
 import { firstShardName, removeDirectory } from "./shard-directory.ts";
@@ -105,11 +111,22 @@ export async function maintainShards(
   options: CollectorOptions,
   signal: AbortSignal,
 ): Promise<void> {
+  const isStopped = () => signal.aborted || options.client.mayHaveReverted(options.pool);
+  const tombstones = new Map<string, ShardRef>();
   for await (const { isShard, ...shard } of listMarkedShards(options, "maintenance")) {
-    if (signal.aborted || options.client.mayHaveReverted(options.pool)) return;
-    await isolateErrors(options, shard, () =>
-      (isShard ? collectShard : removeTombstone)(options, shard),
-    );
+    if (isStopped()) return;
+    if (isShard) await isolateErrors(options, shard, () => collectShard(options, shard));
+    else tombstones.set(shard.bucket, shard);
+  }
+  if (tombstones.size === 0) return;
+  // An unlinked shard can outlast the first shard, and only the tombstone permits its removal.
+  const allPgs = { ...options, share: WHOLE_POOL };
+  for await (const { isShard, bucket } of listMarkedShards(allPgs, "maintenance")) {
+    if (isShard) tombstones.delete(bucket);
+  }
+  for (const tombstone of tombstones.values()) {
+    if (isStopped()) return;
+    await isolateErrors(options, tombstone, () => removeTombstone(options, tombstone));
   }
 }
 

@@ -1,5 +1,7 @@
 import { expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
 import { DAY_MS, ENABLE_VERSIONING } from "../s3/handlers/gateway-fixture.ts";
 import { ascendingKeys, NAME, startShards } from "./shard-fixture.ts";
@@ -178,4 +180,20 @@ test("ListMultipartUploads skips the shards that have no uploads", async () => {
   const { response, operations } = await measure("/bucket?uploads");
   expect(response.all("Key")).toEqual(keys);
   expect(operations).toBeLessThan(35);
+});
+
+test("an unlinked shard is removed even if the rest of its bucket is collected first", async () => {
+  const site = await startShards("g");
+  const { fixture, alice, client, shard, countShards } = site;
+  await pauseMerge(site, "h", "discard");
+  await alice.delete("/bucket");
+  const operate = client.operate.bind(client);
+  client.operate = (address, ...rest) =>
+    address.object === shard(1).object
+      ? Promise.reject(new ClusterError("TIMEOUT", "busy"))
+      : operate(address, ...rest);
+  await fixture.collect(fixture.gateway, new JobAlerts());
+  expect(countShards()).toBe(1);
+  await fixture.collect(fixture.startGateway());
+  expect(countShards()).toBe(0);
 });
