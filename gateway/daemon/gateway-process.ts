@@ -40,7 +40,7 @@ import { S3Server } from "../http/server.ts";
 import { updateCatalog } from "../jobs/catalog-update.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
 import { continueAudit } from "../jobs/index-audit.ts";
-import { type Job, JobRunner } from "../jobs/job-runner.ts";
+import { type Job, JobRunner, runOnFirstGateway } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { RESERVATION_SWEEP_INTERVAL_MS, sweepReservations } from "../jobs/reservation-sweep.ts";
@@ -127,7 +127,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health, config),
-    ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }),
+    // Clients can write while the monitors are down, so quotas need these jobs then too.
+    ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }).map(runOnFirstGateway),
     sweepJob,
     clockCheck(zookeeper, realClock, host),
   ];
@@ -261,7 +262,7 @@ function createJobs(
   }));
 }
 
-/** The ledger is one object, so these jobs run on the elected gateway. */
+/** The ledger is one object, so these jobs run on one gateway. */
 function createUsageJobs(
   { clock, newId }: Gateway,
   index: RootedPool & { readonly client: ClusterClient },

@@ -8,7 +8,13 @@ import { MAX_REPORTS } from "../../client/class/bucket-index/usage-ledger.ts";
 import { decode, encode, type TypeOf } from "../../cluster/wire/codec.ts";
 import type { CollectorOptions } from "../store/collector.ts";
 import { markStep, parseIndexObject, refreshMark } from "../store/marks.ts";
-import { attributesOf, failureToError, isIndexError, operateIfExists } from "../store/operation.ts";
+import {
+  attributesOf,
+  failureToError,
+  isIndexError,
+  operateIfExists,
+  removeObject,
+} from "../store/operation.ts";
 import { initializeRoots } from "../store/roots.ts";
 import { readHeader, ShardLocator } from "../store/shard-locator.ts";
 import { AUDIT_XATTR, auditState, LEDGER_OBJECT } from "../store/usage-ledger.ts";
@@ -28,9 +34,11 @@ export async function continueAudit(options: AuditOptions): Promise<void> {
   const { client, pool, clock } = options;
   const address = { pool, object: LEDGER_OBJECT };
   const results = await operateIfExists(client, address, [{ type: "getAttributes" }]);
+  // No report would replace a reverted ledger's entries for buckets that have since been deleted.
+  if (client.mayHaveReverted(pool, LEDGER_OBJECT)) return await removeObject(client, address);
   const stored = attributesOf(results?.[0]).get(AUDIT_XATTR);
   const state = stored ? decode(auditState, stored) : { isComplete: false, ...NEW_PASS };
-  // The ledger or any shard may have reverted. Start again after the repair (invariant C15).
+  // Any shard may have reverted. Start again after the repair (invariant C15).
   const isPaused = client.mayHaveReverted(pool);
   const isDue =
     state.endedAtMs === 0 || Math.abs(clock.wallMs() - state.endedAtMs) >= AUDIT_PERIOD_MS;

@@ -34,6 +34,17 @@ export interface Job {
   run(signal: AbortSignal, alerts: JobAlerts, share: Share): Promise<void>;
 }
 
+/** Runs a job on one gateway. Unlike an elected gateway, it continues while the monitors are down. */
+export function runOnFirstGateway(job: Job): Job {
+  return {
+    ...job,
+    runsOnEveryGateway: true,
+    async run(signal, alerts, { index }) {
+      if (index === 0) await job.run(signal, alerts, WHOLE_POOL);
+    },
+  };
+}
+
 export interface JobRunnerOptions {
   readonly zookeeper: ZooKeeperClient;
   readonly clock: Clock;

@@ -51,7 +51,7 @@ import { RangeCache } from "./range-cache.ts";
 import { type RootedPool, reportLoss } from "./roots.ts";
 import { firstShardName } from "./shard-directory.ts";
 import { createUploadPager, type UploadListingOptions } from "./upload-listing.ts";
-import { LEDGER_OBJECT, readUsage } from "./usage-ledger.ts";
+import { LEDGER_OBJECT, UsageReader } from "./usage-ledger.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 const CACHE_TTL_MS = 1_000;
@@ -130,6 +130,7 @@ export class Buckets {
   readonly #options: BucketsOptions;
   readonly #catalog: BucketCatalog;
   readonly #owned: OwnedBuckets;
+  readonly #usage: UsageReader;
   /** Keyed by the name of the bucket object. */
   readonly #cache: PromiseCache<Bucket>;
   /**
@@ -143,6 +144,7 @@ export class Buckets {
     this.#options = options;
     this.#catalog = new BucketCatalog(options);
     this.#owned = new OwnedBuckets(this.#catalog.ownerLists);
+    this.#usage = new UsageReader(options, options.clock);
     this.#cache = new PromiseCache(options.clock, {
       ttlMs: CACHE_TTL_MS,
       maxSize: MAX_CACHED_BUCKETS,
@@ -311,14 +313,14 @@ export class Buckets {
 
   /** Counts all versions, and unfinished multipart uploads with their parts. */
   usage({ id, index }: Pick<Bucket, "id" | "index">): Promise<Usage> {
-    return readUsage(this.#options, { type: "bucket", name: id }, index.shards());
+    return this.#usage.read({ type: "bucket", name: id }, index.shards());
   }
 
   /** Returns the usage of a user's buckets, or of all buckets. */
   totalUsage(owner?: string): Promise<Usage & { readonly buckets: number }> {
     const scope = { type: owner === undefined ? "cluster" : "owner", name: owner ?? "" } as const;
     const buckets = owner === undefined ? this.#catalog.listAll() : this.listOwnedBy(owner);
-    return readUsage(this.#options, scope, this.#listShardsOf(buckets));
+    return this.#usage.read(scope, this.#listShardsOf(buckets));
   }
 
   /** Skips a bucket that is deleted during the listing. */

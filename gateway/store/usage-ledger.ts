@@ -13,6 +13,7 @@ import {
   type UsageTotal,
 } from "../../client/class/bucket-index/usage-ledger.ts";
 import { call, decodeOutput } from "../../client/class/class-method.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import type { StepResult } from "../../cluster/message/osd-op.ts";
 import { bool, bytes, decode, optional, record, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -27,6 +28,8 @@ export const LEDGER_DELAY_MS = 15_000;
 const MAX_EXACT_SHARDS = { bucket: 4, owner: 32, cluster: 64 } as const;
 /** Small sums do not need the ledger, and wait only this long for it. */
 const FIRST_TIMEOUT_MS = 2_000;
+/** How long small sums bypass the ledger after it has failed to respond. */
+const BACKOFF_MS = 60_000;
 
 /** Stored with the ledger, so that the loss of the ledger starts a new audit. */
 export const auditState = versioned(
@@ -42,28 +45,46 @@ export const auditState = versioned(
   }),
 );
 
-/** Returns the usage of a scope. `shards` yields its shards, and is read only as far as necessary. */
-export async function readUsage(
-  index: IndexPool,
-  scope: UsageScope,
-  shards: AsyncIterable<{ readonly header: ShardHeader }>,
-): Promise<UsageTotal & { readonly isDelayed: boolean }> {
-  const maxShards = MAX_EXACT_SHARDS[scope.type];
-  const first = await readTotal(index, scope, FIRST_TIMEOUT_MS).catch(ignoreTimeout);
-  if (first?.total !== undefined && first.total.shards > maxShards)
-    return { isDelayed: true, ...first.total };
-  const sum = { isDelayed: false, objects: 0, bytes: 0, shards: 0, buckets: 0 };
-  for await (const { header } of shards) {
-    if (first === undefined && sum.shards === maxShards) {
-      const { total } = await readTotal(index, scope);
-      if (total !== undefined) return { isDelayed: true, ...total };
-    }
-    sum.objects += header.counts.objects;
-    sum.bytes += header.counts.bytes;
-    sum.shards += 1;
-    sum.buckets += Number(header.from.byteLength === 0);
+export class UsageReader {
+  readonly #index: IndexPool;
+  readonly #clock: Clock;
+  #bypassedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(index: IndexPool, clock: Clock) {
+    this.#index = index;
+    this.#clock = clock;
   }
-  return sum;
+
+  /** Returns the usage of a scope. `shards` yields its shards, and is read only as far as necessary. */
+  async read(
+    scope: UsageScope,
+    shards: AsyncIterable<{ readonly header: ShardHeader }>,
+  ): Promise<UsageTotal & { readonly isDelayed: boolean }> {
+    const maxShards = MAX_EXACT_SHARDS[scope.type];
+    const first = await this.#tryReadTotal(scope);
+    if (first?.total !== undefined && first.total.shards > maxShards)
+      return { isDelayed: true, ...first.total };
+    const sum = { isDelayed: false, objects: 0, bytes: 0, shards: 0, buckets: 0 };
+    for await (const { header } of shards) {
+      if (first === undefined && sum.shards === maxShards) {
+        const { total } = await readTotal(this.#index, scope);
+        if (total !== undefined) return { isDelayed: true, ...total };
+      }
+      sum.objects += header.counts.objects;
+      sum.bytes += header.counts.bytes;
+      sum.shards += 1;
+      sum.buckets += Number(header.from.byteLength === 0);
+    }
+    return sum;
+  }
+
+  /** Returns undefined if the ledger does not respond promptly, or has recently failed to. */
+  async #tryReadTotal(scope: UsageScope) {
+    if (this.#clock.nowMs() < this.#bypassedUntilMs) return undefined;
+    const result = await readTotal(this.#index, scope, FIRST_TIMEOUT_MS).catch(ignoreTimeout);
+    if (result === undefined) this.#bypassedUntilMs = this.#clock.nowMs() + BACKOFF_MS;
+    return result;
+  }
 }
 
 /** There is no total if the ledger is missing, corrupt or incomplete, or lacks the scope. */

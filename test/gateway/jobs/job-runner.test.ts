@@ -6,7 +6,7 @@ import { jobReport } from "../../../cluster/message/job-report.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
 import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
-import { type Job, JobRunner } from "../../../gateway/jobs/job-runner.ts";
+import { type Job, JobRunner, runOnFirstGateway } from "../../../gateway/jobs/job-runner.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { WHOLE_POOL } from "../../../gateway/store/marks.ts";
 import { ADDRESSES, ClientFixture } from "../../cluster/zookeeper/client/client-fixture.ts";
@@ -16,7 +16,12 @@ async function start() {
   const fixture = new ClientFixture();
   await fixture.start(...ADDRESSES);
   const failures: unknown[] = [];
-  const startRunner = (name: string, run: Job["run"], runsOnEveryGateway = false) =>
+  const startRunner = (
+    name: string,
+    run: Job["run"],
+    runsOnEveryGateway = false,
+    wrap = (job: Job) => job,
+  ) =>
     new JobRunner({
       zookeeper: fixture.client(),
       clock: fixture.clock,
@@ -24,7 +29,13 @@ async function start() {
       name,
       fail: (error) => failures.push(error),
       jobs: [
-        { name: "the job", intervalMs: 1_000, failureCode: "GC_FAILED", run, runsOnEveryGateway },
+        wrap({
+          name: "the job",
+          intervalMs: 1_000,
+          failureCode: "GC_FAILED",
+          run,
+          runsOnEveryGateway,
+        }),
       ],
     });
   return { fixture, startRunner, failures };
@@ -121,6 +132,21 @@ test("gateways divide the pool, and take over the share of one that stops", asyn
   await fixture.advanceClock(2_500);
   expect(shares).toMatchObject({ b: "0 of 1" });
   await fixture.until(second.stop());
+});
+
+test("the first gateway continues a job while the monitors are down, unlike the elected one", async () => {
+  const { fixture, startRunner } = await start();
+  const ran = new Set<string>();
+  startRunner("elected", async () => void ran.add("elected"));
+  await fixture.advanceClock(2_500);
+  for (const name of ["a", "b"])
+    startRunner(name, async () => void ran.add(name), false, runOnFirstGateway);
+  await fixture.advanceClock(2_500);
+  for (const address of ADDRESSES) await fixture.kill(address);
+  await fixture.advanceClock(60_000);
+  ran.clear();
+  await fixture.advanceClock(2_500);
+  expect([...ran]).toEqual(["a"]);
 });
 
 test("JobAlerts counts every alert but truncates the report to fit in a znode", () => {

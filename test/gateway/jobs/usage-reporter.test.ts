@@ -195,3 +195,32 @@ test("a quota counts this gateway's writes until they can have reached the ledge
   fixture.clock.advance(LEDGER_DELAY_MS);
   expect([await put(5), await put(4)]).toEqual([403, 200]);
 });
+
+test("a ledger that may have reverted is rebuilt without its deleted buckets", async () => {
+  const { fixture, alice, jobs, buckets } = await start(40);
+  await alice.put("/other");
+  await alice.put("/other/a", Buffer.alloc(1_000));
+  await jobs.report();
+  const revert = fixture.cluster.saveObject(INDEX_POOL, LEDGER_OBJECT);
+  for (const path of ["/other/a", "/other"]) await alice.delete(path);
+  await fixture.collectAfter(DAY_MS, 2);
+  revert();
+  fixture.cluster.lost.add(LEDGER_OBJECT);
+  await jobs.audit();
+  const beforeCheck = await buckets.totalUsage("alice");
+  fixture.cluster.lost.clear();
+  await jobs.audit();
+  expect([beforeCheck, await buckets.totalUsage("alice")]).toMatchObject([
+    { bytes: 40, isDelayed: false },
+    { bytes: 40, isDelayed: true },
+  ]);
+});
+
+test("small sums do not wait again for a ledger that has just timed out", async () => {
+  const { fixture, buckets, usage } = await start();
+  const operate = vi.spyOn(fixture.gateway.client, "operate");
+  operate.mockRejectedValueOnce(new ClusterError("TIMEOUT", "down"));
+  for (let count = 0; count < 3; count++) await buckets.totalUsage("alice");
+  expect(operate.mock.calls.filter(([{ object }]) => object === LEDGER_OBJECT)).toHaveLength(1);
+  expect(await usage()).toMatchObject({ objects: 6, isDelayed: true });
+});

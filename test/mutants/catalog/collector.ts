@@ -51,6 +51,17 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "collector/reverted-ledger-kept",
+    invariant: "G27: a ledger that may have reverted is rebuilt.",
+    file: "gateway/jobs/index-audit.ts",
+    find: "await removeObject(client, address)",
+    replace: "undefined",
+    killedBy: {
+      test: "test/gateway/jobs/usage-reporter.test.ts",
+      title: "a ledger that may have reverted",
+    },
+  },
+  {
     name: "collector/discards-pending-deletes",
     invariant: "G1: a shard of a deleted bucket remains until its stripes are deleted.",
     file: "osd/class/bucket-index/bucket-index.ts",
