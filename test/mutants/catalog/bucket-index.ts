@@ -128,7 +128,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     invariant: "G24: a sealed shard owns no key.",
     file: "osd/class/bucket-index/shard.ts",
     find: 'if (state === "sealed") return false;',
-    replace: "",
+    replace: 'if (state === "detached") return false;',
     killedBy: { scenario: "gateway-memory", seed: 1 },
   },
   {
@@ -152,7 +152,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     invariant: "G24: a shard is trimmed before its range grows.",
     file: "osd/class/bucket-index/sealing.ts",
     find: "await hasEntries(context, sealed)",
-    replace: "false",
+    replace: "sealed.counts.entries > 0",
     killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "does not revive" },
   },
   {
@@ -200,7 +200,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     invariant: "G1: a checkpoint applies only to its own generation.",
     file: "gateway/store/shard-directory.ts",
     find: "saved?.generation === generation",
-    replace: "saved !== undefined",
+    replace: "saved !== undefined && saved.generation <= generation",
     killedBy: { test: "test/gateway/store/shard-directory.test.ts", title: "a retry resumes" },
   },
   {
