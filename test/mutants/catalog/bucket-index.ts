@@ -129,7 +129,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shard.ts",
     find: 'if (state === "sealed") return false;',
     replace: 'if (state === "detached") return false;',
-    killedBy: { scenario: "gateway-memory", seed: 1 },
+    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "before a write" },
   },
   {
     name: "shards/sequence-reused",
