@@ -76,6 +76,9 @@ function planMove(context: PoolContext, leader: LeaderState, summary: PgSummary)
     deviceClassOf(map.crush, osd),
   );
   if (!classes.includes("hdd") || !classes.includes("ssd")) return undefined;
+  const withDefault = withRule(context, AUTOMATIC_RULE);
+  if (withDefault === undefined || ruleNameOf(withDefault, pool) !== ruleNameOf(map, pool))
+    return undefined;
   const moved = withSsdRule(context);
   if (moved === undefined || !hasRoom({ ...context, map: moved }, leader, summary))
     return undefined;
@@ -109,24 +112,27 @@ function hasRoom(
 function planRetreat(context: PoolContext): Edit | undefined {
   const { map, pool, name } = context;
   const original = ruleNameOf(map, pool).slice(0, -SSD_RULE_SUFFIX.length);
-  const moved = withRule(context, original) ?? withRule(context, AUTOMATIC_RULE);
+  const restored = withRule(context, original);
+  const moved = restored ?? withRule(context, AUTOMATIC_RULE);
   if (moved === undefined) return undefined;
   const replicas = mapPgs(map, pool).flat();
   const gainedReplicas = mapPgs(moved, pool).flat().length - replicas.length;
   const full = replicas.find((osd) => map.osds.get(osd)?.fullness !== "ok");
-  if (gainedReplicas < 0 || (gainedReplicas === 0 && full === undefined)) return undefined;
-  const reason =
-    gainedReplicas > 0 ? "too few are left for all replicas" : `osd.${full} is nearly full`;
-  return edit(moved, `moving pool "${name}" off SSDs: ${reason}`);
+  const retreat = (reason: string) => edit(moved, `moving pool "${name}" off SSDs: ${reason}`);
+  if (gainedReplicas < 0) return undefined;
+  if (gainedReplicas > 0) return retreat("too few are left for all replicas");
+  if (full !== undefined) return retreat(`osd.${full} is nearly full`);
+  if (restored === undefined || withSsdRule({ ...context, map: restored })) return undefined;
+  return retreat(
+    `rule "${original}" has changed; remove rule "${ruleNameOf(map, pool)}" to let the pool return`,
+  );
 }
 
-/** Returns undefined unless the pool uses the default rule, and that rule is a plain one. */
+/** Returns undefined unless the pool's rule is a plain one, and matches any existing copy. */
 function withSsdRule(context: PoolContext): OsdMap | undefined {
   const { map, pool } = context;
   const { rules, itemNames, typeNames } = map.crush;
   const name = ruleNameOf(map, pool);
-  const withDefault = withRule(context, AUTOMATIC_RULE);
-  if (withDefault === undefined || ruleNameOf(withDefault, pool) !== name) return undefined;
   const [take, choose] = rules[poolRuleIdOf(map, pool) ?? -1]?.steps ?? [];
   const plain = {
     type: "crushCreateRule",

@@ -1,9 +1,11 @@
 import { expect, test } from "vitest";
+import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { osdId, poolId } from "../../../../cluster/base/ids.ts";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { GATEWAY_POOL_NAMES } from "../../../../cluster/map/pool-info.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
 import type { OsdStat } from "../../../../cluster/message/osd-report.ts";
+import { printText } from "../../../../crush/format/text-printer.ts";
 import { RETURN_DELAY_MS, SETTLE_MS } from "../../../../monitor/controller/core/ssd-placement.ts";
 import { pinChosenRules } from "../../../../monitor/controller/edit/ssd-rules.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
@@ -102,6 +104,20 @@ test("stays when a whole host is out, because hard disks would add no replica", 
   cluster.after(SETTLE_MS);
   cluster.apply({ type: "osdOut", osds: [osdId(4), osdId(5)] });
   expect(cluster.after(SETTLE_MS)).toBe(true);
+});
+
+test("follows the original rule when that gets a wider failure domain", () => {
+  const cluster = new MixedCluster([0, 1, 2]);
+  const [byHost, byOsd] = ["chooseleaf firstn 0 type host", "choose firstn 0 type osd"];
+  const replaceStep = (from: string, to: string) =>
+    cluster.apply({
+      type: "crushSetMap",
+      map: utf8(printText(cluster.map.crush).replace(from, to)),
+    });
+  replaceStep(byHost, byOsd);
+  expect([cluster.after(SETTLE_MS), cluster.after(0)]).toEqual([true, true]);
+  replaceStep(byOsd, byHost);
+  expect([cluster.after(0), cluster.after(RETURN_DELAY_MS)]).toEqual([false, false]);
 });
 
 test("keeps a rule that the operator has set or restored, even the default one", () => {
