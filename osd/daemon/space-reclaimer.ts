@@ -25,6 +25,7 @@ export interface SpaceReclaimerOptions {
 export class SpaceReclaimer {
   readonly #options: SpaceReclaimerOptions;
   #isRunning = false;
+  #isUrgent = false;
   #commits = 0;
   #idleMs = 0;
   #msSinceLastRound = 0;
@@ -37,6 +38,7 @@ export class SpaceReclaimer {
   tick(elapsedMs: number, { commits, isUrgent }: { commits: number; isUrgent: boolean }): void {
     this.#idleMs = commits === this.#commits ? this.#idleMs + elapsedMs : 0;
     this.#commits = commits;
+    this.#isUrgent = isUrgent;
     if (this.#isRunning) return;
     this.#msSinceLastRound += elapsedMs;
     const isIdle = () => this.#idleMs >= QUIET_MS;
@@ -45,7 +47,7 @@ export class SpaceReclaimer {
     this.#msSinceLastRound = 0;
     const { store, log, fail } = this.#options;
     const throttle = (bytes: number) => this.#throttle(bytes);
-    store.reclaim({ isUrgent, isIdle, log, throttle }).then(() => {
+    store.reclaim({ isUrgent: () => this.#isUrgent, isIdle, log, throttle }).then(() => {
       this.#isRunning = false;
     }, fail);
   }

@@ -86,7 +86,7 @@ export class Cleaner {
   }
 
   #chooseMode({ isUrgent, isIdle }: ReclaimOptions): Mode {
-    if (isUrgent) return "urgent";
+    if (isUrgent()) return "urgent";
     return isIdle() || this.#pressure >= CLEANING_PRESSURE ? "normal" : "busy";
   }
 

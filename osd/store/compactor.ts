@@ -44,8 +44,8 @@ export class Compactor {
 
   /** Runs one pass. Does not touch the databases if nothing has changed since the last pass. */
   async run(options: ReclaimOptions): Promise<void> {
-    if (options.isUrgent && !this.#wasUrgent) this.#meta.markDue();
-    this.#wasUrgent = options.isUrgent;
+    if (options.isUrgent() && !this.#wasUrgent) this.#meta.markDue();
+    this.#wasUrgent = options.isUrgent();
     await this.cleaner.run(options);
     // A pass over the metadata can take long, so the cleaner gets a turn at each of its steps.
     const throttle = (bytes: number) =>

@@ -149,7 +149,7 @@ export class MetaCompactor {
     const awaited = this.#awaitedBytes;
     if (awaited !== undefined && (await this.#target.metaFreeBytes(awaited)) >= awaited)
       return true;
-    if (!options.isUrgent && writeCount < META_WRITES_PER_RECORD * recordCount) return false;
+    if (!options.isUrgent() && writeCount < META_WRITES_PER_RECORD * recordCount) return false;
     // Each write makes at most one record obsolete, and large values are not in this database.
     const estimate = writeCount * MAX_INLINE_VALUE_BYTES;
     if (estimate < garbageThreshold(this.#windowBytes, options)) return false;
@@ -207,7 +207,7 @@ export class MetaCompactor {
 function garbageThreshold(windowBytes: number, { isUrgent }: ReclaimOptions): number {
   return Math.max(
     MIN_GARBAGE_BYTES,
-    windowBytes * (isUrgent ? URGENT_GARBAGE_SHARE : GARBAGE_SHARE),
+    windowBytes * (isUrgent() ? URGENT_GARBAGE_SHARE : GARBAGE_SHARE),
   );
 }
 

@@ -125,8 +125,8 @@ export interface StoreSpace {
 }
 
 export interface ReclaimOptions {
-  /** The disk is nearly full, so even a small gain is worth a compaction. */
-  readonly isUrgent: boolean;
+  /** Whether the disk is nearly full now, so that even a small gain is worth a compaction. */
+  readonly isUrgent: () => boolean;
   /** Whether no client has written for a few seconds. This can change during a long pass. */
   readonly isIdle: () => boolean;
   /** Resolves when this much background I/O may proceed. A rejection aborts `reclaim`. */

@@ -72,6 +72,13 @@ describe("SpaceReclaimer", () => {
     return { reclaimer, rounds, admitted };
   }
 
+  test("a running round stops being urgent once the disk has room", () => {
+    const { reclaimer, rounds } = start();
+    reclaimer.tick(3_000, { commits: 1, isUrgent: true });
+    reclaimer.tick(3_000, { commits: 2, isUrgent: false });
+    expect(rounds.map((round) => round.isUrgent())).toEqual([false]);
+  });
+
   test.each([
     { isBusy: false, isUrgent: false, seconds: 1 },
     { isBusy: true, isUrgent: false, seconds: 1 },
@@ -82,7 +89,7 @@ describe("SpaceReclaimer", () => {
       const { reclaimer, rounds } = start();
       for (let second = 1; second <= 3 * seconds; second++) {
         reclaimer.tick(1_000, { commits: isBusy ? second : 0, isUrgent });
-        expect(rounds).toMatchObject(second < seconds ? [] : [{ isUrgent }]);
+        expect(rounds.map((round) => round.isUrgent())).toEqual(second < seconds ? [] : [isUrgent]);
       }
       expect(rounds[0]?.isIdle()).toBe(!isBusy);
     },

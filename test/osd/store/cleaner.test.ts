@@ -31,7 +31,7 @@ function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
   };
   const run = (mode = "busy") =>
     cleaner.run({
-      isUrgent: mode === "urgent",
+      isUrgent: () => mode === "urgent",
       isIdle: () => mode === "idle",
       throttle,
       log: SILENT_LOG,

@@ -37,7 +37,12 @@ async function fillStore(blobStore: BlobStoreKind, { count = 24, size = MIB } = 
     await rm(directory, { recursive: true });
   });
   const reclaim = (isUrgent = false, isIdle = true) =>
-    store.reclaim({ isUrgent, isIdle: () => isIdle, log: SILENT_LOG, throttle: async () => {} });
+    store.reclaim({
+      isUrgent: () => isUrgent,
+      isIdle: () => isIdle,
+      log: SILENT_LOG,
+      throttle: async () => {},
+    });
   const bytes = patternOf(size, 1);
   const live = new Set(Array.from({ length: count }, (_, index) => index));
   const object = (index: number) => store.open(keyOf(`object-${index}`));

@@ -200,7 +200,7 @@ describe("a damaged table", () => {
     expect(await countIntact(store)).toBe(3);
     await write(store, 8_002);
     await store.reclaim({
-      isUrgent: true,
+      isUrgent: () => true,
       isIdle: () => true,
       log: SILENT_LOG,
       throttle: async () => {},

@@ -35,7 +35,7 @@ withTmpfs.each(BLOB_STORE_KINDS)(
     expectBytes(await store.read(object, 0, data.length), data);
     await writeFull(store, object, patternOf(1, 1));
     await store.reclaim({
-      isUrgent: true,
+      isUrgent: () => true,
       isIdle: () => true,
       log: SILENT_LOG,
       throttle: async () => {},

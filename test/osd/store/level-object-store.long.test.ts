@@ -82,7 +82,7 @@ describe("an on-disk store", () => {
       await store.sweep();
       expect(await measureMebibytes()).toEqual([6, 4]);
       await store.reclaim({
-        isUrgent: false,
+        isUrgent: () => false,
         isIdle: () => true,
         log: SILENT_LOG,
         throttle: async () => {},

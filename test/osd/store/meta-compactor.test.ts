@@ -23,7 +23,7 @@ test("a restart resumes a scan, and starts one only if the saved state is lost",
       WINDOW_BYTES,
     );
     await compactor.run({
-      isUrgent: false,
+      isUrgent: () => false,
       isIdle: () => true,
       log: SILENT_LOG,
       throttle: async () => {},
