@@ -1,7 +1,7 @@
 /**
  * An OSD's data directory: an identity file and the object store.
  *
- *   osd.json    {"format": 1, "cluster": "...", "uuid": "...", "osd": 3, "blobStore": "leveldb"}
+ *   osd.json    {"format": 3, "cluster": "...", "uuid": "...", "osd": 3, "blobStore": "leveldb"}
  *   store/
  *
  * The UUID is generated with the directory, and the OSD ID is recorded only once the store exists.
@@ -16,13 +16,14 @@ import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
+import { DiskSpace } from "../store/disk-space.ts";
 import { linkMetadata, metadataPathOf } from "../store/metadata-device.ts";
 
 export const IDENTITY_FILE = "osd.json";
 const STORE_DIRECTORY = "store";
-/** Format 2 stops older Kelp versions, which cannot read segment files, from opening the store. */
-const FORMATS: Readonly<Record<BlobStoreKind, number>> = { leveldb: 1, files: 2 };
-const MAX_FORMAT = 2;
+const FORMAT = 3;
+/** The formats of stores that have a single extent database instead of partitions. */
+const OLD_FORMATS: Readonly<Record<BlobStoreKind, number>> = { leveldb: 1, files: 2 };
 const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;
 /** Created by mkfs on a new file system. */
 export const LOST_AND_FOUND = "lost+found";
@@ -72,7 +73,10 @@ export async function claimDirectory(
   const found = await readIdentity(directory);
   const identity = found ?? (await createIdentity(directory, { cluster, uuid }, blobStore));
   if (identity.cluster === cluster) {
-    if (blobStore === undefined || blobStore === identity.blobStore) return identity;
+    if (blobStore === undefined || blobStore === identity.blobStore) {
+      await upgradeFormat(directory);
+      return identity;
+    }
     throw configError(
       `cannot use --blob-store ${blobStore}: ${directory} was created with --blob-store ${identity.blobStore}; ` +
         "omit the option, or replace the OSD using an empty directory",
@@ -83,6 +87,19 @@ export async function claimDirectory(
     `${directory} holds ${owner} of cluster ${identity.cluster}, but the coordinator serves cluster ${cluster}; ` +
       "specify the matching coordinator or another directory",
   );
+}
+
+/**
+ * Locks out older Kelp versions. Call this before the store is converted: they would report a
+ * converted store as corrupt, or write to the old database that an interrupted conversion has left.
+ */
+export async function upgradeFormat(directory: string): Promise<void> {
+  const path = join(directory, IDENTITY_FILE);
+  const text = await readFile(path, "utf8");
+  const { format } = parseObject(text);
+  if (format === FORMAT) return;
+  await new DiskSpace(storeDirectory(directory)).releaseBallastIfFull();
+  await writeIdentity(directory, parseIdentity(text, path), { exclusive: false });
 }
 
 /** Throws unless the mount point exists. Creating it could hide that the device is not mounted. */
@@ -158,8 +175,7 @@ async function writeIdentity(
   identity: DataIdentity,
   { exclusive }: { readonly exclusive: boolean },
 ): Promise<void> {
-  const format = FORMATS[identity.blobStore];
-  const text = `${JSON.stringify({ format, ...identity }, undefined, 2)}\n`;
+  const text = `${JSON.stringify({ format: FORMAT, ...identity }, undefined, 2)}\n`;
   await writeDurableFile(join(directory, IDENTITY_FILE), text, { exclusive, mode: WORLD_READABLE });
 }
 
@@ -181,14 +197,14 @@ async function readIdentityFile(
 function parseIdentity(text: string, path: string): DataIdentity {
   const fields = parseObject(text);
   const { format, cluster, uuid, osd, recoveryZxid, blobStore: kind = DEFAULT_BLOB_STORE } = fields;
-  if (typeof format === "number" && format > MAX_FORMAT) {
-    const message = `${path} has format ${format}, but this version supports only formats up to ${MAX_FORMAT}; upgrade Kelp`;
+  if (typeof format === "number" && format > FORMAT) {
+    const message = `${path} has format ${format}, but this version supports only formats up to ${FORMAT}; upgrade Kelp`;
     throw new ClusterError("PROGRAM_OUTDATED", message);
   }
   const blobStore = BLOB_STORE_KINDS.find((known) => known === kind);
   const isValid =
     blobStore !== undefined &&
-    format === FORMATS[blobStore] &&
+    (format === FORMAT || format === OLD_FORMATS[blobStore]) &&
     typeof cluster === "string" &&
     typeof uuid === "string" &&
     (recoveryZxid === undefined || Number.isSafeInteger(recoveryZxid)) &&

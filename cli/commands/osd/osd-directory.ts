@@ -18,6 +18,7 @@ import {
   removeIdentity,
   requireMetadataMount,
   storeDirectory,
+  upgradeFormat,
 } from "../../../osd/daemon/data-directory.ts";
 import type { FsckProgress } from "../../../osd/store/fsck.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
@@ -164,6 +165,7 @@ async function runFsck({ dir, json, repair, trustMetadata }: FsckFlags): Promise
   if (osd === undefined) throw new OperationError("FAILED", `${dir} is not an OSD data directory`);
   const { requireBaseline } = await import("../../../osd/daemon/baseline.ts");
   await requireBaseline(dir);
+  if (repair === true) await upgradeFormat(dir);
   const store = { directory: storeDirectory(dir), blobStore, trustMetadata };
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {

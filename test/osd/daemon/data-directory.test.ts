@@ -38,7 +38,7 @@ test("an empty directory gets an identity once and keeps it", async () => {
   expect(await claimDirectory(directory, "ours")).toEqual({ ...identity, osd: 3 });
   expect(await readdir(directory)).toEqual(["osd.json", "store"]);
   const text = await readFile(join(directory, "osd.json"), "utf8");
-  expect(JSON.parse(text)).toEqual({ format: 1, ...identity, osd: 3 });
+  expect(JSON.parse(text)).toEqual({ format: 3, ...identity, osd: 3 });
 });
 
 test("a directory keeps its kind of blob store and rejects another", async () => {
@@ -49,8 +49,22 @@ test("a directory keeps its kind of blob store and rejects another", async () =>
     message: expect.stringContaining("was created with --blob-store files"),
   });
   expect(await claimDirectory(directory, "ours")).toEqual({ ...identity, blobStore: "files" });
-  // Versions without segment files accept only format 1.
-  expect(JSON.parse(await readFile(join(directory, "osd.json"), "utf8")).format).toBe(2);
+});
+
+test.each([
+  { format: 1, blobStore: "leveldb" },
+  { format: 2, blobStore: "files" },
+])("claiming a directory of format $format locks out older versions", async (fields) => {
+  const directory = await createOsdDirectory();
+  const path = join(directory, "osd.json");
+  const old = { cluster: "ours", uuid: "u", osd: 3, recoveryZxid: 7, ...fields };
+  await writeFile(path, JSON.stringify(old));
+  await expect(claimDirectory(directory, "theirs")).rejects.toMatchObject({
+    code: "CONFIG_INVALID",
+  });
+  expect(JSON.parse(await readFile(path, "utf8"))).toEqual(old);
+  await claimDirectory(directory, "ours");
+  expect(JSON.parse(await readFile(path, "utf8"))).toEqual({ ...old, format: 3 });
 });
 
 test("an identity file that names no blob store means leveldb", async () => {
@@ -115,7 +129,7 @@ test.each([
   ['{"format": 1, "cluster": "ours"}', "STORE_CORRUPT"],
   ['{"format": 1, "cluster": "ours", "uuid": "u", "osd": -1}', "STORE_CORRUPT"],
   ['{"format": 2, "cluster": "ours", "uuid": "u", "blobStore": "tape"}', "STORE_CORRUPT"],
-  ['{"format": 3}', "PROGRAM_OUTDATED"],
+  ['{"format": 4}', "PROGRAM_OUTDATED"],
 ])("rejects the identity file %j", async (text, code) => {
   const directory = newPath();
   await mkdir(directory);
