@@ -123,12 +123,8 @@ export async function verifyTableFile(
 }
 
 /** Returns `size` bytes, with zeros in place of bad sectors and of a missing tail or file. */
-export async function readDamagedFile(
-  path: string,
-  size: number,
-  buffer = Buffer.allocUnsafeSlow(size),
-): Promise<Buffer> {
-  const bytes = buffer.subarray(0, size);
+export async function readDamagedFile(path: string, size: number): Promise<Buffer> {
+  const bytes = Buffer.allocUnsafeSlow(size);
   const file = await ignoreMissing(open(path));
   try {
     if (file === undefined) return bytes.fill(0);

@@ -1,9 +1,10 @@
 /** Names the directories of partitions, and finds the blobs in the tables of a closed database. */
 import { randomBytes } from "node:crypto";
-import { readdir, rm, stat } from "node:fs/promises";
+import { open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { readDamagedFile, verifyTableFile } from "../../cluster/kv/level-check.ts";
+import { verifyTableFile } from "../../cluster/kv/level-check.ts";
 import {
+  corruptFileError,
   KEY_TRAILER_SIZE,
   readDatabaseFiles,
   type TableFile,
@@ -98,13 +99,16 @@ export class TableScanner {
   /** A sparse bitmap of blob numbers. */
   readonly #seen = new Map<number, number>();
 
-  /** Does not verify checksums. */
+  /** Does not verify checksums. Throws if a table is unreadable, rather than omit its blobs. */
   async scan(directory: string, tables: readonly TableFile[]): Promise<PartitionContents> {
     const entries: BlobEntry[] = [];
     let hiddenBytes = 0;
     const buffer = Buffer.allocUnsafeSlow(Math.max(0, ...tables.map(({ size }) => size)));
     for (const { name, size } of tables) {
-      const bytes = await readDamagedFile(join(directory, name), size, buffer);
+      const bytes = buffer.subarray(0, size);
+      const file = await open(join(directory, name));
+      const { bytesRead } = await file.read(bytes, 0, size, 0).finally(() => file.close());
+      if (bytesRead < size) throw corruptFileError(directory, `table ${name} is truncated`);
       for (const { entry, isPut } of readRecords(bytes, numberOfName(name))) {
         if (this.#markSeen(entry.number) && isPut) entries.push(entry);
         else hiddenBytes += entry.length;

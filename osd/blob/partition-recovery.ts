@@ -2,9 +2,9 @@
  * Brings the partition index into agreement with the directories, after a crash or damage. A start
  * reads only the tables of partitions that were open or have no record (invariants R8, R9 and R13).
  */
-import { link, mkdir, readdir, stat } from "node:fs/promises";
+import { copyFile, link, mkdir, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { readDatabaseFiles, type TableFile } from "../../cluster/kv/level-manifest.ts";
@@ -20,6 +20,7 @@ import {
   repairTables,
   STAGING_SUFFIX,
   TableScanner,
+  tableName,
 } from "./partition-files.ts";
 import { type Partition, PartitionIndex } from "./partition-index.ts";
 
@@ -51,7 +52,7 @@ export async function openIndexDatabase(options: PartitionOptions): Promise<Leve
   const directory = join(options.directory, INDEX_DIRECTORY);
   const beforeRepair = (problem: string) => options.beforeRepair(`index ${problem}`);
   const common = { directory, beforeRepair, allowSyncReads, ...INDEX_OPTIONS };
-  if (!verifyAll) return await openLevelStore({ create, ...common });
+  if (!verifyAll) return await openLevelStore({ create, ...common }).catch(adviseRepair);
   return await openLevelStore({ create, ...common, verifyFiles: "all" }).catch(async (error) => {
     const names = await readdir(options.directory).catch(() => undefined);
     if (!isClusterError(error, "STORE_CORRUPT") || names === undefined) throw error;
@@ -95,10 +96,7 @@ export class PartitionRecovery {
     return partitions;
   }
 
-  /**
-   * Has LevelDB move the records in a partition's log to a table. Without a usable manifest, the
-   * log's blobs are lost, and the tables are still indexed.
-   */
+  /** Has LevelDB move the records in a partition's log to a table, even without a manifest. */
   async replayLog(name: string): Promise<void> {
     const directory = this.#pathOf(name);
     const beforeRepair = (problem: string) => this.#options.beforeRepair(`${name} ${problem}`);
@@ -108,7 +106,26 @@ export class PartitionRecovery {
     } catch (error) {
       if (!isClusterError(error, "STORE_CORRUPT")) throw error;
       await beforeRepair(`cannot be opened: ${error.message}`);
+      await this.#salvageLogs(name);
     }
+  }
+
+  /** Replays a partition's logs in a new database, and moves the resulting tables back. */
+  async #salvageLogs(name: string): Promise<void> {
+    const directory = this.#pathOf(name);
+    const staging = this.#pathOf(createPartitionName(numberOfName(name))) + STAGING_SUFFIX;
+    const options = { directory: staging, ...EXTENT_STORE_OPTIONS };
+    await (await openLevelStore({ create: true, ...options })).close();
+    const files = await readdir(directory);
+    for (const log of files.filter((file) => file.endsWith(".log")))
+      await copyFile(join(directory, log), join(staging, log));
+    await closeDatabase(await openLevelStore(options), staging);
+    const lastNumber = Math.max(0, ...files.map((file) => numberOfName(file) || 0));
+    for (const table of await listTables(staging)) {
+      const unused = tableName(lastNumber + numberOfName(table.name));
+      await renameDurably(join(staging, table.name), join(directory, unused));
+    }
+    await removeDirectory(staging);
   }
 
   /** Derives a closed partition's entries from its verified tables. */
@@ -156,6 +173,12 @@ export class PartitionRecovery {
   #pathOf(name: string): string {
     return join(this.#options.directory, name);
   }
+}
+
+function adviseRepair(cause: unknown): never {
+  if (!isClusterError(cause, "STORE_CORRUPT")) throw cause;
+  const message = `${cause.message}; try kelp osd fsck --repair first`;
+  throw new ClusterError("STORE_CORRUPT", message, { cause });
 }
 
 async function hasLogRecords(directory: string): Promise<boolean> {

@@ -76,12 +76,12 @@ export class PartitionWriter implements Usage {
     await this.#database.flush();
     // Scan while the database still serves reads, and again only if a compaction has changed it.
     const scanned = (await ignoreMissing(listTables(directory))) ?? [];
-    let contents = await new TableScanner().scan(directory, scanned);
+    let contents = await new TableScanner().scan(directory, scanned).catch(() => undefined);
     this.#isReadable = false;
     await this.#readTracker.waitForEarlierReads();
     await closeDatabase(this.#database, directory);
     const tables = await listTables(directory);
-    if (!isDeepStrictEqual(tables, scanned))
+    if (contents === undefined || !isDeepStrictEqual(tables, scanned))
       contents = await new TableScanner().scan(directory, tables);
     const others = contents.entries.filter(({ number }) => !this.#deleted.has(number));
     const isComplete =

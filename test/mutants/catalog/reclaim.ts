@@ -77,6 +77,14 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     killedBy: { test: PARTITION_TEST, title: "a crash at any step" },
   },
   {
+    name: "reclaim/drops-intact-log",
+    invariant: "R8: an open partition without a manifest keeps the blobs in its log.",
+    file: "osd/blob/partition-recovery.ts",
+    find: "await this.#salvageLogs(name);",
+    replace: "void this.#salvageLogs;",
+    killedBy: { test: PARTITION_TEST, title: "an open partition without a manifest" },
+  },
+  {
     name: "reclaim/trusts-flush",
     invariant: "R13: a copy replaces its sources only if its tables hold every blob.",
     file: "osd/blob/partition-writer.ts",

@@ -1,6 +1,6 @@
 /** These tests run on real LevelDB, with tiny partitions. */
 import { cpSync, existsSync } from "node:fs";
-import { readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { open, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -301,18 +301,38 @@ describe("damage", () => {
     await fixture.expectExactly([2]);
   });
 
-  test("an open partition without a manifest loses only its log", async () => {
+  test("an open partition without a manifest keeps its tables and its log", async () => {
     const fixture = await Fixture.create([1]);
     await fixture.store.write([blobOf(2)]);
     await fixture.store.close();
     const directory = await fixture.pathOf(1);
-    await (await openLevelStore({ directory, ...EXTENT_STORE_OPTIONS })).close();
+    const reopened = new KvBlobStore(await openLevelStore({ directory, ...EXTENT_STORE_OPTIONS }));
+    await reopened.write([blobOf(3)]);
+    await reopened.close();
     const manifest = (await readdir(directory)).find((name) => name.startsWith("MANIFEST"));
     await rm(join(directory, `${manifest}`));
     await writeFile(join(directory, "000099.ldb"), "");
     await fixture.restart();
     expect(fixture.repairs).toHaveLength(2);
-    await fixture.expectExactly([1, 2]);
+    await fixture.expectExactly([1, 2, 3]);
+  });
+
+  test("a read error while a partition is indexed loses no blob", async () => {
+    const fixture = await Fixture.create();
+    await fixture.store.write([blobOf(1)]);
+    const handle = await open(fixture.root);
+    await handle.close();
+    vi.spyOn(TableScanner.prototype, "scan").mockImplementationOnce(function (
+      this: TableScanner,
+      ...args
+    ) {
+      const read = vi.spyOn(Object.getPrototypeOf(handle), "read");
+      read.mockRejectedValue(Object.assign(new Error("I/O error"), { code: "EIO" }));
+      return this.scan(...args).finally(() => read.mockRestore());
+    });
+    await fixture.restart().catch(() => fixture.index.close());
+    await fixture.restart();
+    await fixture.expectExactly([1]);
   });
 
   test("only a full verification rebuilds a missing index", async () => {
