@@ -39,9 +39,10 @@ const { blobs } = stores;
 const startMs = performance.now();
 const bytes = randomBytes(256 << 10);
 let next = request.blobCount;
-const writeCpuMs = await measureCpuMs(request.writeCount, () =>
-  blobs.write(Array.from({ length: 4 }, () => ({ number: next++, bytes }))),
-);
+const write = () => blobs.write(Array.from({ length: 4 }, () => ({ number: next++, bytes })));
+// The first pass absorbs the garbage collection and compaction that follow a start.
+await measureCpuMs(request.writeCount, write);
+const writeCpuMs = await measureCpuMs(request.writeCount, write);
 const readCpuMs = await measureCpuMs(request.readCount, async () =>
   assertDefined(await blobs.read(randomInt(request.blobCount)), "a stored blob"),
 );
