@@ -37,6 +37,10 @@ async function syncParent(parent: string): Promise<void> {
   }
 }
 
+export async function exists(path: string): Promise<boolean> {
+  return (await ignoreMissing(stat(path))) !== undefined;
+}
+
 async function isDirectory(path: string): Promise<boolean> {
   return (await ignoreMissing(stat(path)))?.isDirectory() ?? false;
 }

@@ -22,6 +22,7 @@ import { isServiceError } from "../service-error.ts";
 import type { BucketIndex } from "../store/bucket-index.ts";
 import type { BucketRecord } from "../store/bucket-record.ts";
 import { NEW_SHARD } from "../store/buckets.ts";
+import { parseIndexObject } from "../store/marks.ts";
 import { callIndex, isIndexError, listObjectNames, type PoolListing } from "../store/operation.ts";
 import type { ShardRange } from "../store/range-cache.ts";
 import { firstShardName, ShardDirectory, shardNamePrefix } from "../store/shard-directory.ts";
@@ -69,8 +70,8 @@ export async function searchShards(
 export async function findRevertibleBuckets(scan: Scan): Promise<ReadonlySet<string>> {
   const buckets = new Set<string>();
   for await (const object of listObjectNames(scan.partialListing)) {
-    const [, bucket] = /^index\.([^.]+\.[^.]+)/.exec(object) ?? [];
-    if (bucket !== undefined && scan.context.wasLost(scan.pool, object)) buckets.add(bucket);
+    const shard = parseIndexObject(object);
+    if (shard?.isShard && scan.context.wasLost(scan.pool, object)) buckets.add(shard.bucket);
   }
   return buckets;
 }

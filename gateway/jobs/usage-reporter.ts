@@ -19,7 +19,7 @@ import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, type MarkListing, markStep, parseIndexObject } from "../store/marks.ts";
 import { callIndex, type IndexPool } from "../store/operation.ts";
 import { firstShardName } from "../store/shard-directory.ts";
-import { ignoreMissingShard, readHeader, type Shard } from "../store/shard-locator.ts";
+import { ignoreMissingShard, isInService, readHeader, type Shard } from "../store/shard-locator.ts";
 import { LEDGER_OBJECT } from "../store/usage-ledger.ts";
 
 const CONCURRENCY = 16;
@@ -71,9 +71,7 @@ export class UsageReporter {
     const ledger = { pool, object: LEDGER_OBJECT };
     const { revision } = await callIndex(client, ledger, ledgerClass.revision, {});
     const { buckets, shards } = await this.#read(objects, alerts);
-    const serving = shards.filter(
-      ({ header: { state } }) => state === "open" || state === "closing",
-    );
+    const serving = shards.filter(({ header }) => isInService(header));
     const selected = selectDisjoint(serving);
     const { appliedCount } = await callIndex(client, ledger, ledgerClass.report, {
       revision,

@@ -19,7 +19,7 @@ import {
 import type { ShardHeader } from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
+import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
 import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
@@ -115,7 +115,7 @@ export class BucketIndex {
         // A split is moving the key. Measure the stall from the first BUSY response, excluding the
         // time to reach the shard.
         busySinceMs ??= nowMs;
-        await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve));
+        await sleep(clock, RETRY_DELAY_MS);
         if (nowMs - busySinceMs <= STALLED_SPLIT_MS) continue;
         // Only a link proves that the target of a split is complete, so a hint is not enough.
         object = await this.#findOwner(position, deadlineMs);

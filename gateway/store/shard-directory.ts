@@ -18,7 +18,7 @@ import {
   type ObjectStep,
   type OmapEntry,
 } from "../../cluster/message/osd-op.ts";
-import { bytes, type Codec, decode, encode, record, u32 } from "../../cluster/wire/codec.ts";
+import { bytes, encode, record, tryDecode, u32 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import {
   attributesOf,
@@ -156,7 +156,7 @@ export class ShardDirectory {
   /** Returns the position from which an interrupted change of the settings has been applied. */
   async readCheckpoint(generation: number): Promise<IndexPosition | undefined> {
     const attributes = attributesOf(await this.#read({ type: "getAttributes" }));
-    const saved = tryDecode(checkpoint, attributes.get(CHECKPOINT_ATTRIBUTE));
+    const saved = tryDecode(checkpoint, attributes.get(CHECKPOINT_ATTRIBUTE) ?? EMPTY_BYTES);
     return saved?.generation === generation ? saved.from : undefined;
   }
 
@@ -221,12 +221,4 @@ function toOmapKey(position: IndexPosition): Uint8Array {
 function fromOmapKey(key: Uint8Array): IndexPosition {
   const inverted = key.subarray(0, -2).filter((_, at) => key[at - 1] !== 0xff);
   return inverted.map((byte) => 0xff - byte);
-}
-
-function tryDecode<T>(codec: Codec<T>, value: Uint8Array | undefined): T | undefined {
-  try {
-    return value && decode(codec, value);
-  } catch {
-    return undefined;
-  }
 }

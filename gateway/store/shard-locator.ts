@@ -262,7 +262,7 @@ export class ShardLocator {
 }
 
 /** A shard in any other state may be unlinked, so only a link proves that its range is current. */
-function isInService({ state }: ShardHeader): boolean {
+export function isInService({ state }: ShardHeader): boolean {
   return state === "open" || state === "closing";
 }
 

@@ -6,11 +6,8 @@
 import type { LevelStore } from "../../cluster/kv/level-store.ts";
 import type { CleanableStore } from "../blob/cleanable-store.ts";
 import { Cleaner } from "./cleaner.ts";
-import { MetaCompactor } from "./meta-compactor.ts";
+import { MetaCompactor, SPARE_BYTES } from "./meta-compactor.ts";
 import type { ReclaimOptions } from "./object-store.ts";
-
-/** Free space that a compaction needs in addition to its expected output. */
-const SPARE_BYTES = 16 << 20;
 
 export interface CompactionTarget {
   readonly meta: LevelStore;

@@ -12,7 +12,7 @@ import { readFile, rm, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
+import { exists, ignoreMissing } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import {
   type LevelStore,
@@ -214,7 +214,6 @@ class StoreOpener {
       },
     };
     const unpartitioned = join(directory, "extent");
-    const exists = async (path: string) => (await ignoreMissing(stat(path))) !== undefined;
     if ((await exists(unpartitioned)) && !(await exists(options.directory))) {
       await convertExtentDatabase(unpartitioned, options);
     }
@@ -233,7 +232,7 @@ class StoreOpener {
     const files = this.#track(await SegmentDirectory.open(join(directory, "segments"), { create }));
     const index = await this.#openMetadata("segment-index", SEGMENT_INDEX_OPTIONS);
     const marker = join(directory, REBUILD_FILE);
-    const isIndexRepaired = (await ignoreMissing(stat(marker))) !== undefined;
+    const isIndexRepaired = await exists(marker);
     const name = `the segment index in ${directory}`;
     const segments = this.#track(
       await SegmentBlobStore.open({ smallBlobs, index, isIndexRepaired, files, name }),
@@ -242,12 +241,7 @@ class StoreOpener {
     return segments;
   }
 
-  #openMetadata(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
-    const directory = join(this.#metadata.directory, name);
-    return this.#openDatabase(name, { ...this.#metadata, ...options, directory });
-  }
-
-  async #openDatabase(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
+  async #openMetadata(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
     const { directory, create, verifyAll, onRepair } = this.#options;
     const beforeRepair = async (problem: string): Promise<void> => {
       await countRepair(directory);
@@ -255,7 +249,8 @@ class StoreOpener {
       onRepair?.(`${name} ${problem}`);
     };
     const database = await openLevelStore({
-      directory: join(directory, name),
+      ...this.#metadata,
+      directory: join(this.#metadata.directory, name),
       create,
       beforeRepair,
       ...options,

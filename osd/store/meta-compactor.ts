@@ -8,14 +8,14 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { toHex } from "../../cluster/base/bytes.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
-import type { Log } from "../../cluster/base/log.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import {
   END_KEY,
   type LevelStore,
   TABLE_RECORD_OVERHEAD_BYTES,
 } from "../../cluster/kv/level-store.ts";
+import { asReadError } from "../blob/cleanable-store.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 import { MAX_INLINE_VALUE_BYTES } from "./omap-values.ts";
 
@@ -26,7 +26,7 @@ const MIN_GARBAGE_BYTES = MIB;
 const GARBAGE_SHARE = 0.15;
 const URGENT_GARBAGE_SHARE = 0.015;
 /** Free space that a compaction needs in addition to its expected output. */
-const SPARE_BYTES = 16 * MIB;
+export const SPARE_BYTES = 16 * MIB;
 /** Worst-case output of a metadata compaction: one 32 MiB table and the ten that it overlaps. */
 const MAX_META_OUTPUT_BYTES = 384 * MIB;
 
@@ -54,14 +54,6 @@ export interface MetaCompactionTarget {
   readonly witness: LevelStore;
   /** Free space on the databases' file system. May release its ballast file. */
   readonly metaFreeBytes: (neededBytes: number) => Promise<number>;
-}
-
-interface MeasuredWindow {
-  readonly liveBytes: number;
-  /** Estimated temporary space for compacting the window. */
-  readonly outputBytes: number;
-  readonly diskBytes: () => Promise<number>;
-  readonly compact: () => Promise<void>;
 }
 
 interface MetaWindow {
@@ -156,42 +148,32 @@ export class MetaCompactor {
     return estimate >= garbageThreshold(await this.#target.meta.tableBytes(), options);
   }
 
-  /** Returns undefined if the window is unreadable. */
+  /** Compacts a window if that is worthwhile and fits. Returns undefined if it is unreadable. */
   async #reclaimWindow(from: Uint8Array, options: ReclaimOptions): Promise<MetaWindow | undefined> {
     const { meta, witness } = this.#target;
-    const window = await skipIfUnreadable(
-      measureMetaWindow(meta, from, this.#windowBytes),
-      options.log,
-    );
-    if (window === undefined) return undefined;
+    const window = await measureMetaWindow(meta, from, this.#windowBytes).catch(asReadError);
+    // Compacting a corrupt table would make LevelDB refuse all further writes.
+    if (window instanceof ClusterError) {
+      options.log.warn("compaction skipped an unreadable key range", { error: window });
+      return undefined;
+    }
     const { to, liveBytes, anchors } = window;
     await options.throttle(liveBytes);
     const isOnlyWindow = from.byteLength === 0 && to === END_KEY;
     const outputBytes = isOnlyWindow
       ? liveBytes
       : Math.min(await meta.tableBytes(), MAX_META_OUTPUT_BYTES);
-    const diskBytes = () => meta.approximateSize(from, to);
-    const compact = async () => {
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const size = await meta.approximateSize(from, to);
+      if (size - liveBytes < garbageThreshold(size, options)) break;
+      await options.throttle(liveBytes);
+      if (!(await this.#hasSpaceFor(outputBytes + SPARE_BYTES, options))) break;
       for (const database of [meta, witness]) {
         await database.compact(from, to, anchors);
         await database.flush();
       }
-    };
-    await this.#compact({ liveBytes, outputBytes, diskBytes, compact }, options);
-    return window;
-  }
-
-  /** Compacts a window if that is worthwhile and fits on the disk. Returns the garbage left. */
-  async #compact(window: MeasuredWindow, options: ReclaimOptions): Promise<number> {
-    const { liveBytes, outputBytes } = window;
-    for (let attempt = 0; ; attempt++) {
-      const size = await window.diskBytes();
-      const garbage = Math.max(0, size - liveBytes);
-      if (garbage < garbageThreshold(size, options) || attempt === MAX_ATTEMPTS) return garbage;
-      await options.throttle(liveBytes);
-      if (!(await this.#hasSpaceFor(outputBytes + SPARE_BYTES, options))) return garbage;
-      await window.compact();
     }
+    return window;
   }
 
   /** A compaction that runs out of space makes the store refuse all further writes. */
@@ -227,20 +209,4 @@ async function measureMetaWindow(
     recordCount += 1;
   }
   return { to: END_KEY, liveBytes, recordCount, anchors };
-}
-
-/**
- * Returns undefined if the measured range is unreadable. The caller must then skip the range:
- * compacting a corrupt table would make LevelDB refuse all further writes.
- */
-async function skipIfUnreadable<T>(measurement: Promise<T>, log: Log): Promise<T | undefined> {
-  try {
-    return await measurement;
-  } catch (error) {
-    if (!isClusterError(error, "STORE_CORRUPT") && !isClusterError(error, "STORE_FAILED")) {
-      throw error;
-    }
-    log.warn("compaction skipped an unreadable key range", { error });
-    return undefined;
-  }
 }

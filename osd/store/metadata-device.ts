@@ -7,11 +7,12 @@
  * the device is missing or another one is mounted. Both sides also count the store's starts in the
  * file `generation`, which reveals an outdated copy of either.
  */
-import { lstat, readFile, readlink, rm, stat, symlink } from "node:fs/promises";
+import { lstat, readFile, readlink, rm, symlink } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { ClusterError, configError } from "../../cluster/base/error.ts";
 import {
   createDirectory,
+  exists,
   ignoreMissing,
   syncDirectory,
 } from "../../cluster/kv/durable-directory.ts";
@@ -87,8 +88,4 @@ async function readGeneration(directory: string): Promise<number> {
 
 async function readGenerationText(directory: string): Promise<string> {
   return (await ignoreMissing(readFile(join(directory, GENERATION_FILE), "latin1")))?.trim() ?? "0";
-}
-
-async function exists(path: string): Promise<boolean> {
-  return (await ignoreMissing(stat(path))) !== undefined;
 }

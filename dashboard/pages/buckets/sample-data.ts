@@ -11,7 +11,7 @@ import { startUploads } from "./upload-tray.tsx";
 const BUCKET = "sample-data";
 /** Each block is one stripe, so a pool with the default of 32 PGs gets about ten per PG. */
 const BLOCK_COUNT = 320;
-/** Objects of up to 64 KiB would be stored in the index instead of the data pool. */
+/** Objects of up to 16 KiB would be stored in the index instead of the data pool. */
 const BLOCK_BYTES = 256 << 10;
 const ARCHIVE_BYTES = 20 << 20;
 /** The limit of crypto.getRandomValues. */

@@ -18,7 +18,7 @@ import type { MethodContext } from "../object-class.ts";
 export const REPORTED_XATTR = "reported";
 export const reportedUsage = versioned(1, usage);
 /**
- * A smaller relative change of a shard's usage is reported at leisure. Otherwise, random keys in a
+ * A smaller relative change of a shard's usage is reported at a low rate. Otherwise, random keys in a
  * large bucket would cause one report for each write.
  */
 const MAX_DRIFT = 0.01;
