@@ -80,6 +80,7 @@ import {
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
+import { gatewayConfig } from "../../../gateway/daemon/gateway-config.ts";
 import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
@@ -384,7 +385,7 @@ export class TestCluster {
 
   /** Changes the central configuration, as in `set("osd.3", "slow-operation", "1s")`. */
   async set(who: string, name: string, text: string): Promise<void> {
-    const tables = { controller: controllerConfig, osd: osdConfig };
+    const tables = { controller: controllerConfig, gateway: gatewayConfig, osd: osdConfig };
     await setCentralConfig(this.#session, tables, { who, name, text });
   }
 
