@@ -5,7 +5,7 @@
  */
 import { SHARD_MARKS } from "../../client/class/bucket-index/index-class.ts";
 import { MAX_REPORTS } from "../../client/class/bucket-index/usage-ledger.ts";
-import { decode, encode, type TypeOf } from "../../cluster/wire/codec.ts";
+import { encode, type TypeOf, tryDecode } from "../../cluster/wire/codec.ts";
 import type { CollectorOptions } from "../store/collector.ts";
 import { markStep, parseIndexObject, refreshMark } from "../store/marks.ts";
 import {
@@ -22,6 +22,8 @@ import { adoptObject, type CatalogOptions } from "./catalog-update.ts";
 import type { UsageReporter } from "./usage-reporter.ts";
 
 export const AUDIT_PERIOD_MS = 7 * 24 * 3_600_000;
+/** Delay before a pass that had errors is repeated. */
+const RETRY_MS = 3_600_000;
 
 type AuditState = TypeOf<typeof auditState>;
 type AuditOptions = CatalogOptions &
@@ -37,11 +39,11 @@ export async function continueAudit(options: AuditOptions): Promise<void> {
   // No report would replace a reverted ledger's entries for buckets that have since been deleted.
   if (client.mayHaveReverted(pool, LEDGER_OBJECT)) return await removeObject(client, address);
   const stored = attributesOf(results?.[0]).get(AUDIT_XATTR);
-  const state = stored ? decode(auditState, stored) : { isComplete: false, ...NEW_PASS };
+  const state = (stored && tryDecode(auditState, stored)) ?? { isComplete: false, ...NEW_PASS };
   // Any shard may have reverted. Start again after the repair (invariant C15).
   const isPaused = client.mayHaveReverted(pool);
-  const isDue =
-    state.endedAtMs === 0 || Math.abs(clock.wallMs() - state.endedAtMs) >= AUDIT_PERIOD_MS;
+  const periodMs = state.hasErrors ? RETRY_MS : AUDIT_PERIOD_MS;
+  const isDue = state.endedAtMs === 0 || Math.abs(clock.wallMs() - state.endedAtMs) >= periodMs;
   if (!isPaused && !isDue) return;
   const next = isPaused ? { ...state, ...NEW_PASS } : await auditPage(options, state);
   const result = await client.operate(address, [
@@ -63,10 +65,10 @@ async function auditPage(options: AuditOptions, state: AuditState): Promise<Audi
   for (const name of names)
     await alerts.isolate("USAGE_UPDATE_FAILED", name, () => auditObject(options, name));
   await reporter.report(names, alerts);
-  const hasErrors = state.hasErrors || alerts.all.length > 0;
-  if (cursor !== undefined) return { ...state, cursor, hasErrors };
-  if (hasErrors) return { ...state, ...NEW_PASS };
-  return { ...NEW_PASS, isComplete: true, endedAtMs: Math.floor(clock.wallMs()) };
+  const hasErrors = (state.cursor !== undefined && state.hasErrors) || alerts.all.length > 0;
+  if (cursor !== undefined) return { ...state, endedAtMs: 0, cursor, hasErrors };
+  const isComplete = state.isComplete || !hasErrors;
+  return { isComplete, hasErrors, endedAtMs: Math.floor(clock.wallMs()) };
 }
 
 async function auditObject(options: AuditOptions, object: string): Promise<void> {

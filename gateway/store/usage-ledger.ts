@@ -15,7 +15,7 @@ import {
 import { call, decodeOutput } from "../../client/class/class-method.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { StepResult } from "../../cluster/message/osd-op.ts";
-import { bool, bytes, decode, optional, record, u53 } from "../../cluster/wire/codec.ts";
+import { bool, bytes, optional, record, tryDecode, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { ignoreTimeout } from "./marks.ts";
 import { attributesOf, callIndex, type IndexPool } from "./operation.ts";
@@ -108,7 +108,7 @@ export async function isAuditComplete({ client, pool }: IndexPool): Promise<bool
 
 function hasCompleteAudit(attributes: StepResult | undefined): boolean {
   const audit = attributesOf(attributes).get(AUDIT_XATTR);
-  return audit !== undefined && decode(auditState, audit).isComplete;
+  return audit !== undefined && tryDecode(auditState, audit)?.isComplete === true;
 }
 
 export async function forgetUsage({ client, pool }: IndexPool, bucket: string): Promise<void> {

@@ -8,7 +8,11 @@ import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts"
 import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { markStep } from "../../../gateway/store/marks.ts";
-import { LEDGER_DELAY_MS, LEDGER_OBJECT } from "../../../gateway/store/usage-ledger.ts";
+import {
+  AUDIT_XATTR,
+  LEDGER_DELAY_MS,
+  LEDGER_OBJECT,
+} from "../../../gateway/store/usage-ledger.ts";
 import { WEBHOOK } from "../../sim/gateway/notifications.ts";
 import {
   DAY_MS,
@@ -223,4 +227,25 @@ test("small sums do not wait again for a ledger that has just timed out", async 
   for (let count = 0; count < 3; count++) await buckets.totalUsage("alice");
   expect(operate.mock.calls.filter(([{ object }]) => object === LEDGER_OBJECT)).toHaveLength(1);
   expect(await usage()).toMatchObject({ objects: 6, isDelayed: true });
+});
+
+test("a malformed audit state starts a new audit", async () => {
+  const { jobs, usage } = await start();
+  const attributes = new Map([[AUDIT_XATTR, Uint8Array.of(0xff)]]);
+  await jobs.client.operate(LEDGER, [{ type: "setAttributes", attributes }]);
+  expect(await usage()).toMatchObject({ objects: 6, isDelayed: false });
+  await jobs.audit();
+  expect(await usage()).toMatchObject({ objects: 6, isDelayed: true });
+});
+
+test("an audit that had errors is repeated after an hour", async () => {
+  const { fixture, jobs, usage } = await start();
+  await jobs.client.operate(LEDGER, [{ type: "remove" }]);
+  jobs.client.before("refreshMark", () => Promise.reject(new Error("corrupt")));
+  await jobs.audit();
+  for (const isDelayed of [false, true]) {
+    await startJobs(fixture).audit();
+    expect(await usage()).toMatchObject({ objects: 6, isDelayed });
+    fixture.clock.advance(3_600_000);
+  }
 });

@@ -43,7 +43,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     name: "collector/partial-ledger-used",
     invariant: "G27: an incomplete ledger is not used.",
     file: "gateway/store/usage-ledger.ts",
-    find: " && decode(auditState, audit).isComplete",
+    find: " && tryDecode(auditState, audit)?.isComplete === true",
     replace: "",
     killedBy: {
       test: "test/gateway/jobs/usage-reporter.test.ts",
