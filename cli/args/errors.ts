@@ -29,7 +29,7 @@ export const EXIT_CODE_HELP = `Exit codes:
   ${EXIT_CODE.ok}    success
   ${EXIT_CODE.failure}    failure
   ${EXIT_CODE.usage}    invalid usage; nothing was changed
-  ${EXIT_CODE.rejected}    the cluster rejected the request; nothing was changed
+  ${EXIT_CODE.rejected}    the cluster rejected the request, or its next step
   ${EXIT_CODE.unavailable}   not available in this version
   ${EXIT_CODE.bug}   internal error; please report it
   ${EXIT_CODE.noResponse}   no response from the cluster; try again later
