@@ -323,6 +323,7 @@ export class Osd {
     const isFullReport = this.#reportCount % FULL_REPORT_EVERY === 0;
     this.#reportCount += 1;
     const space = await this.#failsafe.measure();
+    this.#reclaimer.roomBytes = space.totalBytes * map.ratios.nearfull - space.usedBytes;
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);

@@ -23,6 +23,8 @@ export interface SpaceReclaimerOptions {
 }
 
 export class SpaceReclaimer {
+  /** Space left below the nearfull ratio. */
+  roomBytes = Number.POSITIVE_INFINITY;
   readonly #options: SpaceReclaimerOptions;
   #isRunning = false;
   #isUrgent = false;
@@ -47,7 +49,8 @@ export class SpaceReclaimer {
     this.#msSinceLastRound = 0;
     const { store, log, fail } = this.#options;
     const throttle = (bytes: number) => this.#throttle(bytes);
-    store.reclaim({ isUrgent: () => this.#isUrgent, isIdle, log, throttle }).then(() => {
+    const roomBytes = () => this.roomBytes;
+    store.reclaim({ isUrgent: () => this.#isUrgent, roomBytes, isIdle, log, throttle }).then(() => {
       this.#isRunning = false;
     }, fail);
   }

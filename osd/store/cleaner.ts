@@ -14,7 +14,7 @@ import { type CleanableStore, garbageShare, type Usage } from "../blob/cleanable
 import type { ReclaimOptions } from "./object-store.ts";
 
 const MIB = 1 << 20;
-/** The limit is this share of the live data, but at most half of the space that is not live. */
+/** The limit is this share of the live data, unless the disk has less room. */
 const GARBAGE_PER_LIVE_BYTE = 0.45;
 const MIN_GARBAGE_LIMIT_BYTES = 512 * MIB;
 const CLEANING_PRESSURE = 0.7;
@@ -78,16 +78,21 @@ export class Cleaner {
     }
   }
 
-  get #pressure(): number {
+  #measurePressure({ roomBytes }: ReclaimOptions): number {
     const { garbageBytes } = this;
     const liveBytes = this.#stores.reduce((sum, { units }) => sum + units.liveBytes, 0);
-    const limit = Math.max(GARBAGE_PER_LIVE_BYTE * liveBytes, MIN_GARBAGE_LIMIT_BYTES);
-    return garbageBytes && garbageBytes / Math.min(limit, (this.#spareBytes + garbageBytes) / 2);
+    const limit = Math.min(
+      Math.max(GARBAGE_PER_LIVE_BYTE * liveBytes, MIN_GARBAGE_LIMIT_BYTES),
+      (this.#spareBytes + garbageBytes) / 2,
+      garbageBytes + Math.max(0, roomBytes?.() ?? Number.POSITIVE_INFINITY),
+    );
+    return garbageBytes && garbageBytes / limit;
   }
 
-  #chooseMode({ isUrgent, isIdle }: ReclaimOptions): Mode {
-    if (isUrgent()) return "urgent";
-    return isIdle() || this.#pressure >= CLEANING_PRESSURE ? "normal" : "busy";
+  #chooseMode(options: ReclaimOptions): Mode {
+    if (options.isUrgent()) return "urgent";
+    const isDue = options.isIdle() || this.#measurePressure(options) >= CLEANING_PRESSURE;
+    return isDue ? "normal" : "busy";
   }
 
   #select(mode: Mode, maxLiveBytes: number): Candidate | undefined {
@@ -107,7 +112,7 @@ export class Cleaner {
   async #clean(candidate: Candidate, options: ReclaimOptions): Promise<void> {
     const { store, unit, liveBytes, garbageBytes } = candidate;
     const onProgress = async (copiedBytes: number, freedBytes: number): Promise<void> => {
-      const excess = (this.#pressure - PACING_PRESSURE) / (1 - PACING_PRESSURE);
+      const excess = (this.#measurePressure(options) - PACING_PRESSURE) / (1 - PACING_PRESSURE);
       // Pacing writers by a unit with very little garbage would all but stop them.
       const isPaced = excess > 0 && garbageShare(candidate) >= MIN_SHARE.normal;
       this.pacer.update(isPaced ? Math.min(excess, MAX_PRICE) : 0, freedBytes);

@@ -127,6 +127,8 @@ export interface StoreSpace {
 export interface ReclaimOptions {
   /** Whether the disk is nearly full now, so that even a small gain is worth a compaction. */
   readonly isUrgent: () => boolean;
+  /** Space left below the nearfull ratio, as of the last report. By default, unlimited. */
+  readonly roomBytes?: () => number;
   /** Whether no client has written for a few seconds. This can change during a long pass. */
   readonly isIdle: () => boolean;
   /** Resolves when this much background I/O may proceed. A rejection aborts `reclaim`. */

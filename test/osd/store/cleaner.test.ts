@@ -29,8 +29,9 @@ function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
   const throttle = async (bytes: number) => {
     state.throttledBytes += bytes;
   };
-  const run = (mode = "busy") =>
+  const run = (mode = "busy", nearfullBytes = 2 ** 40) =>
     cleaner.run({
+      roomBytes: () => nearfullBytes - units.liveBytes - units.garbageBytes,
       isUrgent: () => mode === "urgent",
       isIdle: () => mode === "idle",
       throttle,
@@ -57,6 +58,12 @@ test.each([
   const { units, run } = createCleaner(Array(100).fill(50), free * MIB);
   await run();
   expect(units.garbageBytes / units.liveBytes).toBeCloseTo(ratio, 2);
+});
+
+test("under load, keeps garbage from making the disk nearly full", async () => {
+  const { units, run } = createCleaner(Array(100).fill(20));
+  await run("busy", 9_000 * MIB);
+  expect(units.liveBytes + units.garbageBytes).toBe(8_680 * MIB);
 });
 
 test("paces writers by its progress, and releases them when it fails", async () => {
