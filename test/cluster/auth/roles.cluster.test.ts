@@ -92,6 +92,7 @@ describe("znodes", () => {
     janitor: [GATEWAYS, GATEWAYS],
     job: [GATEWAYS, GATEWAYS],
     "key-rotation": [OWNERS, OWNERS],
+    "key-rotation-lock": [OWNERS, OWNERS],
     map: [EVERYONE, OWNERS],
     "metrics-gateway": [GATEWAYS, GATEWAYS],
     "metrics-monitor": [OWNERS, OWNERS],

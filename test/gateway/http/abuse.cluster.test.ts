@@ -279,10 +279,11 @@ describe("request bodies", () => {
       .poll(() => fixture.cluster.namesIn(DATA_POOL).length, LONG_TIMEOUT)
       .toBeGreaterThan(0);
 
+    const clock = { ...fixture.clock, wallMs: () => Date.now() + fixture.cluster.skewMs };
     await expect
       .poll(async () => {
         fixture.cluster.skewMs += 3_600_000;
-        await fixture.collect();
+        await fixture.collect({ ...fixture.gateway, clock });
         return fixture.cluster.namesIn(DATA_POOL);
       }, LONG_TIMEOUT)
       .toEqual([]);

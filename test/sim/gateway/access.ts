@@ -231,7 +231,9 @@ class AccessWorkload implements Workload {
       mayHaveReverted: () => false,
       list: (...query) => client.list(...query),
       operate: async (at, steps, options) => {
-        const origin = steps.some(isCommit) ? this.#origin.getStore() : undefined;
+        // Any request may add a hint to the shard directory.
+        const isHint = at.object.startsWith("directory.");
+        const origin = !isHint && steps.some(isCommit) ? this.#origin.getStore() : undefined;
         const isDelayed = origin !== undefined && randomChance(env.prng, 0.3);
         await sleepRandom(env, isDelayed ? MEAN_MS.delayedCommit : MEAN_MS.latency);
         const executed = this.#queue.then(async () => {

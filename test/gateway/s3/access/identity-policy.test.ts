@@ -143,7 +143,7 @@ describe("a policy that is set while a request is open", () => {
   test("stops a copy whose source it denies", async () => {
     const fixture = await startBucket();
     const alice = fixture.caller();
-    await alice.put("/bucket/key", Buffer.alloc(100_000));
+    await alice.put("/bucket/key", Buffer.alloc(300_000));
     fixture.gateway.client.before("intend", async () => restrict(fixture, { Action: "s3:Put*" }));
     const copied = await alice.put("/bucket/copy", "", { "x-amz-copy-source": "/bucket/key" });
     expect(copied.one("Message")).toBe("Access Denied: s3:GetObject on bucket/key");
