@@ -13,7 +13,7 @@ describe("gateway simulations", () => {
   });
 
   test("the gateway-memory scenario passes its first seeds", async () => {
-    const summaries = await runSeeds(gatewayInMemory, seedsUpTo(4 * SCALE));
+    const summaries = await runSeeds(gatewayInMemory, seedsUpTo(8 * SCALE));
     expect(sumCounter(summaries, "write")).toBeGreaterThan(300 * SCALE);
     expect(sumCounter(summaries, "412 PreconditionFailed")).toBeGreaterThan(50 * SCALE);
     expect(sumCounter(summaries, "shards")).toBeGreaterThan(20 * SCALE);
