@@ -88,7 +88,8 @@ test("idle downloads leave memory for users and other clients of the same proxy"
   const { admission, clock, events, waits, as, stalledAs } = await start(4);
   times(40, () => stalledAs("").get("/box/large", { "x-forwarded-for": "203.0.113.1" }));
   await until(() => expect(waits.mock.calls.length).toBeGreaterThanOrEqual(28));
-  expect(admission.memory.used).toBeLessThan(4 * MIB);
+  // Anonymous clients together have 3 MiB.
+  expect(admission.memory.used).toBeLessThan(3 * MIB);
   for (const [name, from] of [
     ["bob", "203.0.113.1"],
     ["", "203.0.113.2"],
