@@ -52,8 +52,9 @@ export async function startNfsTarget(onFailure: (reason: string) => void): Promi
       Object.keys(program.procedures).map((name) => labelOf(program, name)),
     ),
     *session(prng, number) {
+      // REMOVE depends on several earlier calls, so it rarely succeeds unless they are all valid.
       for (let round = 0; ; round++)
-        yield* fuzzConnection(prng, address, samples, `${number}.${round}.`);
+        yield* fuzzConnection(prng, address, samples, `${number}.${round}.`, round > 0);
     },
   };
   const stop = async (): Promise<void> => {
@@ -65,12 +66,13 @@ export async function startNfsTarget(onFailure: (reason: string) => void): Promi
   return { targets: [target], stop };
 }
 
-/** Calls every procedure with hostile arguments, and ends with a corrupt header or framing. */
+/** Calls every procedure, and ends with a corrupt header or framing. */
 function* fuzzConnection(
   prng: Prng,
   address: string,
   samples: Samples,
   prefix: string,
+  isHostile: boolean,
 ): Generator<FuzzRequest> {
   const rpc = new RpcClient(address, { timeoutMs: TIMEOUT_MS });
   const handles = Object.values(samples);
@@ -84,10 +86,10 @@ function* fuzzConnection(
   const records: Buffer[] = [];
   for (const [program, name, valid] of calls) {
     const procedure = program.procedures[name] as Procedure;
-    const { xid, header, args } = createCall(prng, program, procedure, {
+    const { xid, header, args } = createCall(prng, program, procedure, isHostile, {
       ...valid,
-      ...(randomChance(prng, 0.1) && { handle: randomPick(prng, handles) }),
-      ...(randomChance(prng, 0.1) && { name: randomPick(prng, NAMES) }),
+      ...(isHostile && randomChance(prng, 0.1) && { handle: randomPick(prng, handles) }),
+      ...(isHostile && randomChance(prng, 0.1) && { name: randomPick(prng, NAMES) }),
     });
     const bytes = fragment(prng, Buffer.concat([header, args]));
     records.push(bytes);
@@ -112,20 +114,27 @@ function* fuzzConnection(
   yield { operation: "NfsCorruptFraming", bytes, send };
 }
 
-function createCall(prng: Prng, { id, version }: Program, procedure: Procedure, value: object) {
+function createCall(
+  prng: Prng,
+  { id, version }: Program,
+  procedure: Procedure,
+  isHostile: boolean,
+  value: object,
+) {
   const xid = randomInt(prng, 2 ** 31);
   let credential = credentialOf({ uid: randomPick(prng, [0, 0, 0, 0, 5, 9]), groups: [6] });
   if (randomChance(prng, 0.05)) credential = NO_AUTH;
   if (randomChance(prng, 0.1))
     credential = { ...credential, body: mutateBinary(prng, credential.body) };
+  if (!isHostile) credential = credentialOf({ uid: 0 });
   const fields = { xid, program: id, version, procedure: procedure.id, credential };
   const message = Buffer.concat(encodeCall(fields, procedure.args, value)).subarray(MARK_SIZE);
   const input = new Reader(message);
   callHeader.decode(input);
   let args: Buffer = message.subarray(input.offset);
-  if (args.length > 0 && randomChance(prng, 0.3))
+  if (isHostile && args.length > 0 && randomChance(prng, 0.3))
     args.writeUInt32BE(randomPick(prng, EXTREMES), 4 * randomInt(prng, args.length / 4));
-  if (randomChance(prng, 0.2)) args = mutateBinary(prng, args);
+  if (isHostile && randomChance(prng, 0.2)) args = mutateBinary(prng, args);
   return { xid, header: message.subarray(0, input.offset), args };
 }
 
