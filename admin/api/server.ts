@@ -91,17 +91,12 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
 
 async function addSecurity({ app, context, access }: RouteContext): Promise<void> {
   /** Builds a CSP source list from the dashboard's origin and those of the registered daemons. */
-  const sources = (...kinds: ("gateways" | "dashboards")[]) => {
-    let cached = { inputs: [] as unknown[], list: "" };
-    return ({ headers }: IncomingMessage) => {
-      const inputs = [headers.host, ...kinds.map((kind) => context[kind].daemons)];
-      if (inputs.every((input, index) => input === cached.inputs[index])) return cached.list;
+  const sources =
+    (...kinds: ("gateways" | "dashboards")[]) =>
+    ({ headers }: IncomingMessage) => {
       const urls = kinds.flatMap((kind) => listUrls(context[kind], headers.host));
-      const origins = new Set(urls.map(({ url }) => new URL(url).origin));
-      cached = { inputs, list: ["'self'", ...origins].join(" ") };
-      return cached.list;
+      return ["'self'", ...new Set(urls.map(({ url }) => new URL(url).origin))].join(" ");
     };
-  };
   const directives = {
     defaultSrc: ["'none'"],
     // CRUSH computes hashes in WebAssembly.

@@ -79,7 +79,7 @@ export const OIDC_PATH = `${KELP}/oidc`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
 export const KEY_ROTATION_PATH = `${KELP}/key-rotation`;
-/** The prefix of sequential znodes. */
+/** Each running rotation command holds an ephemeral sequential znode with this prefix. */
 export const KEY_ROTATION_LOCK_PATH = `${KELP}/key-rotation-lock`;
 export const HOSTS_PATH = `${KELP}/host`;
 export const TOKENS_PATH = `${KELP}/token`;

@@ -68,7 +68,7 @@ const GC_RUNS_PER_GRACE_PERIOD = 10;
 const CATALOG_UPDATE_INTERVAL_MS = 60_000;
 const USAGE_INTERVAL_MS = 5_000;
 const DRIFT_INTERVAL_MS = 30_000;
-/** Pause between the batches of the audit, and between those of small usage changes. */
+/** Pause between two batches of the index audit, or of usage reports for the mark "drift". */
 const BATCH_PAUSE_MS = 5_000;
 const EXPIRY_INTERVAL_MS = 60_000;
 const LIFECYCLE_SHARD_PAUSE_MS = 100;

@@ -10,9 +10,9 @@ import type { CollectorOptions } from "../store/collector.ts";
 import { markStep, parseIndexObject, refreshMark } from "../store/marks.ts";
 import {
   attributesOf,
-  failureToError,
   isIndexError,
   operateIfExists,
+  operateIfMatches,
   removeObject,
 } from "../store/operation.ts";
 import { initializeRoots } from "../store/roots.ts";
@@ -46,14 +46,12 @@ export async function continueAudit(options: AuditOptions): Promise<void> {
   const isDue = state.endedAtMs === 0 || Math.abs(clock.wallMs() - state.endedAtMs) >= periodMs;
   if (!isPaused && !isDue) return;
   const next = isPaused ? { ...state, ...NEW_PASS } : await auditPage(options, state);
-  const result = await client.operate(address, [
+  await operateIfMatches(client, address, [
     { type: "create", isExclusive: false },
     // Fails if another gateway has audited this page, or the earlier pages' reports were lost.
     { type: "compareAttribute", name: AUDIT_XATTR, value: stored },
     { type: "setAttributes", attributes: new Map([[AUDIT_XATTR, encode(auditState, next)]]) },
   ]);
-  if (result.type === "failed" && result.failure.code !== "MISMATCH")
-    throw failureToError(result.failure, address);
 }
 
 async function auditPage(options: AuditOptions, state: AuditState): Promise<AuditState> {

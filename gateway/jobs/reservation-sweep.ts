@@ -19,10 +19,10 @@ import type { Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
 import {
   callIndex,
-  failureToError,
   type IndexPool,
   isIndexError,
   listOmapEntries,
+  operateIfMatches,
 } from "../store/operation.ts";
 import { RESERVATIONS_OBJECT, reservationRecord, reservedStripeId } from "../store/reservations.ts";
 import {
@@ -80,13 +80,10 @@ async function sweepIfExpired(options: ReservationSweepOptions, { key, value }: 
   }
   if (ageMs < expiryMs + RETENTION_MS) return;
   // The entry has changed if its gateway has resumed and recorded a failed write.
-  const result = await client.operate(address, [
+  await operateIfMatches(client, address, [
     { type: "compareOmapValue", key, value },
     { type: "removeOmapKeys", keys: [key] },
   ]);
-  if (result.type === "failed" && result.failure.code !== "MISMATCH") {
-    throw failureToError(result.failure, address);
-  }
 }
 
 /** Groups the existing stripes by key, so that the versions of each key are read only once. */

@@ -37,11 +37,11 @@ import { tenantOf } from "../users/user.ts";
 import { markStep } from "./marks.ts";
 import {
   attributesOf,
-  failureToError,
   type IndexPool,
   listOmapEntries,
   omapEntriesOf,
   operateIfExists,
+  operateIfMatches,
   operateOrThrow,
 } from "./operation.ts";
 
@@ -176,9 +176,7 @@ export async function annotateBucket(
   const address = { pool, object: bucketObjectName(bucket) };
   const value = encode(bucketRecord, bucket);
   const compare = { type: "compareAttribute", name: RECORD_ATTRIBUTE, value } as const;
-  const result = await client.operate(address, [compare, ...steps]);
-  if (result.type === "failed" && result.failure.code !== "MISMATCH")
-    throw failureToError(result.failure, address);
+  await operateIfMatches(client, address, [compare, ...steps]);
 }
 
 function tombstoneName(id: string): string {
@@ -304,7 +302,7 @@ export class OwnedBuckets {
     const { client, pool } = this.#options;
     const address = { pool, object: ownerObjectName(owner) };
     const key = utf8(name);
-    const result = await client.operate(address, [
+    return await operateIfMatches(client, address, [
       { type: "compareOmapValue", key, value: encode(ownedBucket, entry) },
       state === undefined
         ? { type: "removeOmapKeys", keys: [key] }
@@ -313,8 +311,5 @@ export class OwnedBuckets {
             entries: [{ key, value: encode(ownedBucket, { ...entry, state }) }],
           },
     ]);
-    if (result.type === "done") return true;
-    if (result.failure.code === "MISMATCH") return false;
-    throw failureToError(result.failure, address);
   }
 }

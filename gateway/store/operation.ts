@@ -120,6 +120,18 @@ export async function operateIfExists(
   throw failureToError(result.failure, address);
 }
 
+/** Returns false, having changed nothing, if a comparison among the steps fails. */
+export async function operateIfMatches(
+  client: OsdClient,
+  address: ObjectAddress,
+  steps: readonly ObjectStep[],
+): Promise<boolean> {
+  const result = await client.operate(address, steps);
+  if (result.type === "done") return true;
+  if (result.failure.code === "MISMATCH") return false;
+  throw failureToError(result.failure, address);
+}
+
 export function isNotFound(result: Awaited<ReturnType<OsdClient["operate"]>>): boolean {
   return result.type === "failed" && result.failure.code === "NOT_FOUND";
 }

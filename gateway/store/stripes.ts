@@ -44,6 +44,10 @@ export function stripesIdInPool(id: string, pool: PoolId | undefined): string {
   return pool === undefined ? id : `${id}@${pool}`;
 }
 
+function stripeAddress(defaultPool: PoolId, id: string, index: number) {
+  return { pool: poolOfStripes(id) ?? defaultPool, object: stripeName(id, index) };
+}
+
 /** Returns undefined for stripes in the default data pool. */
 function poolOfStripes(id: string): PoolId | undefined {
   const at = id.indexOf("@");
@@ -85,7 +89,7 @@ export async function createOwnedStripe(
   { id, owner }: { readonly id: string; readonly owner: StripeOwner },
   data: readonly Uint8Array[],
 ): Promise<void> {
-  const address = { pool: poolOfStripes(id) ?? pool, object: stripeName(id, 0) };
+  const address = stripeAddress(pool, id, 0);
   const attributes = new Map([[OWNER_XATTR, encode(stripeOwner, owner)]]);
   const steps = [
     { type: "writeFull", length: sizeOf(data) },
@@ -96,7 +100,7 @@ export async function createOwnedStripe(
 
 /** Returns undefined if the stripe or its pool does not exist. */
 export async function readStripeOwner({ client, pool }: StripePool, id: string) {
-  const address = { pool: poolOfStripes(id) ?? pool, object: stripeName(id, 0) };
+  const address = stripeAddress(pool, id, 0);
   const steps = [{ type: "stat" }, { type: "getAttributes" }] as const;
   const results = await operateIfExists(client, address, steps).catch((error: unknown) => {
     if (!isClusterError(error, "POOL_MISSING")) throw error;
@@ -120,7 +124,7 @@ export async function writeStripe(
   { id, index, offset }: StripeOffset,
   data: readonly Uint8Array[],
 ): Promise<void> {
-  const address = { pool: poolOfStripes(id) ?? pool, object: stripeName(id, index) };
+  const address = stripeAddress(pool, id, index);
   const length = data.reduce((sum, { byteLength }) => sum + byteLength, 0);
   // A later chunk must not create the stripe, or the lost chunks before it would read as zeros.
   const steps =
@@ -145,8 +149,7 @@ export async function removeStripes(
 ): Promise<void> {
   function* listAddresses() {
     for (const { id, count } of groups) {
-      for (let index = 0; index < count; index++)
-        yield { pool: poolOfStripes(id) ?? pool, object: stripeName(id, index) };
+      for (let index = 0; index < count; index++) yield stripeAddress(pool, id, index);
     }
   }
   await forEachConcurrently(listAddresses(), slots, (address) =>

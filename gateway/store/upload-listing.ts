@@ -16,7 +16,7 @@ import { CLUSTER_TIMEOUT_MS, type IndexPool } from "./operation.ts";
 import { ignoreMissingShard, readHeader } from "./shard-locator.ts";
 import { isAuditComplete } from "./usage-ledger.ts";
 
-/** Listing the marks takes a request to each PG, so it does not pay for fewer shards than this. */
+/** Listing the marks takes a request to each PG, which costs more than reading this many shards. */
 const MAX_WALKED_SHARDS = 16;
 const MAX_CONCURRENT_READS = 16;
 /** A split can move uploads while the marks are read. The second pass finds the new shard. */

@@ -39,8 +39,6 @@ export interface PartitionOptions {
   /** A partition is sealed once its blobs have this size. */
   readonly partitionBytes: number;
   readonly create?: boolean | undefined;
-  /** False if the index is on a hard disk. */
-  readonly allowSyncReads?: boolean;
   /** Verifies and repairs every table, and rebuilds an index that cannot be opened. */
   readonly verifyAll?: boolean | undefined;
   /** Awaited before each repair, which may drop blobs. */
@@ -48,10 +46,10 @@ export interface PartitionOptions {
 }
 
 export async function openIndexDatabase(options: PartitionOptions): Promise<LevelStore> {
-  const { create, verifyAll, allowSyncReads } = options;
+  const { create, verifyAll } = options;
   const directory = join(options.directory, INDEX_DIRECTORY);
   const beforeRepair = (problem: string) => options.beforeRepair(`index ${problem}`);
-  const common = { directory, beforeRepair, allowSyncReads, ...INDEX_OPTIONS };
+  const common = { directory, beforeRepair, ...INDEX_OPTIONS };
   if (!verifyAll) return await openLevelStore({ create, ...common }).catch(adviseRepair);
   return await openLevelStore({ create, ...common, verifyFiles: "all" }).catch(async (error) => {
     const names = await readdir(options.directory).catch(() => undefined);

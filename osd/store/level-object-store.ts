@@ -205,7 +205,6 @@ class StoreOpener {
     const options = {
       directory: join(directory, "partitions"),
       partitionBytes: await new DiskSpace(directory).choosePartitionBytes(),
-      allowSyncReads: (await detectDeviceClass(directory)) !== "hdd",
       create,
       verifyAll,
       async beforeRepair(problem: string) {
