@@ -178,6 +178,7 @@ function optionalRequests(name: string): Record<string, Draft> {
     }),
     AdminRemoveOwnKey: createDraft(`DELETE /v1/account/keys/missing-${name}`),
     AdminAddOsd: json("POST /v1/osds", { host: "h9" }),
+    AdminAddDisk: json("POST /v1/osds", { host: "h9", disk: "/disk", metadataDisk: "/ssd" }),
     AdminRemoveWebhook: createDraft(`DELETE /v1/webhooks/missing-${name}`),
     AdminDrainHost: createDraft(`PUT /v1/hosts/${name}/drain`),
     AdminCancelDrain: createDraft(`DELETE /v1/hosts/${name}/drain`),

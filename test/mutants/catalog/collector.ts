@@ -76,8 +76,8 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "Math.max(gracePeriodMs,",
     replace: "Math.max(0,",
     killedBy: {
-      test: "test/sim/invariants/gateway.test.ts",
-      title: "a reader gets all of an object",
+      test: "test/gateway/store/collector.test.ts",
+      title: "with the shortest grace period",
     },
   },
   {

@@ -10,7 +10,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/osd-disk.ts",
     find: "create: osd === undefined",
     replace: "create: true",
-    killedBy: { test: STORE_TEST, title: "does not create a missing extent" },
+    killedBy: { test: STORE_TEST, title: "does not create a missing partitions" },
   },
   {
     name: "disk/opens-without-log",

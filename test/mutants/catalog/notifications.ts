@@ -33,7 +33,7 @@ export const NOTIFICATION_MUTANTS: readonly Mutant[] = [
     invariant: "G17: the events of a deleted bucket are still delivered.",
     file: "osd/class/bucket-index/shard.ts",
     find: 'if (shard.header.state === "filling") failWith(context, "BUSY");',
-    replace: 'if (shard.header.state !== "open") failWith(context, "GONE");',
+    replace: 'if (shard.header.state !== "open") failWith(context, "NO_KEY");',
     killedBy: { test, title: "deleted bucket" },
   },
   {
