@@ -4,7 +4,6 @@
  * The target is not a hard limit, and in-flight client data comes on top of it. A lower target
  * means more garbage collection and more, smaller LevelDB tables.
  */
-import { DEFAULT_HEAP_TARGET } from "../../cluster/runtime/gc-tuning.ts";
 
 const MIB = 1 << 20;
 /** Fixed overhead of the process, including code. */
@@ -12,11 +11,15 @@ const BASE_BYTES = 80 * MIB;
 /** Minimum memory target. Below it, the caches and buffers are too small to be useful. */
 export const MIN_OSD_MEMORY = 128 * MIB;
 
-/** The default budget, with which a busy OSD uses about 400 MiB. */
+/**
+ * The default budget, with which a busy OSD stays below 400 MiB. The rest goes to V8's young
+ * generation, LevelDB's other buffers, and client data that awaits garbage collection.
+ */
 const DEFAULT_BUDGET = {
-  ...DEFAULT_HEAP_TARGET,
+  heapBytes: 112 * MIB,
+  garbageBytes: 40 * MIB,
   /** Metadata cache for objects that are not open. */
-  cacheBytes: 32 * MIB,
+  cacheBytes: 24 * MIB,
   /** LevelDB write buffer for object metadata and omap. */
   metaBufferBytes: 32 * MIB,
 };

@@ -15,7 +15,7 @@ import type { ReclaimOptions } from "./object-store.ts";
 
 const MIB = 1 << 20;
 /** The limit is this share of the live data, unless the disk has less room. */
-const GARBAGE_PER_LIVE_BYTE = 0.45;
+const GARBAGE_PER_LIVE_BYTE = 0.35;
 const MIN_GARBAGE_LIMIT_BYTES = 512 * MIB;
 const CLEANING_PRESSURE = 0.7;
 const PACING_PRESSURE = 0.8;

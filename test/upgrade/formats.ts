@@ -38,7 +38,8 @@ import {
 import { uploadCodec } from "../../osd/class/bucket-index/listings.ts";
 import { intentCodec } from "../../osd/class/bucket-index/objects.ts";
 import { partCodec } from "../../osd/class/bucket-index/uploads.ts";
-import { entryCodec, infoCodec } from "../../osd/pg/state/local-pg.ts";
+import { infoCodec } from "../../osd/pg/state/local-pg.ts";
+import { entryCodec } from "../../osd/pg/state/pg-log.ts";
 
 /** Each seed tries one variant of every union. */
 const MAX_VARIANT_ID = 99;

@@ -15,27 +15,24 @@ import {
   type ObjectVersion,
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
-import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
-import { Writer } from "../../../cluster/wire/writer.ts";
 import { compareEnds, positionOf, positionsOfPg } from "../../store/position.ts";
-import { type LogEntry, logEntry, type ObjectRef, type RequestId } from "../../types/log-entry.ts";
+import type { LogEntry, ObjectRef, RequestId } from "../../types/log-entry.ts";
 import { type Duplicate, DuplicateTable, duplicate, type RecordedResult } from "./duplicates.ts";
 import { type AuthoritativeLog, mergeLog } from "./merge-log.ts";
 import { MissingSet, missingObject } from "./missing-set.ts";
 import { NO_DAMAGE, type PgDamage, pgDamage } from "./pg-damage.ts";
 import { EMPTY_PG_INFO, type PgCounts, type PgInfo, pgInfo } from "./pg-info.ts";
 import { PgKeys } from "./pg-keys.ts";
-import { PgLog } from "./pg-log.ts";
+import { entryCodec, PgLog } from "./pg-log.ts";
 
 export const infoCodec = versioned(1, pgInfo);
-export const entryCodec = versioned(1, logEntry);
 export const missingCodec = versioned(1, missingObject);
 export const duplicateCodec = versioned(1, duplicate);
 
 /** Minimum number of entries trimmed at once, because each trim also rewrites the info. */
 const TRIM_STEP = 64;
-const ENTRY_SLAB_SIZE = 4096;
 
 export interface PgContents {
   readonly info: PgInfo;
@@ -55,8 +52,6 @@ export class LocalPg {
   /** Inconsistent objects that have been neither written nor recovered since they were compared. */
   readonly confirmedErrors = new Set<string>();
   readonly #keys: PgKeys;
-  /** The PG's log entries share slabs only with each other, so trimming frees whole slabs. */
-  readonly #entryWriter = new Writer(ENTRY_SLAB_SIZE);
   /**
    * The PG info. Its `lastUpdate` and `logTail` are stale; the `info` getter takes them from the
    * log.
@@ -130,9 +125,7 @@ export class LocalPg {
   }
 
   append(entry: LogEntry, nowMs: number): Write {
-    const write = this.#putEntry(entry);
-    // The entry's bytes are slices of a network message, which the log must not keep in memory.
-    this.log.append(decode(entryCodec, write.value));
+    const write = this.#putEntry(entry, this.log.append(entry));
     this.confirmedErrors.delete(entry.object);
     if (entry.request !== undefined) this.duplicates.noteRequest(entry.request, nowMs);
     this.#info = { ...this.#info, counts: addToCounts(this.#info.counts, entry) };
@@ -295,10 +288,8 @@ export class LocalPg {
     return this.#writeMissing(object);
   }
 
-  #putEntry(entry: LogEntry) {
-    entryCodec.encode(this.#entryWriter, entry);
-    const key = this.#keys.entry(entry.version.number);
-    return { type: "put", key, value: this.#entryWriter.finish() } as const;
+  #putEntry(entry: LogEntry, value = encode(entryCodec, entry)): Write {
+    return { type: "put", key: this.#keys.entry(entry.version.number), value };
   }
 
   #deleteEntry(number: number): Write {

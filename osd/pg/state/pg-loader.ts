@@ -13,19 +13,12 @@ import { decode } from "../../../cluster/wire/codec.ts";
 import type { ObjectStore } from "../../store/object-store.ts";
 import type { LogEntry } from "../../types/log-entry.ts";
 import { type Duplicate, DuplicateTable } from "./duplicates.ts";
-import {
-  addToCounts,
-  duplicateCodec,
-  entryCodec,
-  infoCodec,
-  LocalPg,
-  missingCodec,
-} from "./local-pg.ts";
+import { addToCounts, duplicateCodec, infoCodec, LocalPg, missingCodec } from "./local-pg.ts";
 import { MissingSet } from "./missing-set.ts";
 import { NO_DAMAGE, pgDamage } from "./pg-damage.ts";
 import { EMPTY_PG_INFO, NOTHING_BACKFILLED, type PgInfo } from "./pg-info.ts";
 import { ALL_PG_KEYS, PG_KEY_KINDS, parsePgKey } from "./pg-keys.ts";
-import { PgLog } from "./pg-log.ts";
+import { entryCodec, PgLog } from "./pg-log.ts";
 
 export interface LoadedPgs {
   readonly localPgs: readonly LocalPg[];

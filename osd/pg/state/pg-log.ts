@@ -11,15 +11,35 @@ import {
   type ObjectVersion,
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
-import type { LogEntry, RequestId } from "../../types/log-entry.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import { Writer } from "../../../cluster/wire/writer.ts";
+import { type LogEntry, logEntry, type RequestId } from "../../types/log-entry.ts";
+
+export const entryCodec = versioned(1, logEntry);
+const SLAB_SIZE = 4096;
+
+/**
+ * An OSD holds about 100,000 entries and rarely reads them, so it keeps them encoded. A decoded
+ * entry is a dozen heap objects, and may refer to the network message that it arrived in.
+ */
+interface PackedEntry extends Pick<LogEntry, "version" | "object" | "isRemoval"> {
+  readonly encoded: Uint8Array;
+}
+
+function unpack({ encoded }: PackedEntry): LogEntry {
+  return decode(entryCodec, encoded);
+}
 
 export class PgLog {
   #tail: ObjectVersion;
-  #entries: LogEntry[];
+  #entries: PackedEntry[];
+  /** A log's entries share slabs only with each other, so trimming frees whole slabs. */
+  readonly #writer = new Writer(SLAB_SIZE);
   /** Entries indexed by client name and request sequence number. */
-  readonly #byRequest = new Map<string, Map<number, LogEntry>>();
+  readonly #byRequest = new Map<string, Map<number, PackedEntry>>();
   /** The newest entry of each object. */
-  readonly #byObject = new Map<string, LogEntry>();
+  readonly #byObject = new Map<string, PackedEntry>();
 
   constructor(tail: ObjectVersion = VERSION_ZERO, entries: readonly LogEntry[] = []) {
     this.#tail = tail;
@@ -40,27 +60,33 @@ export class PgLog {
     return this.#entries.length;
   }
 
-  append(entry: LogEntry): void {
+  /** Returns the encoded entry. */
+  append(entry: LogEntry): Uint8Array {
     const { head } = this;
     assert(entry.version.number === head.number + 1, "a PG log must have no gaps");
     assert(
       entry.version.epoch >= head.epoch,
       "a log entry must not be from an earlier epoch than its predecessor",
     );
-    this.#entries.push(entry);
-    this.#byObject.set(entry.object, entry);
-    if (entry.request === undefined) return;
-    const { client, sequence } = entry.request;
+    entryCodec.encode(this.#writer, entry);
+    const { version, object, isRemoval, request } = entry;
+    const packed = { version, object, isRemoval, encoded: this.#writer.finish() };
+    this.#entries.push(packed);
+    this.#byObject.set(object, packed);
+    if (request === undefined) return packed.encoded;
+    const { client, sequence } = request;
     const clientEntries = this.#byRequest.get(client);
-    if (clientEntries === undefined) this.#byRequest.set(client, new Map([[sequence, entry]]));
-    else clientEntries.set(sequence, entry);
+    if (clientEntries === undefined) this.#byRequest.set(client, new Map([[sequence, packed]]));
+    else clientEntries.set(sequence, packed);
+    return packed.encoded;
   }
 
   findByRequest({
     client,
     sequence,
   }: Pick<RequestId, "client" | "sequence">): LogEntry | undefined {
-    return this.#byRequest.get(client)?.get(sequence);
+    const packed = this.#byRequest.get(client)?.get(sequence);
+    return packed && unpack(packed);
   }
 
   /** Returns the object's newest logged version, or undefined if it has no entry or was removed. */
@@ -75,7 +101,7 @@ export class PgLog {
     return entry?.isRemoval ? VERSION_ZERO : entry?.version;
   }
 
-  at(number: number): LogEntry | undefined {
+  at(number: number): Pick<LogEntry, "version" | "object"> | undefined {
     return this.#entries[number - this.#tail.number - 1];
   }
 
@@ -93,33 +119,29 @@ export class PgLog {
     let high = this.#entries.length;
     while (low < high) {
       const middle = (low + high) >> 1;
-      if (compareVersions((this.#entries[middle] as LogEntry).version, version) <= 0) {
+      if (compareVersions((this.#entries[middle] as PackedEntry).version, version) <= 0) {
         low = middle + 1;
       } else high = middle;
     }
-    return low === 0 ? this.#tail : (this.#entries[low - 1] as LogEntry).version;
+    return low === 0 ? this.#tail : (this.#entries[low - 1] as PackedEntry).version;
   }
 
   /** Returns the entries after `number`, oldest first. */
   after({ number }: Pick<ObjectVersion, "number">): LogEntry[] {
-    return this.#entries.slice(Math.max(0, number - this.#tail.number));
+    return this.#entries.slice(Math.max(0, number - this.#tail.number)).map(unpack);
   }
 
   /**
    * Whether the object was written after `number`. Also true if the log is trimmed too far to tell.
    */
   mayHaveChangedSince(number: number, object: string): boolean {
-    return (
-      this.#tail.number > number || this.after({ number }).some((entry) => entry.object === object)
-    );
+    return (this.#byObject.get(object)?.version ?? this.#tail).number > number;
   }
 
   /** Removes and returns the entries after `version`. */
   rewindTo(version: ObjectVersion): LogEntry[] {
     assert(this.contains(version), "a log must contain the version that it is rewound to");
-    const removed = this.after(version);
-    this.#entries.length -= removed.length;
-    this.#unindex(removed);
+    const removed = this.#unindex(this.#entries.splice(version.number - this.#tail.number));
     for (const entry of this.#entries) this.#byObject.set(entry.object, entry);
     return removed;
   }
@@ -135,19 +157,20 @@ export class PgLog {
   trimTo(number: number): LogEntry[] {
     const removed = this.#entries.splice(0, Math.max(0, number - this.#tail.number));
     this.#tail = removed.at(-1)?.version ?? this.#tail;
-    this.#unindex(removed);
-    return removed;
+    return this.#unindex(removed);
   }
 
-  /** Removes entries from the indexes, which hold only the newest entry for each key. */
-  #unindex(entries: readonly LogEntry[]): void {
-    for (const entry of entries) {
-      if (this.#byObject.get(entry.object) === entry) this.#byObject.delete(entry.object);
-      if (entry.request === undefined) continue;
+  /** Unpacks entries and removes them from the indexes, which hold only the newest for each key. */
+  #unindex(entries: readonly PackedEntry[]): LogEntry[] {
+    return entries.map((packed) => {
+      if (this.#byObject.get(packed.object) === packed) this.#byObject.delete(packed.object);
+      const entry = unpack(packed);
+      if (entry.request === undefined) return entry;
       const { client, sequence } = entry.request;
       const clientEntries = this.#byRequest.get(client);
-      if (clientEntries?.get(sequence) === entry) clientEntries.delete(sequence);
+      if (clientEntries?.get(sequence) === packed) clientEntries.delete(sequence);
       if (clientEntries?.size === 0) this.#byRequest.delete(client);
-    }
+      return entry;
+    });
   }
 }

@@ -119,7 +119,7 @@ const MIB = 2 ** 20;
 
 test("the memory budget scales with the target, down to a minimum", () => {
   const defaultBudget = memoryBudget();
-  expect(defaultBudget).toMatchObject({ heapBytes: 160 * MIB, cacheBytes: 32 * MIB });
+  expect(defaultBudget).toMatchObject({ heapBytes: 112 * MIB, cacheBytes: 24 * MIB });
   expect(memoryBudget(720 * MIB).cacheBytes).toBe(2 * defaultBudget.cacheBytes);
   expect(memoryBudget(0)).toEqual(memoryBudget(MIN_OSD_MEMORY));
   // LevelDB's minimum is 64 KiB, but a useful write buffer is much larger.

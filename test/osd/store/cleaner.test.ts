@@ -52,7 +52,7 @@ test.each([
 });
 
 test.each([
-  [1_000_000, 0.31],
+  [1_000_000, 0.24],
   [1_000, 0.1],
 ])("under load with %d MiB free, leaves %d bytes of garbage per live byte", async (free, ratio) => {
   const { units, run } = createCleaner(Array(100).fill(50), free * MIB);

@@ -96,11 +96,11 @@ test("PgLog matches the reference model under appends, trims and rewinds", () =>
         }
         expect([log.tail.number, log.size]).toEqual([model.tail, model.entries.length]);
         expect(versionsOf(log.after(log.tail))).toEqual(versionsOf(model.entries));
-        expect(log.at(model.tail + 1)).toBe(model.entries[0]);
+        expect(log.at(model.tail + 1)?.version).toBe(model.entries[0]?.version);
         expect(log.at(model.tail)).toBeUndefined();
         for (let number = 0; number <= model.tail + model.entries.length + 1; number++) {
           const known = model.entries.find(({ version }) => version.number === number);
-          expect(log.findByRequest({ client: "client.a", sequence: number })).toBe(known);
+          expect(log.findByRequest({ client: "client.a", sequence: number })).toEqual(known);
         }
       }
     }),
