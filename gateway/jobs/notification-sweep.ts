@@ -42,20 +42,28 @@ export async function sweepNotifications(
   const defined = await webhooks.list();
   if (defined === undefined) return;
   const counted = new Map<string, Backlog>();
-  const shards = listMarkedShards(options, "events");
+  let isComplete = true;
+  const onUnavailable = (): void => {
+    isComplete = false;
+  };
+  const shards = listMarkedShards({ ...options, onUnavailable }, "events");
   await forEachConcurrently(shards, new Semaphore(CONCURRENCY), async (shard) => {
     if (signal.aborted) return;
     await alerts.isolate("NOTIFICATIONS_DELAYED", shard.object, () =>
       sweepShard(options, shard, counted).catch((error: unknown) => {
         // The shard has been discarded, or a split is still filling it.
-        if (!isIndexError(error, "GONE", "BUSY")) throw error;
+        if (isIndexError(error, "GONE", "BUSY")) return;
+        onUnavailable();
+        throw error;
       }),
     );
   });
   if (signal.aborted) return;
   const backlogs = new Map<string, Backlog>();
-  for (const { webhook } of defined) {
-    const found = counted.get(webhook.id);
+  for (const { webhook, backlog: previous } of defined) {
+    const current = counted.get(webhook.id);
+    // A partial count is a lower bound, so it can only raise the backlog (invariant G25).
+    const found = isComplete || (current?.count ?? 0) > (previous?.count ?? 0) ? current : previous;
     if (found === undefined) continue;
     const backlog = { ...found, lastError: notifier.lastErrorOf(webhook.id) };
     backlogs.set(webhook.id, backlog);

@@ -120,7 +120,8 @@ export async function maintainShards(
   }
   if (tombstones.size === 0) return;
   // An unlinked shard can outlast the first shard, and only the tombstone permits its removal.
-  const allPgs = { ...options, share: WHOLE_POOL };
+  // An unavailable PG may hold a shard of any bucket.
+  const allPgs = { ...options, share: WHOLE_POOL, onUnavailable: () => tombstones.clear() };
   for await (const { isShard, bucket } of listMarkedShards(allPgs, "maintenance")) {
     if (isShard) tombstones.delete(bucket);
   }

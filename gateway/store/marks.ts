@@ -24,6 +24,8 @@ export interface MarkListing extends PoolListing {
    * the listing covers all PGs or fails.
    */
   readonly share?: Share;
+  /** Called for each PG of the share that times out. The listing is then incomplete. */
+  readonly onUnavailable?: () => void;
 }
 
 export interface ShardRef {
@@ -40,14 +42,18 @@ export function parseIndexObject(object: string) {
 
 /** Yields the names of the objects that have the mark, with a value that `isDue` accepts. */
 export async function* listMarked(
-  { client, pool, share }: MarkListing,
+  { client, pool, share, onUnavailable }: MarkListing,
   mark: Mark,
   isDue: (markMs: number) => boolean = () => true,
 ): AsyncGenerator<string> {
   const options = share && {
     timeoutMs: PG_TIMEOUT_MS,
-    withPg: async <Page>({ seed }: PgId, request: () => Promise<Page>) =>
-      seed % share.count === share.index ? await request().catch(ignoreTimeout) : undefined,
+    async withPg<Page>({ seed }: PgId, request: () => Promise<Page>) {
+      if (seed % share.count !== share.index) return undefined;
+      const page = await request().catch(ignoreTimeout);
+      if (page === undefined) onUnavailable?.();
+      return page;
+    },
   };
   let cursor: ListCursor | undefined;
   do {

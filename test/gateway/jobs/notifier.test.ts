@@ -10,6 +10,7 @@ import {
 } from "../../../gateway/jobs/notification-sweep.ts";
 import { MAX_CONCURRENT_KEYS, MAX_RETRY_MS } from "../../../gateway/jobs/notifier.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { WHOLE_POOL } from "../../../gateway/store/marks.ts";
 import { MAX_BACKLOG } from "../../../gateway/webhooks/webhook.ts";
 import { DAY_MS, ENABLE_VERSIONING, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { startOnePartUpload } from "../s3/handlers/s3-caller.ts";
@@ -55,7 +56,7 @@ async function start(...rules: string[]) {
     fixture.clock.advance(afterMs);
     await settle();
     const alerts = new JobAlerts();
-    const options = { ...gateway, pool: INDEX_POOL, alerts };
+    const options = { ...gateway, pool: INDEX_POOL, alerts, share: WHOLE_POOL };
     await sweepNotifications(options, new AbortController().signal);
     await settle();
     return alerts.all.flatMap(({ details }) => details);
@@ -323,6 +324,18 @@ test("a full backlog refuses only the writes that would add to it", async () => 
   await alice.put("/bucket/b");
   await settle();
   expect((await alice.put("/bucket/b")).outcome).toBe("200");
+});
+
+test.each(["PG", "shard"])("an unavailable %s does not lower a backlog", async (kind) => {
+  const { fixture, alice, webhooks, sweep } = await start(ruleXml("hook"));
+  fixture.post = refuse;
+  await alice.put("/bucket/a");
+  await sweep();
+  const gateway = fixture.startGateway();
+  if (kind === "PG") gateway.client.timeOutListingOf(() => true);
+  else gateway.client.before("listEvents", () => Promise.reject(new Error("corrupt")));
+  await sweep(gateway);
+  expect((await webhooks.get("hook"))?.backlog?.count).toBe(1);
 });
 
 test("removing a webhook discards its events, even if its name is used again", async () => {

@@ -8,7 +8,7 @@ import {
   measureGarbage,
 } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
-import { markStep } from "../../../gateway/store/marks.ts";
+import { markStep, WHOLE_POOL } from "../../../gateway/store/marks.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,
@@ -18,8 +18,8 @@ import {
 } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, INDEX_POOL } from "./fake-cluster.ts";
 
-/** Large enough to need an intent. */
 const PERMANENT_OBJECTS = ["buckets", "buckets.alice", "keystore", "webhooks"];
+/** Large enough to need an intent. */
 const LARGE = Buffer.alloc(300_000);
 const MINUTE_MS = 60_000;
 
@@ -157,6 +157,25 @@ test("removes the target of an abandoned split, even if its bucket is deleted", 
   expect((await alice.delete("/bucket")).outcome).toBe("204");
   for (let round = 0; round < 4; round++) await fixture.collect();
   expect(shards()).toEqual([]);
+});
+
+test("keeps a tombstone while a PG that may hold an unlinked shard is unavailable", async () => {
+  const fixture = await startBucket("a", "b", "c", "d");
+  const before = fixture.cluster.namesIn(INDEX_POOL);
+  const { client, buckets } = fixture.startGateway();
+  const { index } = await buckets.get({ tenant: "", name: "bucket" });
+  await Promise.race([client.pauseAfter(4), index.split("a")]);
+  const targets = fixture.cluster.namesIn(INDEX_POOL).filter((name) => !before.includes(name));
+  expect(targets).toHaveLength(1);
+  fixture.clock.advance(DAY_MS);
+  await (await fixture.gateway.buckets.get({ tenant: "", name: "bucket" })).index.split("a");
+  for (const path of ["/a", "/b", "/c", "/d", ""])
+    expect((await fixture.caller().delete(`/bucket${path}`)).status).toBe(204);
+  const options = { ...fixture.startGateway(), pool: INDEX_POOL, share: WHOLE_POOL };
+  options.client.timeOutListingOf((name) => targets.includes(name));
+  for (let pass = 0; pass < 3; pass++) await collectGarbage(options, new AbortController().signal);
+  await fixture.collect();
+  expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(PERMANENT_OBJECTS);
 });
 
 test("recovers an interrupted split without any client write", async () => {

@@ -189,6 +189,17 @@ export class FakeClient implements Client {
     this.#shouldDrop = matches;
   }
 
+  /** Makes listings behave as if these objects were in a PG that times out. */
+  timeOutListingOf(isInPg: (name: string) => boolean): void {
+    const list = this.list.bind(this);
+    const request = () => Promise.reject(new ClusterError("TIMEOUT", "the PG is not active"));
+    this.list = async (pool, options) => {
+      await (options?.withPg?.({ pool, seed: 0 }, request) ?? request());
+      const { objects, cursor } = await list(pool, options);
+      return { objects: objects.filter(({ name }) => !isInPg(name)), cursor };
+    };
+  }
+
   /** Runs `action` just before the next call of this class method. */
   before(method: string, action: () => Promise<unknown>): void {
     this.#before = { method, action };

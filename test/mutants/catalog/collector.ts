@@ -145,4 +145,20 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
         "a bucket counts as deleted when its record is gone, and not when the tombstone is written",
     },
   },
+  {
+    name: "collector/tombstone-ignores-unavailable-pg",
+    invariant: "G25: an incomplete listing removes no tombstone.",
+    file: "gateway/store/collector.ts",
+    find: "tombstones.clear()",
+    replace: "undefined",
+    killedBy: { test: "test/gateway/store/collector.test.ts", title: "keeps a tombstone while" },
+  },
+  {
+    name: "collector/partial-count-lowers-backlog",
+    invariant: "G25: an incomplete listing lowers no backlog.",
+    file: "gateway/jobs/notification-sweep.ts",
+    find: "isComplete = false;",
+    replace: "isComplete = true;",
+    killedBy: { test: "test/gateway/jobs/notifier.test.ts", title: "does not lower a backlog" },
+  },
 ];
