@@ -85,7 +85,11 @@ function resealClientSecrets({ client, keyring }: Session): Promise<void> {
 
 async function rewrapMasterKeys(session: Session): Promise<void> {
   const keys = await openMasterKeys({ session });
-  for (const { name } of await keys.list()) {
+  for (const { name, versionCount } of await keys.list()) {
+    if (versionCount === 0) {
+      session.log.warn(`master key ${name} is damaged and was skipped; run kelp check`);
+      continue;
+    }
     if ((await keys.rewrap(name)).versionCount < MAX_KEY_VERSIONS) continue;
     session.log.warn(
       `master key ${name} has no room for new versions; use another key for new data`,

@@ -71,6 +71,9 @@ export interface KeySummary {
   readonly rotatedMs: number;
 }
 
+/** The summary of a key whose entry is malformed. An intact key has at least one version. */
+const DAMAGED_KEY = { isEnabled: false, versionCount: 0, createdMs: 0, rotatedMs: 0 };
+
 /** One version of a master key, unwrapped. */
 export interface MasterKey {
   readonly name: string;
@@ -154,12 +157,12 @@ export class KeyStore {
     return deriveKey(this.#customerSalt, "customer key", toHex(customerKey));
   }
 
-  /** Returns all keys in name order. */
+  /** Returns all keys in name order, including damaged ones. An invalid name was never a key. */
   async list(): Promise<KeySummary[]> {
     const keys: KeySummary[] = [];
     for await (const entry of this.#root.listOmapEntries()) {
-      const key = parseKeyEntry(entry);
-      if (key !== undefined) keys.push(key);
+      const name = decodeUtf8Lossy(entry.key);
+      if (KEY_NAME.test(name)) keys.push(parseKeyEntry(entry) ?? { name, ...DAMAGED_KEY });
     }
     return keys;
   }

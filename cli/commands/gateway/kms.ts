@@ -41,9 +41,13 @@ function formatKeys(keys: readonly MasterKeyView[], options: TableOptions): stri
   return tabulate(keys, options, [
     textColumn("NAME", (key) => key.name),
     textColumn("STATE", (key) =>
-      key.isEnabled ? "enabled" : { text: "disabled", style: "warning" },
+      key.isEnabled
+        ? "enabled"
+        : { text: key.versionCount === 0 ? "damaged" : "disabled", style: "warning" },
     ),
     numberColumn("VERSIONS", (key) => key.versionCount),
-    textColumn("NEWEST VERSION", (key) => formatTime(key.rotatedMs)),
+    textColumn("NEWEST VERSION", (key) =>
+      key.versionCount === 0 ? "-" : formatTime(key.rotatedMs),
+    ),
   ]);
 }

@@ -43,9 +43,12 @@ function KeyList({ keys, onChange }: { keys: readonly MasterKeyView[]; onChange:
     { title: "Key", cell: ({ name }) => name },
     {
       title: "State",
-      cell: ({ isEnabled }) => (
-        <Badge tone={isEnabled ? "good" : "bad"}>{isEnabled ? "Enabled" : "Disabled"}</Badge>
-      ),
+      cell: ({ isEnabled, versionCount }) =>
+        versionCount === 0 ? (
+          <Badge tone="bad">Damaged</Badge>
+        ) : (
+          <Badge tone={isEnabled ? "good" : "bad"}>{isEnabled ? "Enabled" : "Disabled"}</Badge>
+        ),
     },
     {
       title: "Used for",
@@ -53,8 +56,16 @@ function KeyList({ keys, onChange }: { keys: readonly MasterKeyView[]; onChange:
       cell: ({ name }) => (name === DEFAULT_KEY ? "SSE-S3" : "SSE-KMS"),
     },
     { title: "Versions", kind: "number", cell: ({ versionCount }) => versionCount },
-    { title: "Newest version", kind: "secondary", cell: (key) => <Time ms={key.rotatedMs} /> },
-    { title: "Actions", kind: "actions", cell: (key) => <KeyMenu {...key} onChange={onChange} /> },
+    {
+      title: "Newest version",
+      kind: "secondary",
+      cell: (key) => key.versionCount > 0 && <Time ms={key.rotatedMs} />,
+    },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: (key) => key.versionCount > 0 && <KeyMenu {...key} onChange={onChange} />,
+    },
   ];
   return (
     <Card title={formatQuantity(keys.length, "master key")}>

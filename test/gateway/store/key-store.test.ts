@@ -106,6 +106,16 @@ test("a stored key is useless without the secret, or under another name", async 
   await expect(open().getNewest("acme:a")).rejects.toMatchObject(failed);
 });
 
+test("lists a malformed key as one without versions", async () => {
+  const { open, writeEntry } = start();
+  for (const name of ["a", "b"]) await open().create(name);
+  for (const name of ["a", "not a key"]) await writeEntry(name, Uint8Array.of(0xff));
+  expect(await open().list()).toMatchObject([
+    { name: "a", isEnabled: false, versionCount: 0 },
+    { name: "b", isEnabled: true, versionCount: 1 },
+  ]);
+});
+
 test("rejects invalid changes", async () => {
   const { open, readEntry, writeEntry } = start();
   const store = open();
