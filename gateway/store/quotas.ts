@@ -9,7 +9,7 @@
 
 import { NO_USAGE } from "../../client/class/bucket-index/usage-ledger.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
-import { isClusterError, RequestError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError, RequestError } from "../../cluster/base/error.ts";
 import { ServiceError } from "../service-error.ts";
 import type { User } from "../users/user.ts";
 import { getBucketQuota, isUnlimited, type Quota } from "./bucket-quota.ts";
@@ -20,6 +20,8 @@ import { LEDGER_DELAY_MS } from "./usage-ledger.ts";
 const USAGE_CACHE_MS = 5_000;
 const MAX_IDLE_ACCOUNTS = 10_000;
 const HISTORY_STEP_MS = 1_000;
+/** The part of a quota that a gateway admits while every read of the usage has timed out. */
+const UNKNOWN_USAGE_ALLOWANCE = 0.01;
 
 /** Sets a write's reservation to `bytes` in total and checks the quota. Throws QUOTA_EXCEEDED. */
 export type ReserveQuota = (bytes: number) => Promise<void>;
@@ -43,11 +45,13 @@ interface Account {
   /** Recent periods in which writes finished, each with the value of `finished` at its start. */
   history: readonly { readonly untilMs: number; readonly finished: Usage }[];
   /** Stored usage minus the value of `finished` when the summation started. */
-  baseline?: { readonly expiresAtMs: number; readonly usage: Promise<Usage> } | undefined;
+  baseline?:
+    | { readonly expiresAtMs: number; readonly usage: Promise<Usage | undefined> }
+    | undefined;
   /** The result of the last summation that succeeded. */
   lastBaseline?: Usage;
-  /** Replaces `baseline` from a summation that times out until one succeeds. */
-  fallback?: Usage | undefined;
+  /** Writes use `lastBaseline` without waiting, from a timeout until a summation succeeds. */
+  hasTimedOut?: boolean;
 }
 
 type UsageSource = Pick<Buckets, "usage" | "totalUsage">;
@@ -123,8 +127,13 @@ export class Quotas {
         account ??= this.#acquireAccount(holder.key);
         const baseline = await this.#getBaseline(holder, account);
         const reserved = add(subtract(account.reserved, reservation), { objects, bytes });
-        const total = add(add(baseline, account.finished), reserved);
-        if ((bytes > 0 && total.bytes > bytesMax) || (objects > 0 && total.objects > objectsMax)) {
+        const total = add(add(baseline ?? NO_USAGE, account.finished), reserved);
+        const exceeds = (fraction: number) =>
+          (bytes > 0 && total.bytes > fraction * bytesMax) ||
+          (objects > 0 && total.objects > fraction * objectsMax);
+        if (baseline === undefined && exceeds(UNKNOWN_USAGE_ALLOWANCE))
+          throw new ClusterError("TIMEOUT", `timed out reading the usage of ${holder.key}`);
+        if (exceeds(1)) {
           throw new ServiceError("QUOTA_EXCEEDED", `${holder.title} has exceeded the quota.`);
         }
         account.reserved = reserved;
@@ -158,31 +167,34 @@ export class Quotas {
     return account;
   }
 
-  /** A write that commits during the summation may be counted twice, but is never missed. */
-  #getBaseline(holder: QuotaHolder, account: Account): Usage | Promise<Usage> {
+  /**
+   * Returns undefined if the stored usage is unknown. A write that commits during the summation may
+   * be counted twice, but is never missed.
+   */
+  #getBaseline(holder: QuotaHolder, account: Account) {
     const nowMs = this.#clock.nowMs();
     const { baseline, finished } = account;
     if (baseline !== undefined && nowMs < baseline.expiresAtMs)
-      return account.fallback ?? baseline.usage;
+      return account.hasTimedOut ? account.lastBaseline : baseline.usage;
     const reported = recentHistory(account, nowMs)[0]?.finished ?? finished;
     const usage = holder.readUsage().then(
       (stored) => {
-        account.fallback = undefined;
+        account.hasTimedOut = false;
         account.lastBaseline = subtract(stored, stored.isDelayed ? reported : finished);
         return account.lastBaseline;
       },
       (error: unknown) => {
-        // One unavailable shard must not stop the writes to all other shards.
-        account.fallback = isClusterError(error, "TIMEOUT") ? account.lastBaseline : undefined;
-        if (account.fallback === undefined) throw error;
-        return account.fallback;
+        // An unavailable shard or ledger must not stop the writes to all other PGs.
+        account.hasTimedOut = isClusterError(error, "TIMEOUT");
+        if (!account.hasTimedOut) throw error;
+        return account.lastBaseline;
       },
     );
     account.baseline = { expiresAtMs: nowMs + USAGE_CACHE_MS, usage };
     usage.catch(() => {
       account.baseline = undefined;
     });
-    return account.fallback ?? usage;
+    return account.hasTimedOut ? account.lastBaseline : usage;
   }
 }
 

@@ -229,6 +229,29 @@ test("small sums do not wait again for a ledger that has just timed out", async 
   expect(await usage()).toMatchObject({ objects: 6, isDelayed: true });
 });
 
+test("while the ledger is down, a gateway that knows no usage admits 1 % of a quota", async () => {
+  const { fixture, jobs } = await start(40);
+  setQuota(fixture, { bytesMax: 1_000 });
+  const gateway = fixture.startGateway();
+  const down = vi.spyOn(gateway.client, "operate").mockImplementation(async (at, ...rest) => {
+    if (at.object === LEDGER_OBJECT) throw new ClusterError("TIMEOUT", "down");
+    return await jobs.client.operate(at, ...rest);
+  });
+  const put = async (size: number) => {
+    fixture.clock.advance(5_000);
+    const alice = fixture.caller("alice", gateway);
+    const { status } = await alice.put(`/bucket/${size}`, Buffer.alloc(size));
+    await new Promise(setImmediate);
+    return status;
+  };
+  expect([await put(6), await put(5), await put(4), await put(1)]).toEqual([200, 503, 200, 503]);
+  down.mockRestore();
+  await jobs.report();
+  fixture.clock.advance(LEDGER_DELAY_MS);
+  await put(0);
+  expect([await put(951), await put(950)]).toEqual([403, 200]);
+});
+
 test("a malformed audit state starts a new audit", async () => {
   const { jobs, usage } = await start();
   const attributes = new Map([[AUDIT_XATTR, Uint8Array.of(0xff)]]);

@@ -161,4 +161,12 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     replace: "isComplete = true;",
     killedBy: { test: "test/gateway/jobs/notifier.test.ts", title: "does not lower a backlog" },
   },
+  {
+    name: "collector/unknown-usage-taken-for-zero",
+    invariant: "G10: unknown usage does not free the whole quota.",
+    file: "gateway/store/quotas.ts",
+    find: "ALLOWANCE = 0.01",
+    replace: "ALLOWANCE = 1",
+    killedBy: { test: "test/gateway/jobs/usage-reporter.test.ts", title: "while the ledger is down" },
+  },
 ];
