@@ -24,9 +24,9 @@ import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import {
   type LongReadStore,
+  loadReadLeases,
   type Read,
   type ReadTracker,
-  readLongReadAges,
 } from "../store/read-tracker.ts";
 
 const HEARTBEAT_MS = 60_000;
@@ -141,7 +141,7 @@ export async function surveyReads(
     const responses = await Promise.all(
       roster.map((name) => awaitResponse(zookeeper, { name, id, deadline })),
     );
-    const partitioned = [...(await readLongReadAges(index)).keys()].filter(
+    const partitioned = (await loadReadLeases(index)).gateways.filter(
       (name) => !roster.includes(name),
     );
     return {

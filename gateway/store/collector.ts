@@ -29,7 +29,7 @@ import {
   WHOLE_POOL,
 } from "./marks.ts";
 import { callIndex, isIndexError, objectExists, removeObject } from "./operation.ts";
-import { minSafeAgeMs } from "./read-tracker.ts";
+import { loadReadLeases } from "./read-tracker.ts";
 import { firstShardName, removeDirectory } from "./shard-directory.ts";
 import { ignoreMissingShard, readHeader, ShardLocator } from "./shard-locator.ts";
 import { mergeIfEmpty } from "./shard-merger.ts";
@@ -71,6 +71,14 @@ export type FindPinned = () => Promise<ReadonlySet<string> | undefined>;
 
 type DeferredDeletes = TypeOf<typeof indexClass.oldDeletes.output>["deletes"];
 
+/** A deferred delete is kept if it is younger than `ageMs`, or has a pinned stripe. */
+interface Retention {
+  readonly ageMs: number;
+  readonly pinned: ReadonlySet<string>;
+}
+
+const NO_RETENTION: Retention = { ageMs: 0, pinned: new Set() };
+
 /** Visits the shards that have work. Returns early if `signal` is aborted or an index PG is lost. */
 export async function collectGarbage(
   options: CollectorOptions,
@@ -99,8 +107,9 @@ export async function collectStripes(
     await abandonIntents(options, shard);
     await refreshMark(options, shard, "intents");
   });
-  await visitShards(options, listDue("deletes", await minDeleteAgeMs(options)), async (shard) => {
-    for await (const deletes of listDeferredDeletes(options, shard, () => minDeleteAgeMs(options)))
+  const { ageMs } = await loadRetention(options);
+  await visitShards(options, listDue("deletes", ageMs), async (shard) => {
+    for await (const deletes of listDeferredDeletes(options, shard, () => loadRetention(options)))
       await executeDeletes(options, shard, deletes, slots);
     await refreshMark(options, shard, "deletes");
   });
@@ -153,11 +162,10 @@ export async function collectUnpinned(
 ): Promise<void> {
   const slots = new Semaphore(DELETE_CONCURRENCY);
   await visitShards(options, listMarkedShards(options, "deletes"), async (shard) => {
-    for await (const deletes of listDeferredDeletes(options, shard, async () => 0)) {
+    for await (const deletes of listDeferredDeletes(options, shard)) {
       const pinned = await findPinned();
       if (pinned === undefined) return;
-      const unpinned = deletes.filter(({ stripes }) => !stripes.some(({ id }) => pinned.has(id)));
-      await executeDeletes(options, shard, unpinned, slots);
+      await executeDeletes(options, shard, omitPinned(deletes, pinned), slots);
     }
     await refreshMark(options, shard, "deletes");
   });
@@ -168,7 +176,7 @@ export async function measureGarbage(options: CollectorOptions): Promise<number>
   let garbageBytes = 0;
   await visitShards(options, listMarkedShards(options, "deletes"), async (shard) => {
     // The target of an unfinished split rejects this listing, so nothing is counted twice.
-    for await (const deletes of listDeferredDeletes(options, shard, async () => 0)) {
+    for await (const deletes of listDeferredDeletes(options, shard)) {
       for (const { bytes } of deletes) garbageBytes += bytes;
     }
   });
@@ -275,20 +283,26 @@ async function abandonIntents(options: CollectorOptions, { object, bucket }: Sha
   } while (from !== undefined);
 }
 
-async function minDeleteAgeMs(options: CollectorOptions): Promise<number> {
+async function loadRetention(options: CollectorOptions): Promise<Retention> {
   const { gracePeriodMs = GRACE_PERIOD_MS } = options;
-  return Math.max(gracePeriodMs, Math.ceil(await minSafeAgeMs(options)));
+  const { minSafeAgeMs, pinned } = await loadReadLeases(options);
+  return { ageMs: Math.max(gracePeriodMs, minSafeAgeMs), pinned };
+}
+
+function omitPinned(deletes: DeferredDeletes, pinned: ReadonlySet<string>): DeferredDeletes {
+  return deletes.filter(({ stripes }) => !stripes.some(({ id }) => pinned.has(id)));
 }
 
 async function* listDeferredDeletes(
   { client, pool }: CollectorOptions,
   { object, bucket }: ShardRef,
-  minAgeMs: () => Promise<number>,
+  getRetention = async () => NO_RETENTION,
 ): AsyncGenerator<DeferredDeletes> {
   const address = { pool, object };
   let from: Uint8Array | undefined;
   do {
-    const query = { bucket, from, limit: PAGE_SIZE, ageMs: await minAgeMs() };
+    const { ageMs, pinned } = await getRetention();
+    const query = { bucket, from, limit: PAGE_SIZE, ageMs };
     const { deletes, postdated, cursor } = await callIndex(
       client,
       address,
@@ -296,9 +310,9 @@ async function* listDeferredDeletes(
       query,
     );
     // Without a minimum age, timestamps do not matter.
-    if (query.ageMs > 0)
+    if (ageMs > 0)
       await resetAges(client, address, { bucket, kind: "deletes", entries: postdated });
-    if (deletes.length > 0) yield deletes;
+    if (deletes.length > 0) yield omitPinned(deletes, pinned);
     from = cursor;
   } while (from !== undefined);
 }

@@ -2,21 +2,22 @@
  * Tracks reads in flight, so that garbage collection does not delete their stripes (invariant G7).
  *
  * Deleted data is always kept for a grace period, which covers short reads. While a gateway has a
- * longer read, it records the start time of its oldest read on the OSDs, and the
- * collector keeps everything that was deleted after that time. The record is a lease: it expires if
- * the gateway crashes.
+ * longer read, it keeps a lease on the OSDs, which expires if the gateway crashes. The lease lists the
+ * stripes of the long reads, and has the start time of the oldest other read. The collector keeps
+ * those stripes and everything that was deleted after that time, so a lease also covers the reads
+ * that begin before its renewal.
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { ObjectData } from "../../client/class/bucket-index/index-values.ts";
-import { decodeUtf8, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
-import { decode, encode, record, u53 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
-import { callIndex, type OsdClient, omapEntriesOf, operateIfExists } from "./operation.ts";
+import { decode, encode, list, optional, str, u53 } from "../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
+import { callIndex, listOmapEntries, type OsdClient, operateIfExists } from "./operation.ts";
 
 /**
  * Together, these are half of the shortest grace period. They do not follow the setting, so gateways
@@ -28,13 +29,17 @@ const RENEW_INTERVAL_MS = 60_000;
 const LEASE_MS = 5 * 60_000;
 /** Allowance for clock skew between OSDs. */
 const SKEW_MS = 60_000;
-/** A read delays garbage collection for at most this long. After that, the read may fail. */
+/** A read is protected for at most this long. After that, the read may fail. */
 const MAX_HOLD_MS = 24 * 3_600_000;
-const MAX_GATEWAYS = 1_000;
+/** Maximum stripe IDs in a lease. Its start time covers any further reads. */
+export const MAX_LEASED_STRIPES = 1_000;
 /** Name of the object that has one omap entry for each gateway with a long read. */
 const LONG_READS_OBJECT = "readers";
 
-const longRead = versioned(1, record({ startedAtMs: u53, expiresAtMs: u53 }));
+const longRead = extendedRecord(
+  { startedAtMs: u53, expiresAtMs: u53 },
+  { pinned: optional(list(str, { max: MAX_LEASED_STRIPES })) },
+);
 
 export interface LongReadStore {
   readonly client: OsdClient;
@@ -66,8 +71,8 @@ export class ReadTracker {
   /** Reads of striped versions. */
   readonly #stripedReads = new Set<Read>();
   #timer: Timer | undefined;
-  /** The lease that this gateway holds, on the monotonic clock. */
-  #lease: { readonly startedAtMs: number; readonly renewedAtMs: number } | undefined;
+  /** On the monotonic clock. Undefined if this gateway holds no lease. */
+  #renewedAtMs: number | undefined;
   #isUpdating = false;
 
   constructor(options: ReadTrackerOptions) {
@@ -90,7 +95,7 @@ export class ReadTracker {
     this.#endLookup(read);
   }
 
-  /** Starts a dummy read. If it lasts for several minutes, it is recorded like any long read. */
+  /** Starts a dummy read. Like any long read it causes a lease, but it pins no stripes. */
   beginPlaceholder(): Read {
     const read = this.#newRead();
     this.#track(read);
@@ -103,7 +108,7 @@ export class ReadTracker {
     if (this.#stripedReads.size > 0) return;
     this.#timer?.cancel();
     this.#timer = undefined;
-    if (this.#lease !== undefined) void this.#updateLease();
+    if (this.#renewedAtMs !== undefined) void this.#updateLease();
   }
 
   /** Yields `chunks`, then ends the read. The read never ends unless iteration starts. */
@@ -173,60 +178,76 @@ export class ReadTracker {
   /** Returns false if the lease is up to date. */
   async #changeLease(): Promise<boolean> {
     const { client, clock, pool, name } = this.#options;
-    const lease = this.#lease;
     const nowMs = clock.nowMs();
-    let startedAtMs = nowMs;
-    for (const read of this.#stripedReads) startedAtMs = Math.min(startedAtMs, read.startedAtMs);
-    if (nowMs - startedAtMs < LONG_READ_MS) {
-      if (lease === undefined) return false;
-      this.#lease = undefined;
+    if (![...this.#stripedReads].some(({ startedAtMs }) => nowMs - startedAtMs >= LONG_READ_MS)) {
+      if (this.#renewedAtMs === undefined) return false;
+      this.#renewedAtMs = undefined;
       const release = { type: "removeOmapKeys", keys: [utf8(name)] } as const;
       await operateIfExists(client, { pool, object: LONG_READS_OBJECT }, [release]);
       return true;
     }
-    const isCovered = lease !== undefined && lease.startedAtMs <= startedAtMs;
-    if (isCovered && nowMs - lease.renewedAtMs < RENEW_INTERVAL_MS) return false;
-    await this.#writeLease(startedAtMs);
-    this.#lease = { startedAtMs, renewedAtMs: nowMs };
+    if (nowMs - (this.#renewedAtMs ?? -Infinity) < RENEW_INTERVAL_MS) return false;
+    await this.#writeLease();
+    this.#renewedAtMs = nowMs;
     return true;
   }
 
-  async #writeLease(startedAtMs: number): Promise<void> {
-    const { client, clock, pool, name } = this.#options;
+  /** Returns the stripes of the long reads, and the age of the oldest read that they do not cover. */
+  #summarizeReads() {
+    const nowMs = this.#options.clock.nowMs();
+    const pinned = new Set<string>();
+    let oldestAgeMs = 0;
+    for (const read of this.#lookups) oldestAgeMs = Math.max(oldestAgeMs, nowMs - read.startedAtMs);
+    for (const { stripes, startedAtMs } of this.#stripedReads) {
+      const ageMs = nowMs - startedAtMs;
+      if (stripes === undefined || ageMs > MAX_HOLD_MS) continue;
+      if (ageMs >= LONG_READ_MS && pinned.size < MAX_LEASED_STRIPES) pinned.add(stripes);
+      else oldestAgeMs = Math.max(oldestAgeMs, ageMs);
+    }
+    return { pinned: [...pinned], oldestAgeMs };
+  }
+
+  async #writeLease(): Promise<void> {
+    const { client, pool, name } = this.#options;
     const address = { pool, object: LONG_READS_OBJECT };
     const { wallMs, earliestMs } = await callIndex(client, address, indexClass.clusterTime, {});
+    const { pinned, oldestAgeMs } = this.#summarizeReads();
     const value = encode(longRead, {
-      startedAtMs: Math.max(0, Math.floor(earliestMs - (clock.nowMs() - startedAtMs))),
+      pinned,
+      startedAtMs: Math.max(0, Math.floor(earliestMs - oldestAgeMs)),
       expiresAtMs: wallMs + LEASE_MS,
     });
     await callIndex(client, address, indexClass.setRowEvenIfFull, { key: utf8(name), value });
   }
 }
 
-/** Returns the minimum age at which a deferred delete cannot affect any long read. */
-export async function minSafeAgeMs(store: LongReadStore): Promise<number> {
-  const ages = [...(await readLongReadAges(store)).values()];
-  return Math.min(Math.max(0, ...ages.map((ageMs) => ageMs + SKEW_MS)), MAX_HOLD_MS);
+/** The combined leases of all gateways. */
+export interface ReadLeases {
+  readonly gateways: string[];
+  readonly pinned: Set<string>;
+  /** A deferred delete of this age affects no long read, unless its stripes are pinned. */
+  minSafeAgeMs: number;
 }
 
-/** Returns the age of the oldest read of each gateway that holds a long-read lease. */
-export async function readLongReadAges({
-  client,
-  pool,
-}: LongReadStore): Promise<Map<string, number>> {
+/** Also removes the leases that have expired. */
+export async function loadReadLeases({ client, pool }: LongReadStore): Promise<ReadLeases> {
   const address = { pool, object: LONG_READS_OBJECT };
-  const step = { type: "getRange", from: EMPTY_BYTES, limit: MAX_GATEWAYS } as const;
-  const entries = omapEntriesOf((await operateIfExists(client, address, [step]))?.[0]);
-  const ages = new Map<string, number>();
-  if (entries.length === 0) return ages;
-  const { earliestMs: nowMs } = await callIndex(client, address, indexClass.clusterTime, {});
-  const expired: Uint8Array[] = [];
-  for (const { key, value } of entries) {
-    const { startedAtMs, expiresAtMs } = decode(longRead, value);
-    if (expiresAtMs < nowMs) expired.push(key);
-    else ages.set(decodeUtf8(key), nowMs - startedAtMs);
+  const leases: ReadLeases = { gateways: [], pinned: new Set(), minSafeAgeMs: 0 };
+  let nowMs: number | undefined;
+  for await (const { key, value } of listOmapEntries(client, address)) {
+    nowMs ??= (await callIndex(client, address, indexClass.clusterTime, {})).earliestMs;
+    const { startedAtMs, expiresAtMs, pinned = [] } = decode(longRead, value);
+    if (expiresAtMs < nowMs) {
+      await client.operate(address, [
+        { type: "compareOmapValue", key, value },
+        { type: "removeOmapKeys", keys: [key] },
+      ]);
+      continue;
+    }
+    leases.gateways.push(decodeUtf8(key));
+    for (const id of pinned) leases.pinned.add(id);
+    const ageMs = Math.min(nowMs - startedAtMs + SKEW_MS, MAX_HOLD_MS);
+    leases.minSafeAgeMs = Math.max(leases.minSafeAgeMs, ageMs);
   }
-  if (expired.length > 0)
-    await client.operate(address, [{ type: "removeOmapKeys", keys: expired }]);
-  return ages;
+  return leases;
 }

@@ -9,6 +9,8 @@ import {
 } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { markStep, WHOLE_POOL } from "../../../gateway/store/marks.ts";
+import { MAX_LEASED_STRIPES } from "../../../gateway/store/read-tracker.ts";
+import { striped } from "../../osd/class/bucket-index/index-fixture.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,
@@ -413,4 +415,47 @@ test("with the shortest grace period, a read keeps its data exactly until it end
   expect(await countStripesAfter(40)).toBe(2);
   await reading.return?.();
   expect(await countStripesAfter(2)).toBe(0);
+});
+
+describe("while a gateway has a long read", () => {
+  async function start(readCount = 1) {
+    const fixture = await startBucket();
+    const { readers } = fixture.gateway;
+    const options = { ...fixture.gateway, pool: INDEX_POOL, gracePeriodMs: 30_000 };
+    const countStripesAfter = async (seconds: number) => {
+      for (let second = 0; second < seconds; second += 5) {
+        fixture.clock.advance(5_000);
+        await collectGarbage(options, new AbortController().signal);
+      }
+      return fixture.cluster.namesIn(DATA_POOL).length;
+    };
+    for (let id = 0; id < readCount; id++) readers.pin(readers.begin(), striped(`${id}`, 1));
+    await fixture.caller().put("/bucket/key", LARGE);
+    await countStripesAfter(15);
+    return { fixture, readers, alice: fixture.caller(), countStripesAfter };
+  }
+
+  test("collects everything but the data that is being read", async () => {
+    const { fixture, readers, alice, countStripesAfter } = await start();
+    readers.beginPlaceholder();
+    const body = await fixture.read("/bucket/key");
+    for (const data of [LARGE, LARGE, ""]) await alice.put("/bucket/key", data);
+    expect(await countStripesAfter(135)).toBe(1);
+    for await (const chunk of body) expect(LARGE.equals(chunk)).toBe(true);
+    expect(await countStripesAfter(65)).toBe(0);
+  });
+
+  test("keeps the data of a read that does not fit in the lease", async () => {
+    const { fixture, alice, countStripesAfter } = await start(MAX_LEASED_STRIPES);
+    await fixture.read("/bucket/key");
+    await alice.delete("/bucket/key");
+    expect(await countStripesAfter(400)).toBe(1);
+  });
+
+  test("keeps the data that a slow lookup may return", async () => {
+    const { readers, alice, countStripesAfter } = await start();
+    readers.begin();
+    await alice.delete("/bucket/key");
+    expect(await countStripesAfter(200)).toBe(1);
+  });
 });

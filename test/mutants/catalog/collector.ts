@@ -84,8 +84,8 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     name: "collector/ignores-long-reads",
     invariant: "G7: deleted stripes are kept while a registered reader needs them.",
     file: "gateway/store/collector.ts",
-    find: "await minSafeAgeMs(options)",
-    replace: "0",
+    find: "yield omitPinned(deletes, pinned)",
+    replace: "yield deletes",
     killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a reader that takes longer" },
   },
   {
@@ -167,6 +167,17 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/quotas.ts",
     find: "ALLOWANCE = 0.01",
     replace: "ALLOWANCE = 1",
-    killedBy: { test: "test/gateway/jobs/usage-reporter.test.ts", title: "while the ledger is down" },
+    killedBy: {
+      test: "test/gateway/jobs/usage-reporter.test.ts",
+      title: "while the ledger is down",
+    },
+  },
+  {
+    name: "collector/ignores-unlisted-reads",
+    invariant: "G7: the start time of a lease covers the reads that it does not list.",
+    file: "gateway/store/read-tracker.ts",
+    find: "earliestMs - oldestAgeMs",
+    replace: "earliestMs",
+    killedBy: { test: "test/gateway/store/collector.test.ts", title: "does not fit in the lease" },
   },
 ];
