@@ -19,7 +19,7 @@ import { VERSIONING } from "../../client/class/bucket-index/index-values.ts";
 import { call } from "../../client/class/class-method.ts";
 import type { Subject } from "../../client/damage.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, successorOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   decode,
@@ -224,12 +224,13 @@ export class OwnedBuckets {
     this.#options = options;
   }
 
-  /** Yields the entries in name order. */
-  async *list(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
+  /** Yields the entries in name order, starting after `after`. */
+  async *list(owner: string, after = ""): AsyncGenerator<BucketName & OwnedBucket> {
     const { client, pool } = this.#options;
     const address = { pool, object: ownerObjectName(owner) };
     const tenant = tenantOf(owner);
-    for await (const { key, value } of listOmapEntries(client, address)) {
+    const from = successorOf(utf8(after));
+    for await (const { key, value } of listOmapEntries(client, address, { from })) {
       yield { tenant, name: decodeUtf8(key), ...decode(ownedBucket, value) };
     }
   }

@@ -339,9 +339,9 @@ export class Buckets {
     return createUploadPager(this.#options, index);
   }
 
-  /** Yields a user's buckets in name order. */
-  async *listOwnedBy(owner: string): AsyncGenerator<BucketName & OwnedBucket> {
-    for await (const owned of this.#owned.list(owner)) {
+  /** Yields a user's buckets in name order, starting after `after`. */
+  async *listOwnedBy(owner: string, after?: string): AsyncGenerator<BucketName & OwnedBucket> {
+    for await (const owned of this.#owned.list(owner, after)) {
       if (owned.state === "confirmed") yield owned;
       else {
         const bucket = await this.#find(owned);

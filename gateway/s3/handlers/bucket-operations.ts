@@ -5,7 +5,7 @@ import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { hasObjectLock, lockConfiguration } from "../../service/object-lock.ts";
 import { isServiceError } from "../../service-error.ts";
-import type { BucketSetting } from "../../store/bucket-record.ts";
+import { type BucketSetting, bucketObjectName } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
 import { toAclHeaders } from "../access/acl-headers.ts";
 import type { S3Action } from "../access/actions.ts";
@@ -34,21 +34,23 @@ export async function listBuckets(call: ApiCall): Promise<S3Response> {
   const query = readBucketsQuery(call.query);
   const { gateway } = call;
   const { prefix = "", region = gateway.region, after, limit } = query;
-  const buckets: { name: string; createdMs: number }[] = [];
+  const buckets: { name: string; createdMs: number; position: string }[] = [];
   const owner = { id: user?.id ?? "", displayName: user?.displayName ?? "" };
   if (user !== undefined && region === gateway.region) {
     // Shared buckets are omitted, or any user could add one to another's `rclone sync kelp:`.
-    const visible = readsAllBuckets(call)
-      ? gateway.buckets.listAll()
-      : gateway.buckets.listOwnedBy(user.id);
-    for await (const { tenant, createdMs, ...bucket } of visible) {
-      const name = tenant === user.tenant ? bucket.name : `${tenant}:${bucket.name}`;
-      if (name > after && name.startsWith(prefix)) buckets.push({ name, createdMs });
+    const readsAll = readsAllBuckets(call);
+    const visible = readsAll
+      ? gateway.buckets.listAll(after)
+      : gateway.buckets.listOwnedBy(user.id, after);
+    for await (const bucket of visible) {
+      const name = bucket.tenant === user.tenant ? bucket.name : `${bucket.tenant}:${bucket.name}`;
+      const position = readsAll ? bucketObjectName(bucket) : name;
+      if (name.startsWith(prefix)) buckets.push({ name, createdMs: bucket.createdMs, position });
+      if (buckets.length > limit) break;
     }
   }
-  buckets.sort((left, right) => (left.name < right.name ? -1 : 1));
-  const isTruncated = buckets.length > limit;
-  const page = { owner, buckets: buckets.slice(0, limit), isTruncated, prefix: query.prefix };
+  const next = buckets.length > limit ? buckets[limit - 1]?.position : undefined;
+  const page = { owner, buckets: buckets.slice(0, limit), next, prefix: query.prefix };
   return xmlResponse(bucketsXml(page));
 }
 

@@ -3,6 +3,8 @@
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
+  objectKeyOf,
+  omapKey,
   positionAfterKey,
   positionAfterPrefix,
   positionAfterVersion,
@@ -18,6 +20,7 @@ import type { Bucket } from "../../store/buckets.ts";
 import { isIndexError } from "../../store/operation.ts";
 import {
   type Cursor,
+  type ObjectsQuery,
   readObjectsQuery,
   readVersionsQuery,
   type VersionCursor,
@@ -33,16 +36,24 @@ import { formatVersionId, parseVersionId } from "../protocol/names.ts";
 import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
 import type { Users } from "./gateway.ts";
 
+/** After this many index reads without a result, ListObjectsV2 ends its page at the next shard. */
+export const MAX_EMPTY_READS = 100;
+
 export async function listObjects(call: ApiCall): Promise<S3Response> {
   const bucket = await call.authorizeBucket();
   const query = readObjectsQuery(call.query);
   const { users } = call.gateway;
+  let emptyReads = 0;
+  let earlyEnd: Cursor | undefined;
   const { items, isComplete } = await collectPages(bucket, {
     ...query,
     from: positionAfter(query.after),
     async fetchPage(page) {
-      const { items, ...end } = await bucket.index.listPage(indexClass.list, page);
-      return { items: decodeListedItems(items), ...end };
+      const { items: encoded, end, to } = await bucket.index.listPage(indexClass.list, page);
+      const items = decodeListedItems(encoded);
+      if (items.length === 0 && ++emptyReads >= MAX_EMPTY_READS && end === undefined)
+        earlyEnd = to && cursorAtShard(call, query, to);
+      return earlyEnd === undefined ? { items, end, to } : { items };
     },
   });
   const entries: ListedObject[] = [];
@@ -52,9 +63,25 @@ export async function listObjects(call: ApiCall): Promise<S3Response> {
     else entries.push(toListedObject(item.key, item, users));
   }
   const last = isComplete ? undefined : items.at(-1);
-  return xmlResponse(
-    objectsXml(bucket.name, query, { entries, commonPrefixes, next: last && cursorOf(last) }),
-  );
+  const next = last === undefined ? earlyEnd : cursorOf(last);
+  return xmlResponse(objectsXml(bucket.name, query, { entries, commonPrefixes, next }));
+}
+
+/**
+ * Returns a cursor at the start of a shard, or undefined if the page must not end there. Clients of
+ * version 1 continue from the last key of a page, so their pages cannot be empty.
+ */
+function cursorAtShard(
+  call: ApiCall,
+  { version, prefix }: ObjectsQuery,
+  from: IndexPosition,
+): Cursor | undefined {
+  const key = objectKeyOf(omapKey("e", from));
+  if (version === 1 || !key.startsWith(prefix)) return undefined;
+  // The token reveals a key that may be deleted, or hidden by the delimiter.
+  const parameters = { listing: { prefix } };
+  if (!call.isAllowed(call.boundBucket, "s3:ListBucketVersions", { parameters })) return undefined;
+  return { key, isCommonPrefix: false, isInclusive: true };
 }
 
 export async function listObjectVersions(call: ApiCall): Promise<S3Response> {
@@ -82,6 +109,7 @@ export async function listObjectVersions(call: ApiCall): Promise<S3Response> {
 
 function positionAfter(cursor: Cursor | undefined): IndexPosition | undefined {
   if (cursor === undefined) return positionOfPrefix("");
+  if (cursor.isInclusive) return positionOfKey(cursor.key);
   return cursor.isCommonPrefix ? positionAfterPrefix(cursor.key) : positionAfterKey(cursor.key);
 }
 

@@ -10,7 +10,7 @@ import {
   readXml,
 } from "../../../client/s3/protocol/xml-reader.ts";
 import { fieldsXml, optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
-import { type Cursor, encodeToken } from "./listing-query.ts";
+import { encodeToken } from "./listing-query.ts";
 import { type Owner, ownerXml } from "./listing-xml.ts";
 import { MAX_BUCKET_TAGS, readTag, type Tags, validateTags } from "./tagging.ts";
 
@@ -22,19 +22,18 @@ export interface ListedBucket {
 export interface BucketsPage {
   readonly owner: Owner;
   readonly buckets: readonly ListedBucket[];
-  readonly isTruncated: boolean;
+  /** The position of the last bucket, if more follow. */
+  readonly next: string | undefined;
   /** Echoed from the request. */
   readonly prefix: string | undefined;
 }
 
-export function bucketsXml({ owner, buckets, isTruncated, prefix }: BucketsPage): XmlNode {
-  const last = isTruncated ? buckets.at(-1) : undefined;
-  const next: Cursor | undefined = last && { key: last.name, isCommonPrefix: false };
+export function bucketsXml({ owner, buckets, next, prefix }: BucketsPage): XmlNode {
   const content: readonly XmlNode[] = [
     ownerXml("Owner", owner),
     ["Buckets", buckets.map(bucketXml)],
     ...optionalNode("Prefix", prefix),
-    ...optionalNode("ContinuationToken", next && encodeToken(next)),
+    ...optionalNode("ContinuationToken", next && encodeToken({ key: next, isCommonPrefix: false })),
   ];
   return ["ListAllMyBucketsResult", content];
 }

@@ -17,6 +17,8 @@ export interface Cursor {
   /** A key or a common prefix. The listing skips all keys under a common prefix. */
   readonly key: string;
   readonly isCommonPrefix: boolean;
+  /** Set if the previous page ended early, just before this key. Only a token can express that. */
+  readonly isInclusive?: boolean;
 }
 
 interface Listing<After> {
@@ -129,7 +131,7 @@ export interface BucketsQuery {
   readonly prefix: string | undefined;
   readonly region: string | undefined;
   readonly limit: number;
-  /** The last bucket name of the previous page, or "". */
+  /** The position of the last bucket of the previous page, or "". */
   readonly after: string;
 }
 
@@ -193,13 +195,18 @@ function markerToCursor(
 }
 
 /** Encodes a cursor as an opaque continuation token. */
-export function encodeToken({ key, isCommonPrefix }: Cursor): string {
-  return Buffer.from(`${isCommonPrefix ? "g" : "k"}${key}`).toString("base64url");
+export function encodeToken({ key, isCommonPrefix, isInclusive }: Cursor): string {
+  const keyKind = isInclusive ? "i" : "k";
+  return Buffer.from(`${isCommonPrefix ? "g" : keyKind}${key}`).toString("base64url");
 }
 
 function decodeToken(token: string): Cursor {
   const text = Buffer.from(token, "base64url").toString();
-  const cursor = { key: text.slice(1), isCommonPrefix: text.startsWith("g") };
+  const cursor = {
+    key: text.slice(1),
+    isCommonPrefix: text.startsWith("g"),
+    ...(text.startsWith("i") && { isInclusive: true }),
+  };
   if (encodeToken(cursor) !== token) {
     const details = { ArgumentName: "continuation-token" };
     throw new S3Error("InvalidArgument", "The continuation token provided is incorrect", {

@@ -229,6 +229,25 @@ describe("a key that reads all buckets", () => {
     return started;
   }
 
+  test("a page of buckets reads only its part of the catalog", async () => {
+    const { gateway, bob } = await start();
+    const listAll = gateway.buckets.listAll.bind(gateway.buckets);
+    let readCount = 0;
+    gateway.buckets.listAll = async function* (after) {
+      for await (const bucket of listAll(after)) {
+        readCount += 1;
+        yield bucket;
+      }
+    };
+    let token = "";
+    for (const name of ["acme:bucket", "bucket", "own"]) {
+      const page = await bob.get(`/?max-buckets=1&continuation-token=${token}`);
+      expect(page.all("Name")).toEqual([name]);
+      token = page.one("ContinuationToken");
+    }
+    expect([token, readCount]).toEqual(["", 2 + 2 + 1]);
+  });
+
   test("lists every tenant's buckets, and reads unless a policy denies it", async () => {
     const { gateway, alice, bob } = await start();
     expect(await listBuckets(bob)).toEqual(["acme:bucket", "bucket", "own"]);

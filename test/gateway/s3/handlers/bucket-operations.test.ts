@@ -97,7 +97,7 @@ test("a gateway with stale settings still preserves versions after versioning is
 const owner = { id: "u1", displayName: "Ann" };
 
 test("writes ListBuckets with a continuation token, and with no buckets", () => {
-  const page = { owner, buckets: [{ name: "abc", createdMs: 0 }], isTruncated: true, prefix: "a" };
+  const page = { owner, buckets: [{ name: "abc", createdMs: 0 }], next: "abc", prefix: "a" };
   expectXml(
     bucketsXml(page),
     `<ListAllMyBucketsResult xmlns>
@@ -110,7 +110,7 @@ test("writes ListBuckets with a continuation token, and with no buckets", () => 
      </ListAllMyBucketsResult>`,
   );
   expectXml(
-    bucketsXml({ owner, buckets: [], isTruncated: false, prefix: undefined }),
+    bucketsXml({ owner, buckets: [], next: undefined, prefix: undefined }),
     `<ListAllMyBucketsResult xmlns>
        <Owner><ID>u1</ID><DisplayName>Ann</DisplayName></Owner><Buckets></Buckets>
      </ListAllMyBucketsResult>`,

@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { MAX_EMPTY_READS } from "../../../../gateway/s3/handlers/list-objects.ts";
+import { ascendingKeys } from "../../store/shard-fixture.ts";
 import { ENABLE_VERSIONING, startBucket, startShardedBucket } from "./gateway-fixture.ts";
 import type { S3Caller } from "./s3-caller.ts";
 
@@ -128,3 +130,25 @@ test.each(["a", "in/folder/key", "z"])(
     }
   },
 );
+
+test("a long run of delete markers ends a page early, if the client can resume there", async () => {
+  const keys = ascendingKeys(MAX_EMPTY_READS + 1).map((key) => `dir/${key}`);
+  const fixture = await startShardedBucket(...keys.slice(1));
+  const alice = fixture.caller();
+  const live = keys.pop();
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+  for (const key of keys) await alice.delete(`/bucket/${key}`);
+  await alice.put(`/bucket/${live}`);
+  const list = async (query: string, caller = alice) => {
+    const page = await caller.get(`/bucket?${query}`);
+    return [page.one("IsTruncated"), ...page.all("Key")];
+  };
+  expect(await list("list-type=2")).toEqual(["true"]);
+  expect(await listAll(alice, "max-keys=1")).toEqual([live]);
+  expect(await listAll(alice, "delimiter=%2F")).toEqual(["dir/"]);
+  expect(await list("list-type=2&prefix=dir%2Fk10")).toEqual(["false"]);
+  expect(await list("max-keys=1")).toEqual(["false", live]);
+  const Statement = { Effect: "Allow", Principal: "*", Action: "s3:ListBucket", Resource: "*" };
+  await alice.put("/bucket?policy", JSON.stringify({ Statement }));
+  expect(await list("list-type=2", fixture.caller("bob"))).toEqual(["false", live]);
+});
