@@ -16,7 +16,7 @@
  *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
  *   /kelp/controller/...      controller election
  *   /kelp/build/<id>          the build of each controller
- *   /kelp/janitor/...         election of the gateway that runs background jobs
+ *   /kelp/janitor/...         the gateways that share the background jobs
  *   /kelp/job/<name>          outcome of the background jobs of a gateway or controller
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
  *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`
@@ -61,10 +61,7 @@ export const PATHS = {
   mutes: `${KELP}/mutes`,
 } as const;
 
-/**
- * The election for the gateway that runs background jobs. Created on first use, because older
- * clusters lack it.
- */
+/** The gateways that share the background jobs. Created on first use. */
 export const JANITOR_PATH = `${KELP}/janitor`;
 /** The job reports of gateways. Created on first use. */
 export const JOB_REPORTS_PATH = `${KELP}/job`;

@@ -40,7 +40,7 @@ import { S3Server } from "../http/server.ts";
 import { updateCatalog } from "../jobs/catalog-update.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
 import { continueAudit } from "../jobs/index-audit.ts";
-import { type Job, JobRunner, runOnFirstGateway } from "../jobs/job-runner.ts";
+import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { RESERVATION_SWEEP_INTERVAL_MS, sweepReservations } from "../jobs/reservation-sweep.ts";
@@ -127,8 +127,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health, config),
-    // Clients can write while the monitors are down, so quotas need these jobs then too.
-    ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }).map(runOnFirstGateway),
+    ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }),
     sweepJob,
     clockCheck(zookeeper, realClock, host),
   ];

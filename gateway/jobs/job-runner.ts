@@ -1,19 +1,19 @@
 /**
  * Runs periodic background jobs and reports their alerts to the monitors.
  *
- * A job either runs on one elected gateway, or on every gateway with a share of the index pool's
- * PGs. Both only avoid duplicate work: every job is safe to run on several gateways at once
- * (invariant G6).
+ * Gateways register with the monitors and are ordered by name. A job runs either on the first gateway,
+ * or on every gateway with a share of the index pool's PGs. Both only avoid duplicate work: every job
+ * is safe to run on several gateways at once (invariant G6). Jobs therefore continue while the monitors
+ * are down, as client writes do.
  */
 
-import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { JANITOR_PATH, JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
 import { type JobAlert, type JobHealthCode, jobReport } from "../../cluster/message/job-report.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { LeaderElection } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import { MemberList, Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { JobAlerts } from "../store/job-alerts.ts";
 import { type Share, WHOLE_POOL } from "../store/marks.ts";
@@ -26,23 +26,12 @@ const FIRST_RETRY_MS = 5_000;
 export interface Job {
   readonly name: string;
   readonly intervalMs: number | (() => number);
-  /** By default, a job runs only on the elected gateway, whose share is the whole pool. */
+  /** By default, a job runs only on the first gateway, with the whole pool as its share. */
   readonly runsOnEveryGateway?: boolean;
   /** The health code to raise if `run` throws. */
   readonly failureCode: JobHealthCode;
   /** An alert stays in `kelp health` until a run ends without raising it. */
   run(signal: AbortSignal, alerts: JobAlerts, share: Share): Promise<void>;
-}
-
-/** Runs a job on one gateway. Unlike an elected gateway, it continues while the monitors are down. */
-export function runOnFirstGateway(job: Job): Job {
-  return {
-    ...job,
-    runsOnEveryGateway: true,
-    async run(signal, alerts, { index }) {
-      if (index === 0) await job.run(signal, alerts, WHOLE_POOL);
-    },
-  };
 }
 
 export interface JobRunnerOptions {
@@ -57,13 +46,14 @@ export interface JobRunnerOptions {
 
 export class JobRunner {
   readonly #options: JobRunnerOptions;
-  readonly #election: LeaderElection;
+  readonly #membership: Registration;
   readonly #report: Registration;
-  readonly #candidates: MemberList;
+  readonly #members: MemberList;
   #share: Share | undefined;
-  /** Alerts from each job's last run. Losing leadership clears those of leader-only jobs. */
+  /** Alerts from each job's last run. */
   readonly #alerts = new Map<Job, readonly JobAlert[]>();
   readonly #lifetime = new AbortController();
+  /** Set while this gateway is the first. */
   #leadership: AbortController | undefined;
   #running: Promise<unknown> = Promise.resolve();
 
@@ -76,21 +66,17 @@ export class JobRunner {
       data: this.#encodeReport(),
       onFailure: options.fail,
     });
-    this.#election = new LeaderElection({
+    this.#membership = new Registration({
       client: options.zookeeper,
       path: JANITOR_PATH,
-      id: options.name,
-      address: utf8(options.name),
-      onRole: (role, error) => {
-        if (error !== undefined) options.fail(error);
-        if (role === "leading") this.#startLeaderJobs();
-        else this.#stopLeaderJobs();
-      },
+      name: options.name,
+      data: EMPTY_BYTES,
+      onFailure: options.fail,
     });
-    this.#candidates = new MemberList({
+    this.#members = new MemberList({
       client: options.zookeeper,
       path: JANITOR_PATH,
-      onChange: (members) => this.#divideWork(Array.from(members.values(), decodeUtf8Lossy)),
+      onChange: (members) => this.#divideWork([...members.keys()]),
       onFailure: options.fail,
     });
   }
@@ -99,11 +85,13 @@ export class JobRunner {
   #divideWork(gateways: readonly string[]): void {
     const { name, jobs } = this.#options;
     const index = gateways.toSorted().indexOf(name);
-    if (index < 0) return;
-    const isFirst = this.#share === undefined;
+    if (index < 0 || this.#lifetime.signal.aborted) return;
+    const isStarting = this.#share === undefined;
     this.#share = { index, count: gateways.length };
     const local = jobs.filter((job) => job.runsOnEveryGateway);
-    if (isFirst) this.#start(local, this.#lifetime.signal);
+    if (isStarting) this.#start(local, this.#lifetime.signal);
+    if (index > 0) this.#stopLeaderJobs();
+    else if (this.#leadership === undefined) this.#startLeaderJobs();
   }
 
   /** Waits only briefly: a job can block on unavailable OSDs, and overlapping runs are safe. */
@@ -114,11 +102,12 @@ export class JobRunner {
       const timer = this.#options.clock.after(STOP_TIMEOUT_MS, resolve);
       this.#running.finally(() => timer.cancel()).then(() => resolve(), reject);
     });
-    await Promise.all([this.#election.stop(), this.#report.stop(), this.#candidates.stop()]);
+    await Promise.all([this.#membership.stop(), this.#report.stop(), this.#members.stop()]);
   }
 
   #stopLeaderJobs(): void {
     this.#leadership?.abort();
+    this.#leadership = undefined;
     for (const job of this.#alerts.keys()) if (!job.runsOnEveryGateway) this.#alerts.delete(job);
     this.#report.update(this.#encodeReport());
   }
@@ -128,10 +117,9 @@ export class JobRunner {
   }
 
   #startLeaderJobs(): void {
-    const leadership = new AbortController();
-    this.#leadership = leadership;
-    const elected = this.#options.jobs.filter((job) => !job.runsOnEveryGateway);
-    this.#start(elected, leadership.signal);
+    this.#leadership = new AbortController();
+    const jobs = this.#options.jobs.filter((job) => !job.runsOnEveryGateway);
+    this.#start(jobs, this.#leadership.signal);
   }
 
   #start(jobs: readonly Job[], signal: AbortSignal): void {

@@ -6,7 +6,7 @@ import { jobReport } from "../../../cluster/message/job-report.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { Stat } from "../../../cluster/zookeeper/protocol/records.ts";
 import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
-import { type Job, JobRunner, runOnFirstGateway } from "../../../gateway/jobs/job-runner.ts";
+import { type Job, JobRunner } from "../../../gateway/jobs/job-runner.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { WHOLE_POOL } from "../../../gateway/store/marks.ts";
 import { ADDRESSES, ClientFixture } from "../../cluster/zookeeper/client/client-fixture.ts";
@@ -16,12 +16,7 @@ async function start() {
   const fixture = new ClientFixture();
   await fixture.start(...ADDRESSES);
   const failures: unknown[] = [];
-  const startRunner = (
-    name: string,
-    run: Job["run"],
-    runsOnEveryGateway = false,
-    wrap = (job: Job) => job,
-  ) =>
+  const startRunner = (name: string, run: Job["run"], runsOnEveryGateway = false) =>
     new JobRunner({
       zookeeper: fixture.client(),
       clock: fixture.clock,
@@ -29,19 +24,19 @@ async function start() {
       name,
       fail: (error) => failures.push(error),
       jobs: [
-        wrap({
+        {
           name: "the job",
           intervalMs: 1_000,
           failureCode: "GC_FAILED",
           run,
           runsOnEveryGateway,
-        }),
+        },
       ],
     });
   return { fixture, startRunner, failures };
 }
 
-test("only the elected gateway runs a job, and another takes over when it stops", async () => {
+test("only the first gateway runs a job, and another takes over when it stops", async () => {
   const { fixture, startRunner } = await start();
   const runs: string[] = [];
   const recordRun = (name: string) => async () => void runs.push(name);
@@ -134,14 +129,13 @@ test("gateways divide the pool, and take over the share of one that stops", asyn
   await fixture.until(second.stop());
 });
 
-test("the first gateway continues a job while the monitors are down, unlike the elected one", async () => {
+test("the first gateway continues a job while the monitors are down", async () => {
   const { fixture, startRunner } = await start();
   const ran = new Set<string>();
-  startRunner("elected", async () => void ran.add("elected"));
-  await fixture.advanceClock(2_500);
-  for (const name of ["a", "b"])
-    startRunner(name, async () => void ran.add(name), false, runOnFirstGateway);
-  await fixture.advanceClock(2_500);
+  for (const name of ["b", "a"]) {
+    startRunner(name, async () => void ran.add(name));
+    await fixture.advanceClock(2_500);
+  }
   for (const address of ADDRESSES) await fixture.kill(address);
   await fixture.advanceClock(60_000);
   ran.clear();
