@@ -66,10 +66,11 @@ export async function listPage(bucket: Bucket, options: ListOptions): Promise<Li
         "version-id-marker": textOf(root, "NextVersionIdMarker"),
       }
     : { "continuation-token": textOf(root, "NextContinuationToken") };
-  return {
-    entries: [...read("CommonPrefixes"), ...read("Contents, Version, DeleteMarker")],
-    next: textOf(root, "IsTruncated") === "true" ? next : undefined,
-  };
+  const entries = [...read("CommonPrefixes"), ...read("Contents, Version, DeleteMarker")];
+  if (textOf(root, "IsTruncated") !== "true") return { entries, next: undefined };
+  // A long run of delete markers can give an empty page.
+  if (entries.length === 0) return await listPage(bucket, { ...options, cursor: next });
+  return { entries, next };
 }
 
 function readEntry(item: Element): Entry {
