@@ -252,12 +252,15 @@ describe("index shards", () => {
       const paused = client.pauseAfter(count);
       const split = index.split("a").catch(() => {});
       await Promise.race([split, paused]);
-      const objects = fixture.cluster.namesIn(INDEX_POOL);
+      // The repair may create the shard directory before the split does.
+      const listObjects = () =>
+        fixture.cluster.namesIn(INDEX_POOL).filter((name) => !name.startsWith("directory."));
+      const objects = listObjects();
       await lose(shard(0));
       await fixture.collectAfter(DAY_MS);
       await repair();
       await fixture.collectAfter(DAY_MS);
-      expect(fixture.cluster.namesIn(INDEX_POOL)).toEqual(expect.arrayContaining([...objects]));
+      expect(listObjects()).toEqual(objects);
       await alice.put("/bucket/d", "new");
       client.resume();
       await split;

@@ -140,7 +140,7 @@ test("concurrent requests to a new gateway discover each shard once", async () =
     expect(index.callByKey(indexClass.get, key, query)).rejects.toMatchObject({ code: "NO_KEY" });
   await Promise.all(starts.map(lookUp));
   // The bucket has no directory yet. Separate walks along the links would read 495 headers.
-  expect(methods.filter((method) => method === "header").length).toBeLessThan(3 * 30);
+  expect(methods.filter((method) => method === "header")).toHaveLength(31);
 });
 
 test("a crash at any step of a split loses nothing and allows another split", async () => {
