@@ -62,10 +62,11 @@ export class CatalogChecker<Entry extends CatalogRecord> implements Checker {
     const read = async (name: string) => this.#planned.get(name) ?? (await catalog.read(name));
     const record = await read(subject.name);
     if (record === undefined) return;
-    await this.#options.checkRecord(record, context, {
-      read,
-      require: async (target) => this.#planned.get(target.name) ?? (await catalog.require(target)),
-    });
+    const require: typeof catalog.require = async (target) =>
+      this.#planned.get(target.name) ?? (await catalog.require(target));
+    await context.resume(record.id, () =>
+      this.#options.checkRecord(record, context, { read, require }),
+    );
   }
 
   async repair({ kind, name }: Subject, context: CheckContext): Promise<void> {

@@ -3,6 +3,9 @@
  *
  * Each PG is queried before its first use. A PG that is not active, or that stops responding, is
  * unavailable for the lifetime of the client, so that a check waits for it only once.
+ *
+ * Checkers have a fixed number of requests in flight, so the client paces them by delaying responses
+ * that were slow. An idle cluster is checked at full speed, and a busy one gets about a third of the load.
  */
 import { type Clock, sleep } from "../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../cluster/base/error.ts";
@@ -10,7 +13,7 @@ import type { PoolId } from "../cluster/base/ids.ts";
 import { isInLostPg } from "../cluster/map/lost-pgs.ts";
 import { formatPgId, type PgId } from "../cluster/map/pg-id.ts";
 import { objectHashOf, pgOfHash } from "../cluster/map/pool.ts";
-import type { PoolInfo } from "../cluster/map/pool-info.ts";
+import { FS_APPLICATION, type PoolInfo } from "../cluster/map/pool-info.ts";
 import type { ClusterClient } from "./cluster-client.ts";
 import { type CheckContext, isUnavailable } from "./damage.ts";
 import { listPage } from "./list-page.ts";
@@ -21,6 +24,9 @@ const ACTIVE_TIMEOUT_MS = 10_000;
 const OUTAGE_TIMEOUT_MS = 2_000;
 const REQUEST_TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 200;
+/** A slower response indicates that requests are queueing. */
+const TARGET_LATENCY_MS = 20;
+const MAX_PACING_DELAY_MS = 1_000;
 
 /** The fields of `kelp pg info` that a check uses. */
 export interface PgStatus {
@@ -51,6 +57,7 @@ type Defects = ReadonlyMap<string, "corrupt" | "inconsistent" | "unfound">;
 type Methods = CheckContext["client"];
 
 export class CheckClient implements Methods {
+  isPaced = true;
   readonly #options: CheckClientOptions;
   readonly #defects = new Map<string, Promise<Defects>>();
   readonly #unavailable = new Map<string, ClusterError>();
@@ -68,9 +75,12 @@ export class CheckClient implements Methods {
       const detail = `object ${object} is corrupt on every replica`;
       return { type: "failed", failure: { code: "UNFOUND", step: 0, detail } };
     }
-    const result = await this.#send(pg, () =>
-      this.#options.client.operate(address, steps, { timeoutMs: REQUEST_TIMEOUT_MS, ...options }),
-    );
+    const { client } = this.#options;
+    const send = () =>
+      client.operate(address, steps, { timeoutMs: REQUEST_TIMEOUT_MS, ...options });
+    // A file system check starts over if it falls behind the journal, so only its listings are paced.
+    const isUrgent = client.map?.poolSettings.get(pool)?.application === FS_APPLICATION;
+    const result = await this.#send(pg, isUrgent ? send : () => this.#pace(send()));
     const code = result.type === "failed" && result.failure.code;
     if (code === "UNFOUND" || (code === "NOT_FOUND" && defect === "inconsistent")) {
       const problem = code === "UNFOUND" ? "unfound" : "inconsistent";
@@ -89,7 +99,7 @@ export class CheckClient implements Methods {
         try {
           const defects = await this.requireActive(pg);
           const { objects, cursor } = await this.#send(pg, () =>
-            this.#options.client.listPg(pg, page, REQUEST_TIMEOUT_MS),
+            this.#pace(this.#options.client.listPg(pg, page, REQUEST_TIMEOUT_MS)),
           );
           return {
             objects: objects.map((each) => (defects.has(each.name) ? { ...each, size: 0 } : each)),
@@ -160,6 +170,15 @@ export class CheckClient implements Methods {
     } catch (error) {
       throw isClusterError(error, "TIMEOUT") ? this.#markUnavailable(pg) : error;
     }
+  }
+
+  async #pace<T>(response: Promise<T>): Promise<T> {
+    const { clock } = this.#options;
+    const dueMs = clock.nowMs() + TARGET_LATENCY_MS;
+    const result = await response;
+    const delayMs = Math.min(2 * (clock.nowMs() - dueMs), MAX_PACING_DELAY_MS);
+    if (this.isPaced && delayMs > 0) await sleep(clock, delayMs);
+    return result;
   }
 
   #markUnavailable(pg: PgId): ClusterError {

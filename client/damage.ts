@@ -77,6 +77,16 @@ export interface CheckContext {
   readonly report: (finding: Finding) => void;
   /** Called with the number of items examined since the previous call. */
   readonly onProgress: (count: number) => void;
+  /**
+   * Runs `check`, unless an interrupted check has found the subject with this ID intact. `check` can
+   * pass `advance` the position before which it has reported everything, and may skip up to `start`.
+   */
+  readonly resume: (
+    id: string,
+    check: (start?: Uint8Array, advance?: (position: Uint8Array) => Promise<void>) => Promise<void>,
+  ) => Promise<void>;
+  /** Lets the event loop run during a long computation, so that sessions and leases are renewed. */
+  readonly yieldTurn: () => Promise<void>;
   /** Makes the call reject with the signal's reason. */
   readonly signal: AbortSignal;
 }

@@ -30,6 +30,7 @@ import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { decodeBackup, loadBackup } from "../backup/catalog-backup.ts";
+import { Checkpoint } from "./checkpoint.ts";
 
 const CATALOG_NAMES = { gateway: "buckets", nbd: "volumes", nfs: "file-systems" } as const;
 
@@ -50,6 +51,8 @@ export interface CheckOptions extends Pick<CheckContext, "report" | "signal"> {
   readonly subject?: Subject | undefined;
   /** `activity` is for example "Checking bucket photos". */
   readonly onProgress: (activity: string, itemCount: number) => void;
+  /** Called with the start time of the interrupted check that this one continues. */
+  readonly onResume: (startedMs: number) => void;
 }
 
 /** The number of findings in each state, and of those that a repair would act on. */
@@ -66,7 +69,9 @@ export async function checkCluster(
   access: CheckAccess,
   options: CheckOptions,
 ): Promise<CheckSummary> {
-  return await new CheckPass(access, options).run();
+  const pass = new CheckPass(access, options);
+  if ((options.pg ?? options.subject) === undefined) await pass.loadCheckpoint();
+  return await pass.run();
 }
 
 export function isCatalog({ kind }: Subject): boolean {
@@ -78,6 +83,8 @@ export interface Outcome extends FindingCounts {
   message?: string;
 }
 
+type SubjectCheck = (checker: Checker, subject: Subject, isReported: boolean) => Promise<Outcome>;
+
 /** One pass over the subjects. Its client remembers unavailable PGs and corrupt objects. */
 export class CheckPass {
   readonly client: CheckClient;
@@ -85,6 +92,8 @@ export class CheckPass {
   /** The map at the start. Losses that are declared later need another check. */
   readonly map: OsdMap;
   readonly counts = createCounts();
+  /** Only a check of the whole cluster has a checkpoint. */
+  checkpoint: Checkpoint | undefined;
   readonly #access: CheckAccess;
   readonly #options: CheckOptions;
   #progress = { activity: "Checking", itemCount: 0 };
@@ -111,6 +120,11 @@ export class CheckPass {
       isLost: (pool, object) => isInLostPg(map, pool, object),
       wasLost: (pool, object) => wasInLostPg(map, pool, object),
       readBackup: async (address) => decodeBackup(await loadBackup(zookeeper, address)),
+      resume: (_, check) => check(),
+      yieldTurn: async () => {
+        await new Promise<void>((resolve) => zookeeper.clock.soon(resolve));
+        signal.throwIfAborted();
+      },
       report: (finding) => {
         countFinding(this.counts, finding);
         this.#isRepairPending ||= needsRepair(finding);
@@ -123,8 +137,16 @@ export class CheckPass {
     };
   }
 
+  async loadCheckpoint(): Promise<void> {
+    this.checkpoint = new Checkpoint(this.#access.zookeeper, this.map);
+    const startedMs = await this.checkpoint.load(this.client);
+    if (startedMs !== undefined) this.#options.onResume(startedMs);
+  }
+
   /** Checks every subject with `check`, and updates the health checks. */
-  async run(check = this.checkSubject): Promise<CheckSummary> {
+  async run(
+    check: SubjectCheck = (checker, subject) => this.checkSubject(checker, subject),
+  ): Promise<CheckSummary> {
     const { pg, subject } = this.#options;
     const { map, counts } = this;
     const application = pg && map.poolSettings.get(pg.pool)?.application;
@@ -134,7 +156,11 @@ export class CheckPass {
     }
     const isWholeCluster = (pg ?? subject) === undefined;
     const lost = isWholeCluster ? [...pgEntries(map.lostPgs)].map(([id]) => id) : [];
-    const isComplete = counts.unavailable === 0 && (await this.#areActive(lost));
+    const isComplete =
+      counts.unavailable === 0 &&
+      !this.checkpoint?.hasUnavailablePg &&
+      (await this.#areActive(lost));
+    if (isComplete) await this.checkpoint?.discard();
     const hasDamage = counts.damaged > 0;
     const canForgetLosses = isWholeCluster && !hasDamage && map.checkedLostPgs.size > 0;
     if (isComplete && !this.#isRepairPending && (lost.length > 0 || canForgetLosses)) {
@@ -164,11 +190,14 @@ export class CheckPass {
       this.context.report(finding);
     };
     this.startActivity(`Checking ${formatSubject(subject)}`);
+    const isIntact = () => outcome.damaged + outcome.unavailable === 0;
+    const resume = this.checkpoint?.track(formatSubject(subject), isIntact) ?? this.context.resume;
     try {
-      await checker.check(subject, { ...this.context, ...overrides, report });
+      await checker.check(subject, { ...this.context, resume, ...overrides, report });
     } catch (error) {
       report(this.toFinding(subject, error));
     }
+    if (isCatalog(subject) && outcome.damaged > 0) await this.checkpoint?.discard();
     return outcome;
   };
 
@@ -185,11 +214,7 @@ export class CheckPass {
     return { subject, location: { type: "all" }, state: "unavailable", message };
   }
 
-  async #checkService(
-    role: ServiceRole,
-    checker: Checker,
-    check: CheckPass["checkSubject"],
-  ): Promise<void> {
+  async #checkService(role: ServiceRole, checker: Checker, check: SubjectCheck): Promise<void> {
     const update = (change: Parameters<typeof updateDamageList>[2]) =>
       updateDamageList(this.#access.zookeeper, role, change);
     // An entry that is added later may describe damage that this pass has missed.
@@ -200,8 +225,8 @@ export class CheckPass {
     let hasDamagedCatalog = false;
     for await (const subject of this.listSubjects(role, checker)) {
       const name = formatSubject(subject);
-      const outcome = await check(checker, subject);
       const wasListed = unseen.delete(name);
+      const outcome = await check(checker, subject, wasListed);
       if (outcome.message !== undefined) {
         const entry = { subject: name, message: outcome.message };
         damaged.push(entry);

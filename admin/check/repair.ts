@@ -93,17 +93,20 @@ class Repair {
   }
 
   async run() {
+    await this.#pass.loadCheckpoint();
     for (const [role, checker] of this.#access.checkers) await this.#repairService(role, checker);
     const pass = new CheckPass(this.#access, this.#options, this.#pass.map);
-    const summary = await pass.run(async (checker, subject) => {
+    pass.checkpoint = this.#pass.checkpoint;
+    const summary = await pass.run(async (checker, subject, isReported) => {
       const result = this.#results.get(formatSubject(subject));
-      if (result === "intact") return createCounts();
+      // A report may be newer than the first pass.
+      if (result === "intact" && !isReported) return createCounts();
       if (typeof result === "object") pass.context.report(result);
-      // A repair has accounted for the lost PGs.
+      // A repair has accounted for the lost PGs. A later check does not know that, so it cannot resume.
       return await pass.checkSubject(
         checker,
         subject,
-        result === "repaired" ? { isLost: () => false } : {},
+        result === "repaired" ? { isLost: () => false, resume: pass.context.resume } : {},
       );
     });
     return { ...summary, repaired: this.#repaired };
@@ -159,11 +162,15 @@ class Repair {
       pass.client.forgetScrubResults();
       pass.startActivity(`Repairing ${name}`);
       await controller.audit(`started to repair ${name}: ${message}`);
+      await pass.checkpoint?.discard();
+      // Clients may be waiting for the repair.
+      pass.client.isPaced = false;
       await checker.repair(subject, { ...pass.context, report: () => {} });
     } catch (error) {
       const finding = pass.toFinding(subject, error);
       return { ...finding, message: `not repaired: ${finding.message}` };
     } finally {
+      pass.client.isPaced = true;
       pass.client.forgetScrubResults();
     }
     await controller.audit(`repaired ${name}`);

@@ -20,7 +20,7 @@ import { openFileSystems } from "./file-systems.ts";
 import { defineOperation } from "./operation.ts";
 import { openVolumes } from "./volumes.ts";
 
-type Reporter = Pick<CheckOptions, "report" | "onProgress" | "signal">;
+type Reporter = Pick<CheckOptions, "report" | "onProgress" | "onResume" | "signal">;
 
 /** A check changes no data. It only updates the damage reports and the list of lost PGs. */
 export const checkData = defineOperation({

@@ -31,6 +31,7 @@
  *   /kelp/volume-wakeup       the name of the last volume whose servers should reread the catalog
  *   /kelp/damage/<role>       damaged buckets, volumes and file systems
  *   /kelp/backup/<pool>.<object>/<n>    backups of the catalogs and the key store
+ *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`
  *   /kelp/mutes               muted health checks
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
@@ -82,6 +83,7 @@ export const HOSTS_PATH = `${KELP}/host`;
 export const TOKENS_PATH = `${KELP}/token`;
 export const VOLUME_WAKEUP_PATH = `${KELP}/volume-wakeup`;
 export const BACKUPS_PATH = `${KELP}/backup`;
+export const CHECK_PATH = `${KELP}/check`;
 export const REPAIR_LOCK_PATH = `${KELP}/repair`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;

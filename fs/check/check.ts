@@ -1,19 +1,24 @@
 /** Reports the paths of a file system that are damaged or unavailable, or depend on a PG. */
 import type { ObjectAddress } from "../../client/cluster-client.ts";
-import type { CheckContext, Finding, Problem } from "../../client/damage.ts";
+import type { CheckContext, Problem } from "../../client/damage.ts";
 import {
   dataAddress,
+  type Extent,
   entryTable,
   inodeTable,
   journalAddress,
   OBJECT_SIZE,
+  ownerOf,
   shardAddress,
   shardOf,
 } from "../store/schema.ts";
+import { SparseArray } from "./compact-tables.ts";
 import { type Inspection, inspect, type Target } from "./inspection.ts";
-import type { Metadata, MetadataProblem } from "./metadata.ts";
+import { type FileExtent, type Metadata, type MetadataProblem, VERIFIED } from "./metadata.ts";
 import { confirmFaults, type FaultyExtent, findFaultyExtents } from "./objects.ts";
 import { classifyFault, type Fault } from "./snapshot.ts";
+
+const STATE_BITS = { damaged: 1, unavailable: 2, dependent: 4 };
 
 function describeFault(object: string, fault: FaultyExtent["fault"]): Problem {
   const advice = fault === "unfound" ? "; see kelp health" : "";
@@ -29,6 +34,15 @@ function describeMetadataFault(object: string, fault: Fault): Problem {
   return { state: "damaged", message, isRepairBlocked: true };
 }
 
+/** Yields the extents within their files' sizes whose objects the listing did not show in full. */
+async function* listUnverified({ snapshot, extentLengths }: Metadata): AsyncGenerator<FileExtent> {
+  for await (const [index, extent, table] of snapshot.list<Extent>("extents")) {
+    if (extentLengths.get(extent.object) === VERIFIED) continue;
+    const ino = ownerOf(table);
+    if (index * OBJECT_SIZE < (snapshot.findInode(ino)?.size ?? 0)) yield { ino, index, ...extent };
+  }
+}
+
 export function checkFileSystem(target: Target, context: CheckContext): Promise<void> {
   return new FileSystemCheck(target, context).run();
 }
@@ -37,7 +51,7 @@ class FileSystemCheck {
   readonly #target: Target;
   readonly #context: CheckContext;
   /** An inode gets at most one finding of each state. */
-  readonly #reported = new Set<`${Finding["state"]} ${number}`>();
+  readonly #reported = new SparseArray(Uint8Array);
   #hasRepair = false;
 
   constructor(target: Target, context: CheckContext) {
@@ -53,13 +67,13 @@ class FileSystemCheck {
     if (typeof inspection === "string")
       return this.#report(describeMetadataFault("the journal", inspection));
     const { metadata, shards, listingError } = inspection;
-    if (this.#context.isSelected) this.#reportDependents(metadata);
+    if (this.#context.isSelected) await this.#reportDependents(metadata);
     // The contents of an unreadable shard would look lost.
     const isComplete = [...shards.values()].every((fault) => (fault ?? "missing") === "missing");
-    if (isComplete) this.#reportProblems(inspection);
+    if (isComplete) await this.#reportProblems(inspection);
     else if (inspection.journalProblem)
       this.#report({ state: "damaged", message: inspection.journalProblem });
-    this.#reportShards(inspection, isComplete);
+    await this.#reportShards(inspection, isComplete);
     await this.#reportData(inspection);
     if (listingError && this.#hasRepair)
       this.#report({
@@ -68,39 +82,47 @@ class FileSystemCheck {
       });
   }
 
-  #reportDependents(metadata: Metadata): void {
-    const { snapshot, extents } = metadata;
+  async #reportDependents(metadata: Metadata): Promise<void> {
+    const { snapshot } = metadata;
     const report = (ino: number, what: string) =>
       this.#reportInode(metadata, ino, { state: "dependent", message: `${what} is in this PG` });
     const affected = new Set<number>();
-    for (const { ino } of snapshot.listInodes()) {
+    for await (const [ino] of snapshot.list("inodes")) {
       if (!this.#isSelected(shardAddress(this.#target, shardOf(inodeTable(ino))))) continue;
-      affected.add(ino);
-      report(ino, "the inode");
+      if (metadata.isDirectory(ino)) affected.add(ino);
+      await report(ino, "the inode");
     }
-    for (const { ino, object } of extents.values())
-      if (this.#isSelected(dataAddress(this.#target, object))) report(ino, "file data");
-    for (const ino of affected) {
-      report(ino, "a parent directory");
-      for (const [, entry] of snapshot.listItems(entryTable(ino))) affected.add(entry.ino);
+    for await (const [, { object }, table] of snapshot.list<Extent>("extents"))
+      if (this.#isSelected(dataAddress(this.#target, object)))
+        await report(ownerOf(table), "file data");
+    for (const directory of affected) {
+      for await (const [, { ino }] of snapshot.list(entryTable(directory))) {
+        if (metadata.isDirectory(ino)) affected.add(ino);
+        await report(ino, "a parent directory");
+      }
     }
   }
 
-  #reportProblems({ metadata, shards, journalProblem, orphanObjects }: Inspection): void {
+  async #reportProblems({
+    metadata,
+    shards,
+    journalProblem,
+    orphanObjects,
+  }: Inspection): Promise<void> {
     const state = "damaged";
-    const report = ({ ino, ...problem }: MetadataProblem) =>
+    const report = async ({ ino, ...problem }: MetadataProblem) =>
       ino === undefined
         ? this.#report({ state, ...problem })
-        : this.#reportInode(metadata, ino, { state, ...problem });
+        : await this.#reportInode(metadata, ino, { state, ...problem });
     if (journalProblem !== undefined) {
       const repair = "reset the journal, which loses the changes since the last checkpoint";
       this.#report({ state, message: journalProblem, repair });
     }
-    for (const loss of metadata.losses) if (loss.repair) report(loss);
+    for (const loss of metadata.losses) if (loss.repair) await report(loss);
     // A loss causes mismatches in intact files, which its repair also corrects.
     if (!this.#hasRepair && ![...shards.values()].includes("missing"))
-      for (const mismatch of metadata.mismatches) report(mismatch);
-    for (const loss of metadata.losses) if (!loss.repair) report(loss);
+      for (const mismatch of metadata.mismatches) await report(mismatch);
+    for (const loss of metadata.losses) if (!loss.repair) await report(loss);
     const problem = {
       state,
       message: "the data belongs to no file",
@@ -109,44 +131,43 @@ class FileSystemCheck {
     for (const object of orphanObjects.keys()) this.#report(problem, `<object ${object}>`);
   }
 
-  #reportShards({ metadata, shards }: Inspection, isRepairable: boolean): void {
+  async #reportShards({ metadata, shards }: Inspection, isRepairable: boolean): Promise<void> {
     const faulty = new Map<number, Problem>();
     const repair = isRepairable && { repair: "recreate the shard" };
     for (const [shard, fault] of shards)
       if (fault)
         faulty.set(shard, { ...describeMetadataFault(`shard ${shard}`, fault), ...repair });
+    if (faulty.size === 0) return;
     const unnamed = new Map(faulty);
-    for (const { ino } of metadata.snapshot.listInodes()) {
+    for await (const [ino] of metadata.snapshot.list("inodes")) {
       const shard = shardOf(inodeTable(ino));
       const problem = faulty.get(shard);
-      if (problem !== undefined) this.#reportInode(metadata, ino, problem);
+      if (problem !== undefined) await this.#reportInode(metadata, ino, problem);
       unnamed.delete(shard);
     }
     for (const [shard, problem] of unnamed) this.#report(problem, `<shard ${shard}>`);
   }
 
-  async #reportData({ metadata, unverified, journalProblem }: Inspection): Promise<void> {
-    const visible = [...unverified].filter(
-      ({ ino, index }) => index * OBJECT_SIZE < (metadata.snapshot.findInode(ino)?.size ?? 0),
-    );
-    const suspects = await findFaultyExtents(this.#context, this.#target, visible);
+  async #reportData({ metadata, journalProblem }: Inspection): Promise<void> {
+    const suspects = await findFaultyExtents(this.#context, this.#target, listUnverified(metadata));
     const faulty = journalProblem
       ? suspects
       : await confirmFaults(this.#context, this.#target, suspects);
     for (const { ino, index, fault } of faulty.sort((a, b) => a.ino - b.ino || a.index - b.index))
-      this.#reportInode(
+      await this.#reportInode(
         metadata,
         ino,
         describeFault(`the data at offset ${index * OBJECT_SIZE}`, fault),
       );
   }
 
-  #reportInode(metadata: Metadata, ino: number, problem: Problem): void {
-    const key = `${problem.state} ${ino}` as const;
+  async #reportInode(metadata: Metadata, ino: number, problem: Problem): Promise<void> {
+    const reported = this.#reported.get(ino);
     const isFirstRepair = problem.repair !== undefined && !this.#hasRepair;
-    if (this.#reported.has(key) && !isFirstRepair) return;
-    this.#reported.add(key);
+    if ((reported & STATE_BITS[problem.state]) !== 0 && !isFirstRepair) return;
+    this.#reported.set(ino, reported | STATE_BITS[problem.state]);
     for (const path of metadata.listPaths(ino)) this.#report(problem, path);
+    await this.#context.yieldTurn();
   }
 
   #report(problem: Problem, path?: string): void {

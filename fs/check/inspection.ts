@@ -1,6 +1,6 @@
 /**
  * Reads a file system for a check or a repair, which any process can do while the server is active.
- * It holds all metadata in memory. It does not read file data, which the OSDs verify in deep scrubs.
+ * It does not read file data, which the OSDs verify in deep scrubs.
  */
 
 import { type CheckContext, isUnavailable } from "../../client/damage.ts";
@@ -22,7 +22,7 @@ import {
   shardAddress,
   shardOf,
 } from "../store/schema.ts";
-import { type FileExtent, Metadata } from "./metadata.ts";
+import { Metadata, VERIFIED } from "./metadata.ts";
 import { listObjects } from "./objects.ts";
 import { type Fault, MetadataSnapshot, withSnapshot } from "./snapshot.ts";
 
@@ -38,8 +38,6 @@ export interface Inspection {
   readonly journalProblem: string | undefined;
   /** The sizes of the data objects that no file uses, by object number. */
   readonly orphanObjects: ReadonlyMap<number, number>;
-  /** The extents whose objects the listing did not show in full. */
-  readonly unverified: ReadonlySet<FileExtent>;
   /** Set if an unavailable PG ended the listing of the data pool. */
   readonly listingError: Error | undefined;
 }
@@ -57,7 +55,7 @@ export async function inspect(
   );
   const stored = snapshot.counters;
   if (problem === undefined && stored.nextIno === ROOT_INO) return undefined;
-  const metadata = new Metadata(snapshot, target.root);
+  const metadata = await Metadata.reconcile(snapshot, target.root);
   const { counters } = metadata;
   const objects = await listData(context, target, metadata);
   const { orphanObjects } = objects;
@@ -75,8 +73,7 @@ export async function inspect(
     // If metadata was lost or has reverted, a reserved object may hold acknowledged data.
     const isReserved =
       object >= stored.nextObject || (!mayHaveReverted && snapshot.get(RESERVED_TABLE, object));
-    if (snapshot.get(GARBAGE_TABLE, object) || (isReserved && journalProblem === undefined))
-      orphanObjects.delete(object);
+    if (isReserved && journalProblem === undefined) orphanObjects.delete(object);
     else counters.nextObject = Math.max(counters.nextObject, object + 1);
   }
   return { metadata, shards, journalProblem, ...objects };
@@ -90,9 +87,9 @@ async function loadMetadata(context: CheckContext, layout: Layout) {
   // A reverted journal does not list the newer shards.
   const { pool, object } = journalAddress(layout);
   const found = isLost(pool, object) ? await searchShards(context, layout) : [];
-  return await withSnapshot(client, layout, async (snapshot) => {
+  return await withSnapshot(context, layout, async (snapshot) => {
     const shards = new Map<number, Fault | undefined>();
-    for (const shard of new Set([...(await listShards()), ...found])) {
+    for (const shard of new Set([...(await listShards()), ...found].sort((a, b) => a - b))) {
       const fault = await snapshot.loadShard(shard, async (itemCount) => {
         await snapshot.catchUp();
         onProgress(itemCount);
@@ -112,7 +109,7 @@ async function salvageMetadata(context: CheckContext, layout: Layout, problem: s
     if (isClusterError(error, "STORE_CORRUPT")) return EMPTY_HEAD;
     throw error;
   });
-  const snapshot = new MetadataSnapshot(client, layout, head);
+  const snapshot = new MetadataSnapshot(context, layout, head);
   await snapshot.applyRecords(head);
   const shards = new Map<number, Fault | undefined>();
   for (const shard of await searchShards(context, layout))
@@ -124,22 +121,25 @@ async function searchShards(context: CheckContext, layout: Layout): Promise<numb
   const shards: number[] = [];
   for await (const { id, kind, number } of listObjects(context, layout.metadataPool))
     if (id === layout.id && kind === "shard") shards.push(number);
-  return shards;
+  return shards.sort((a, b) => a - b);
 }
 
-async function listData(context: CheckContext, layout: Layout, { extents }: Metadata) {
-  const unverified = new Set(extents.values());
+async function listData(
+  context: CheckContext,
+  layout: Layout,
+  { snapshot, extentLengths }: Metadata,
+) {
   const orphanObjects = new Map<number, number>();
   try {
     for await (const { id, kind, number, size } of listObjects(context, layout.dataPool)) {
       if (id !== layout.id || kind !== "data") continue;
-      const extent = extents.get(number);
-      if (extent === undefined) orphanObjects.set(number, size);
-      else if (size >= extent.length) unverified.delete(extent);
+      const length = extentLengths.get(number);
+      if (length > 0 && size >= length) extentLengths.set(number, VERIFIED);
+      if (length === 0 && !snapshot.get(GARBAGE_TABLE, number)) orphanObjects.set(number, size);
     }
-    return { unverified, orphanObjects, listingError: undefined };
+    return { orphanObjects, listingError: undefined };
   } catch (error) {
     if (!isUnavailable(error)) throw error;
-    return { unverified, orphanObjects, listingError: error };
+    return { orphanObjects, listingError: error };
   }
 }

@@ -1,6 +1,8 @@
 /**
  * Makes the tables of a snapshot agree with each other, and lists what it had to change. A check
  * discards the changes and a repair commits them, so a preview shows what the repair will do.
+ *
+ * The snapshot is read in scans. Values that need random access are copied to arrays.
  */
 import { hashName, KEYS_PER_HASH } from "../core/directories.ts";
 import { buildInode } from "../core/inodes.ts";
@@ -21,7 +23,12 @@ import {
   ROOT_INO,
   TRIM_TABLE,
 } from "../store/schema.ts";
+import { SparseArray } from "./compact-tables.ts";
 import type { MetadataSnapshot } from "./snapshot.ts";
+
+/** Replaces the length of an extent once a listing has shown that its object is long enough. */
+export const VERIFIED = -1;
+const TYPE = { missing: 0, file: 1, directory: 2, other: 3 };
 
 export interface FileExtent extends Extent {
   readonly ino: number;
@@ -35,11 +42,6 @@ export interface MetadataProblem {
   readonly repair?: string;
 }
 
-interface Link {
-  readonly directory: number;
-  readonly name: ByteString;
-}
-
 export class Metadata {
   readonly snapshot: MetadataSnapshot;
   /** The problems that make data or names inaccessible. */
@@ -48,113 +50,143 @@ export class Metadata {
   readonly mismatches: MetadataProblem[] = [];
   /** The inodes that are in no directory. */
   readonly orphans = new Set<number>();
-  /** By object number. */
-  readonly extents = new Map<number, FileExtent>();
+  /** By object number. Zero if no extent uses the object. */
+  readonly extentLengths = new SparseArray(Int32Array);
   /** The lowest counters that fit the tables. */
   readonly counters = { nextIno: ROOT_INO, nextObject: 0, inodeCount: 0, usedBytes: 0 };
-  readonly #links = new Map<number, Link[]>();
+  readonly #types = new SparseArray(Uint8Array);
+  /** The directory entries of each inode, as a linked list. Links are numbered from 1. */
+  readonly #links = {
+    count: 0,
+    lastByInode: new SparseArray(Uint32Array),
+    previous: new SparseArray(Uint32Array),
+    directory: new SparseArray(Float64Array),
+    key: new SparseArray(Float64Array),
+  };
+  /** Includes the root. */
+  #reachedCount = 1;
 
-  constructor(snapshot: MetadataSnapshot, root: FileSystemOptions["root"]) {
+  private constructor(snapshot: MetadataSnapshot) {
     this.snapshot = snapshot;
+  }
+
+  static reconcile(snapshot: MetadataSnapshot, root: FileSystemOptions["root"]): Promise<Metadata> {
+    return new Metadata(snapshot).#reconcile(root);
+  }
+
+  async #reconcile(root: FileSystemOptions["root"]): Promise<this> {
+    const { snapshot } = this;
+    for await (const [ino, { type }] of snapshot.list<Inode>("inodes")) this.#addInode(ino, type);
     for (const { table, key } of snapshot.corruptItems)
       this.#addLoss(
         table === inodeTable(key) ? key : ownerOf(table) || undefined,
         "a metadata item is corrupt",
         "remove the item",
       );
-    this.#restoreInodes(root);
-    this.#connectTree();
-    this.#collectExtents();
-    for (const inode of snapshot.listInodes()) {
-      this.counters.inodeCount += 1;
-      this.counters.nextIno = Math.max(this.counters.nextIno, inode.ino + 1);
-      if (inode.type === "directory") this.#fixDirectory(inode);
-      else this.#fixFile(inode);
+    await this.#restoreInodes(root);
+    await this.#connectTree();
+    await this.#collectExtents();
+    for await (const [, inode] of snapshot.list<Inode>("inodes")) {
+      if (inode.type === "directory") await this.#fixDirectory(inode);
+      else await this.#fixFile(inode);
     }
     for (const name of ["inodeCount", "usedBytes"] as const)
       this.#compare(undefined, name, snapshot.counters[name], this.counters[name]);
+    return this;
+  }
+
+  isDirectory(ino: number): boolean {
+    return this.#types.get(ino) === TYPE.directory;
   }
 
   /** Returns a path for each hard link. Below an orphan, a path starts with an inode number. */
   listPaths(ino: number): string[] {
-    const links = this.#links.get(ino);
-    if (links === undefined) return [ino === ROOT_INO ? "/" : `<inode ${ino}>`];
+    const links = this.#listLinks(ino);
+    if (links.length === 0) return [ino === ROOT_INO ? "/" : `<inode ${ino}>`];
     return links.map((last) => {
-      const links = [last, ...this.#listAncestors(last)].reverse();
-      const { directory } = links[0] as Link;
-      const names = [
-        directory === ROOT_INO ? "" : `<inode ${directory}>`,
-        ...links.map(({ name }) => name),
-      ];
-      return Buffer.from(names.join("/"), "latin1").toString();
+      let [path, top] = ["", ino];
+      for (let link = last; link !== 0; link = this.#links.lastByInode.get(top)) {
+        top = this.#links.directory.get(link);
+        path = `/${this.snapshot.get(entryTable(top), this.#links.key.get(link))?.name}${path}`;
+      }
+      return Buffer.from(top === ROOT_INO ? path : `<inode ${top}>${path}`, "latin1").toString();
     });
   }
 
-  *#listAncestors({ directory }: Link): Generator<Link> {
-    const linkOf = (ino: number) => this.#links.get(ino)?.[0];
-    for (let link = linkOf(directory); link; link = linkOf(link.directory)) yield link;
+  #listLinks(ino: number): number[] {
+    const { lastByInode, previous } = this.#links;
+    const links: number[] = [];
+    for (let link = lastByInode.get(ino); link !== 0; link = previous.get(link)) links.push(link);
+    return links.reverse();
+  }
+
+  #addInode(ino: number, type: Inode["type"]): void {
+    this.#types.set(ino, TYPE[type === "file" || type === "directory" ? type : "other"]);
+    this.counters.inodeCount += 1;
+    this.counters.nextIno = Math.max(this.counters.nextIno, ino + 1);
   }
 
   /** Recreates each inode that an item refers to. Only root may access any surviving contents. */
-  #restoreInodes(root: FileSystemOptions["root"]): void {
+  async #restoreInodes(root: FileSystemOptions["root"]): Promise<void> {
     const { snapshot } = this;
+    const exists = (ino: number) => this.#types.get(ino) !== TYPE.missing;
     const restore = (
       ino: number,
       fields: Partial<Inode> & Pick<Inode, "type" | "mode">,
       repair: string,
     ) => {
-      if (snapshot.findInode(ino) !== undefined) return;
+      if (exists(ino)) return;
+      this.#addInode(ino, fields.type);
       snapshot.putInode({ ...buildInode(ino, { uid: 0, gid: 0, ...fields }, 0n), ...fields });
       this.#addLoss(ino, "the inode is missing", repair);
     };
     restore(ROOT_INO, { type: "directory", ...root }, "recreate the root directory");
-    for (const table of snapshot.listTables("entries"))
+    for await (const [, , table] of snapshot.list("entries"))
       restore(ownerOf(table), { type: "directory", mode: 0o700 }, "recreate the directory");
-    for (const table of snapshot.listTables("extents"))
-      if (snapshot.get(TRIM_TABLE, ownerOf(table)) === undefined)
+    for await (const [, , table] of snapshot.list("extents"))
+      if (!exists(ownerOf(table)) && snapshot.get(TRIM_TABLE, ownerOf(table)) === undefined)
         restore(ownerOf(table), { type: "file", mode: 0o600 }, "recreate the file");
     // The name stays, so that the loss does not look like a deletion, for example to a backup tool.
     const placeholder = { type: "file", mode: 0o444, size: 1, hasLostExtents: true } as const;
-    for (const table of snapshot.listTables<DirectoryEntry>("entries")) {
-      for (const [key, { ino }] of snapshot.listItems(table)) {
-        // An interrupted checkpoint can leave the entry of a removed file.
-        if (snapshot.findInode(ino) === undefined && snapshot.get(TRIM_TABLE, ino))
-          snapshot.set(table, key, undefined);
-        else restore(ino, placeholder, "replace it with an unreadable file that can be removed");
+    for await (const [key, { ino }, table] of snapshot.list<DirectoryEntry>("entries")) {
+      // An interrupted checkpoint can leave the entry of a removed file.
+      if (!exists(ino) && snapshot.get(TRIM_TABLE, ino)) snapshot.set(table, key, undefined);
+      else restore(ino, placeholder, "replace it with an unreadable file that can be removed");
+    }
+  }
+
+  async #connectTree(): Promise<void> {
+    const { snapshot } = this;
+    await this.#visit(ROOT_INO);
+    const children = new SparseArray(Uint8Array);
+    for await (const [, { ino }, table] of snapshot.list<DirectoryEntry>("entries"))
+      if (!this.#isReached(ownerOf(table))) children.set(ino, 1);
+    const isTop = (ino: number) => children.get(ino) === 0;
+    // A directory that is still unreached after the tops is in or below a cycle.
+    for (const isOrphan of [isTop, (ino: number) => this.isDirectory(ino), () => true]) {
+      if (this.#reachedCount === this.counters.inodeCount) return;
+      for await (const [ino, { type }] of snapshot.list<Inode>("inodes")) {
+        if (this.#isReached(ino) || !isOrphan(ino)) continue;
+        this.orphans.add(ino);
+        this.#reachedCount += 1;
+        this.#addLoss(ino, `the ${type} has lost its name`, "move it to lost+found");
+        if (type === "directory") await this.#visit(ino);
       }
     }
   }
 
-  #connectTree(): void {
-    const { snapshot } = this;
-    this.#visit(ROOT_INO);
-    const unreached = [...snapshot.listInodes()].filter(({ ino }) => !this.#isReached(ino));
-    const children = new Set<number>();
-    for (const { ino } of unreached)
-      for (const [, entry] of snapshot.listItems(entryTable(ino))) children.add(entry.ino);
-    const tops = unreached.filter(({ ino }) => !children.has(ino));
-    // A directory that is still unreached after `tops` is in or below a cycle.
-    const directories = unreached.filter(({ type }) => type === "directory");
-    for (const { ino, type } of [...tops, ...directories, ...unreached]) {
-      if (this.#isReached(ino)) continue;
-      this.orphans.add(ino);
-      this.#addLoss(ino, `the ${type} has lost its name`, "move it to lost+found");
-      if (type === "directory") this.#visit(ino);
-    }
-  }
-
   #isReached(ino: number): boolean {
-    return ino === ROOT_INO || this.#links.has(ino) || this.orphans.has(ino);
+    return ino === ROOT_INO || this.#links.lastByInode.get(ino) !== 0 || this.orphans.has(ino);
   }
 
   /** Records the links below a directory, and removes the entries that a tree cannot have. */
-  #visit(top: number): void {
+  async #visit(top: number): Promise<void> {
     const { snapshot } = this;
     const directories = [top];
     for (const directory of directories) {
       const names = new Set<ByteString>();
-      for (const [key, { name, ino }] of snapshot.listItems(entryTable(directory))) {
-        const isDirectory = snapshot.findInode(ino)?.type === "directory";
+      for await (const [key, { name, ino }] of snapshot.list(entryTable(directory))) {
+        const isDirectory = this.isDirectory(ino);
         const isMisplaced = key - (key % KEYS_PER_HASH) !== hashName(name);
         if (isMisplaced || names.has(name) || (isDirectory && this.#isReached(ino))) {
           snapshot.set(entryTable(directory), key, undefined);
@@ -163,58 +195,53 @@ export class Metadata {
           continue;
         }
         names.add(name);
-        const links = this.#links.get(ino);
-        if (links === undefined) this.#links.set(ino, [{ directory, name }]);
-        else links.push({ directory, name });
+        if (!this.#isReached(ino)) this.#reachedCount += 1;
+        const link = ++this.#links.count;
+        this.#links.directory.set(link, directory);
+        this.#links.key.set(link, key);
+        this.#links.previous.set(link, this.#links.lastByInode.get(ino));
+        this.#links.lastByInode.set(ino, link);
         if (isDirectory) directories.push(ino);
       }
     }
   }
 
   /** Gives each data object a single use (invariant F4). An extent wins over the other uses. */
-  #collectExtents(): void {
-    const { snapshot, extents, counters } = this;
-    for (const table of snapshot.listTables<Extent>("extents")) {
-      const ino = ownerOf(table);
-      const isFile = (snapshot.findInode(ino)?.type ?? "file") === "file";
-      for (const [index, { object, length }] of snapshot.listItems(table)) {
+  async #collectExtents(): Promise<void> {
+    const { snapshot, extentLengths, counters } = this;
+    const unused = new SparseArray(Uint8Array);
+    for (const table of [RESERVED_TABLE, GARBAGE_TABLE]) {
+      for await (const [object] of snapshot.list(table)) {
         counters.nextObject = Math.max(counters.nextObject, object + 1);
-        if (isFile && length > 0 && length <= OBJECT_SIZE && !extents.has(object)) {
-          extents.set(object, { object, length, ino, index });
-          counters.usedBytes += length;
-          continue;
-        }
+        unused.set(object, 1);
+      }
+    }
+    for await (const [index, { object, length }, table] of snapshot.list<Extent>("extents")) {
+      const ino = ownerOf(table);
+      const isFile = (this.#types.get(ino) || TYPE.file) === TYPE.file;
+      counters.nextObject = Math.max(counters.nextObject, object + 1);
+      if (!isFile || length === 0 || length > OBJECT_SIZE || extentLengths.get(object) !== 0) {
         snapshot.set(table, index, undefined);
         this.#addLoss(ino, `extent ${index} is invalid`, "remove the extent");
+        continue;
       }
-    }
-    this.#fixUnusedObjects();
-  }
-
-  #fixUnusedObjects(): void {
-    const { snapshot, extents, counters } = this;
-    for (const table of [RESERVED_TABLE, GARBAGE_TABLE]) {
-      for (const [object] of snapshot.listItems(table)) {
-        counters.nextObject = Math.max(counters.nextObject, object + 1);
-        const ino = extents.get(object)?.ino;
-        if (ino === undefined) continue;
-        snapshot.set(table, object, undefined);
-        this.mismatches.push({
-          ino,
-          message: `data object ${object} is marked as unused`,
-          repair: "keep it",
-        });
-      }
+      extentLengths.set(object, length);
+      counters.usedBytes += length;
+      if (unused.get(object) === 0) continue;
+      for (const markers of [RESERVED_TABLE, GARBAGE_TABLE])
+        if (snapshot.get(markers, object)) snapshot.set(markers, object, undefined);
+      const message = `data object ${object} is marked as unused`;
+      this.mismatches.push({ ino, message, repair: "keep it" });
     }
   }
 
-  #fixDirectory(inode: Inode): void {
+  async #fixDirectory(inode: Inode): Promise<void> {
     const { ino } = inode;
     let size = 0;
     let nlink = 2;
-    for (const [, entry] of this.snapshot.listItems(entryTable(ino))) {
+    for await (const [, entry] of this.snapshot.list(entryTable(ino))) {
       size += 1;
-      if (this.snapshot.findInode(entry.ino)?.type === "directory") nlink += 1;
+      if (this.isDirectory(entry.ino)) nlink += 1;
     }
     if (size < inode.size)
       this.#addLoss(
@@ -222,16 +249,17 @@ export class Metadata {
         `${inode.size - size} of ${inode.size} entries are missing`,
         "keep the others",
       );
-    this.#correct(inode, { size, nlink, parent: this.#links.get(ino)?.[0]?.directory ?? ROOT_INO });
+    const parent = this.#links.directory.get(this.#links.lastByInode.get(ino)) || ROOT_INO;
+    this.#correct(inode, { size, nlink, parent });
   }
 
-  #fixFile(inode: Inode): void {
+  async #fixFile(inode: Inode): Promise<void> {
     const { snapshot } = this;
     const { ino, isTrimming } = inode;
     let { size, hasLostExtents } = inode;
     let usedBytes = 0;
     let visibleBytes = 0;
-    for (const [index, { length }] of snapshot.listItems(extentTable(ino))) {
+    for await (const [index, { length }] of snapshot.list(extentTable(ino))) {
       usedBytes += length;
       if (isTrimming && index * OBJECT_SIZE >= inode.size) continue;
       visibleBytes += length;
@@ -246,7 +274,7 @@ export class Metadata {
       snapshot.set(TRIM_TABLE, ino, MARKER);
       this.mismatches.push({ ino, message: "a truncation is unfinished", repair: "finish it" });
     }
-    const nlink = this.#links.get(ino)?.length ?? 1;
+    const nlink = this.#listLinks(ino).length || 1;
     this.#correct(hasLostExtents ? { ...inode, hasLostExtents } : inode, {
       size,
       usedBytes,

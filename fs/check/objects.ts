@@ -26,7 +26,7 @@ export function listObjects(context: CheckContext, pool: PoolId) {
 export async function findFaultyExtents(
   { client, onProgress }: CheckContext,
   layout: Layout,
-  extents: Iterable<FileExtent>,
+  extents: Iterable<FileExtent> | AsyncIterable<FileExtent>,
 ): Promise<FaultyExtent[]> {
   const faulty: FaultyExtent[] = [];
   await forEachConcurrently(extents, new Semaphore(MAX_CONCURRENT_REQUESTS), async (extent) => {
@@ -50,7 +50,7 @@ export async function confirmFaults(
   const remaining = suspects.filter(({ fault }) => fault !== "unavailable");
   while (remaining.length > 0) {
     const batch = remaining.splice(-EXTENTS_PER_SNAPSHOT);
-    await withSnapshot(context.client, layout, async (snapshot) => {
+    await withSnapshot(context, layout, async (snapshot) => {
       const findItem = ({ ino, index }: FileExtent) => snapshot.get(extentTable(ino), index);
       await forEachConcurrently(batch, new Semaphore(MAX_CONCURRENT_REQUESTS), ({ ino, index }) =>
         snapshot.loadItem(extentTable(ino), index),

@@ -130,8 +130,14 @@ class Repair {
     counters.nextObject = start ?? snapshot.counters.nextObject;
     const nowNs = BigInt(Math.floor(this.#environment.clock.wallMs())) * 1_000_000n;
     const lostAndFound = new LostAndFound(metadata, nowNs);
-    for (const ino of metadata.orphans) lostAndFound.addInode(ino);
-    for (const [object, size] of orphanObjects) lostAndFound.addObject(object, size);
+    for (const ino of metadata.orphans) {
+      lostAndFound.addInode(ino);
+      await this.#context.yieldTurn();
+    }
+    for (const [object, size] of orphanObjects) {
+      lostAndFound.addObject(object, size);
+      await this.#context.yieldTurn();
+    }
     snapshot.touchChangedInodes(nowNs);
     await commitRepair(this.#session.client, record, {
       after: start ?? snapshot.sequence,

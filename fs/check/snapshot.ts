@@ -3,14 +3,15 @@
  *
  * A stored item differs from its value at a checkpoint only if a later journal record has changed
  * it (invariant F1). The shards can therefore be read at any time, provided that all records since
- * that checkpoint are applied on top.
+ * that checkpoint are applied on top. The shards' items are kept compressed, and only changed items
+ * are objects.
  */
 
-import { isUnavailable } from "../../client/damage.ts";
+import { type CheckContext, isUnavailable } from "../../client/damage.ts";
 import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
-import { tryDecode } from "../../cluster/wire/codec.ts";
+import { decode, tryDecode } from "../../cluster/wire/codec.ts";
 import { FileError } from "../store/errors.ts";
 import {
   type ItemChange,
@@ -19,7 +20,7 @@ import {
   readHead,
   readRecords,
 } from "../store/journal.ts";
-import { readRange, type StoreClient } from "../store/objects.ts";
+import { readRange } from "../store/objects.ts";
 import {
   type Counters,
   codecOf,
@@ -34,9 +35,11 @@ import {
   type Table,
   type TableKind,
 } from "../store/schema.ts";
+import { CompressedItems, type EncodedItem } from "./compact-tables.ts";
 
 const MAX_ATTEMPTS = 10;
 const ITEMS_PER_READ = 2_000;
+const ITEMS_PER_TURN = 1_024;
 const KEY_SIZE = 16;
 
 /** Why an object cannot be read. An unfound object cannot be written either. */
@@ -54,13 +57,14 @@ class JournalGap extends Error {}
 
 /** Runs `read` on an empty snapshot, and starts over if the snapshot falls behind the journal. */
 export async function withSnapshot<T>(
-  client: StoreClient,
+  context: CheckContext,
   layout: Layout,
   read: (snapshot: MetadataSnapshot) => Promise<T>,
 ): Promise<T> {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     try {
-      return await read(new MetadataSnapshot(client, layout, await readHead(client, layout)));
+      const head = await readHead(context.client, layout);
+      return await read(new MetadataSnapshot(context, layout, head));
     } catch (error) {
       if (!(error instanceof JournalGap)) throw error;
     }
@@ -76,17 +80,17 @@ export class MetadataSnapshot {
   /** The stored items that do not decode. The snapshot treats them as deleted. */
   readonly corruptItems: Pick<ItemChange, "table" | "key">[] = [];
   counters: Counters;
-  readonly #client: StoreClient;
+  readonly #context: CheckContext;
   readonly #layout: Layout;
-  /** An item that the journal has deleted is undefined, so that loading a shard cannot restore it. */
-  readonly #tables = new Map<Table, Map<number, object | undefined>>();
-  /** The keys of the items that may differ from the shards. */
-  readonly #changed = new Map<Table, Set<number>>();
+  readonly #stored = new Map<TableKind | undefined, CompressedItems>();
+  /** The items that may differ from the shards, and hide the stored ones. Undefined is a deletion. */
+  readonly #changed = new Map<Table, Map<number, object | undefined>>();
   readonly #changedInodes = new Set<number>();
   #sequence: number;
+  #listedCount = 0;
 
-  constructor(client: StoreClient, layout: Layout, { checkpoint, counters }: JournalHead) {
-    this.#client = client;
+  constructor(context: CheckContext, layout: Layout, { checkpoint, counters }: JournalHead) {
+    this.#context = context;
     this.#layout = layout;
     this.#sequence = checkpoint;
     this.counters = counters;
@@ -97,20 +101,22 @@ export class MetadataSnapshot {
     return this.#sequence;
   }
 
-  /** Returns the same object until a journal record replaces the item. */
   get<Item extends object>(table: Table<Item>, key: number): Item | undefined {
-    return this.#tables.get(table)?.get(key) as Item | undefined;
+    const changed = this.#changed.get(table);
+    if (changed?.has(key)) return changed.get(key) as Item | undefined;
+    const stored = this.#stored.get(kindOf(table))?.scan(table, key).next().value;
+    if (stored?.table !== table || stored.key !== key) return undefined;
+    return decode(codecOf(table), stored.value) as Item;
   }
 
   /** Changes only this copy. Undefined deletes the item. */
   set<Item extends object>(table: Table<Item>, key: number, item: NoInfer<Item> | undefined): void {
-    this.#openTable(table).set(key, item);
-    this.#changed.set(table, (this.#changed.get(table) ?? new Set<number>()).add(key));
+    this.#changed.set(table, (this.#changed.get(table) ?? new Map()).set(key, item));
   }
 
   *listChanges(): Generator<ItemChange> {
-    for (const [table, keys] of this.#changed)
-      for (const key of keys) yield { table, key, item: this.get(table, key) };
+    for (const [table, items] of this.#changed)
+      for (const [key, item] of items) yield { table, key, item };
   }
 
   findInode(ino: number): Inode | undefined {
@@ -131,24 +137,33 @@ export class MetadataSnapshot {
     }
   }
 
-  *listInodes(): Generator<Inode> {
-    for (const table of this.listTables<Inode>("inodes"))
-      for (const [, inode] of this.listItems(table)) yield inode;
+  /**
+   * Yields the items of a table, or of all tables of a kind, in no particular order. Of these items,
+   * the caller may change only the current one.
+   */
+  async *list<Item extends object>(
+    scope: Table<Item> | TableKind,
+  ): AsyncGenerator<[key: number, item: Item, table: Table<Item>]> {
+    const [kind, only] = typeof scope === "string" ? [scope] : [kindOf(scope), scope];
+    for (const table of only === undefined ? this.#changed.keys() : [only]) {
+      for (const [key, item] of (kindOf(table) === kind && this.#changed.get(table)) || []) {
+        if (++this.#listedCount % ITEMS_PER_TURN === 0) await this.#context.yieldTurn();
+        if (item !== undefined) yield [key, item as Item, table as Table<Item>];
+      }
+    }
+    for (const stored of this.#stored.get(kind)?.scan(only ?? 0, 0) ?? []) {
+      const table = stored.table as Table<Item>;
+      if (++this.#listedCount % ITEMS_PER_TURN === 0) await this.#context.yieldTurn();
+      if (only !== undefined && table !== only) return;
+      if (!this.#changed.get(table)?.has(stored.key))
+        yield [stored.key, decode(codecOf(table), stored.value) as Item, table];
+    }
   }
 
-  /** Yields the tables of a kind that have items. */
-  *listTables<Item extends object>(kind: TableKind): Generator<Table<Item>> {
-    for (const table of this.#tables.keys())
-      if (kindOf(table) === kind && !this.listItems(table).next().done) yield table as Table<Item>;
-  }
-
-  /** Yields keys and items in no particular order. */
-  *listItems<Item extends object>(table: Table<Item>): Generator<[number, Item]> {
-    for (const entry of this.#tables.get(table) ?? [])
-      if (entry[1] !== undefined) yield entry as [number, Item];
-  }
-
-  /** Loads all items of a shard, or returns why it cannot. Waits for `onPage` after each page. */
+  /**
+   * Loads all items of a shard, or returns why it cannot. Waits for `onPage` after each page. Shards
+   * must be loaded in ascending order.
+   */
   async loadShard(
     shard: number,
     onPage: (itemCount: number) => unknown,
@@ -156,33 +171,44 @@ export class MetadataSnapshot {
     for (let from: Uint8Array = EMPTY_BYTES; ; ) {
       const page = await this.#load(shard, { from });
       if (typeof page === "string") return page;
+      for (const kind of new Set(page.items.map(({ table }) => kindOf(table)))) {
+        const stored = this.#stored.get(kind) ?? new CompressedItems();
+        stored.append(page.items.filter(({ table }) => kindOf(table) === kind));
+        this.#stored.set(kind, stored);
+      }
       await onPage(page.entries.length);
       if (page.isComplete) return undefined;
       from = successorOf((page.entries.at(-1) as OmapEntry).key);
     }
   }
 
+  /** Afterwards, `get` returns the same object until a journal record replaces the item. */
   async loadItem(table: Table, key: number): Promise<void> {
-    await this.#load(shardOf(table), {
-      from: encodeKey(table, key),
-      until: encodeKey(table, key + 1),
-    });
+    const range = { from: encodeKey(table, key), until: encodeKey(table, key + 1) };
+    const page = await this.#load(shardOf(table), range);
+    for (const { value } of typeof page === "string" ? [] : page.items)
+      this.set(table, key, decode(codecOf(table), value));
   }
 
   /** Applies the journal up to its current head. */
   async catchUp(): Promise<void> {
-    const head = await readHead(this.#client, this.#layout);
+    const head = await readHead(this.#context.client, this.#layout);
     const after = this.#sequence;
     const missingCount = await this.applyRecords(head);
     if (missingCount === 0) return;
-    const { checkpoint } = await readHead(this.#client, this.#layout);
+    const { checkpoint } = await readHead(this.#context.client, this.#layout);
     throw checkpoint > after ? new JournalGap() : journalDamage(`lacks ${missingCount} records`);
   }
 
   /** Applies the readable records up to `head`, and returns the number of the others. */
   async applyRecords(head: JournalHead): Promise<number> {
     let missingCount = head.sequence - this.#sequence;
-    for await (const { changes } of readRecords(this.#client, this.#layout, this.#sequence, head)) {
+    for await (const { changes } of readRecords(
+      this.#context.client,
+      this.#layout,
+      this.#sequence,
+      head,
+    )) {
       for (const { table, key, item } of changes) this.set(table, key, item);
       missingCount -= 1;
     }
@@ -193,33 +219,27 @@ export class MetadataSnapshot {
 
   async #load(shard: number, range: { from: Uint8Array; until?: Uint8Array }) {
     const address = shardAddress(this.#layout, shard);
-    const page = await readRange(this.#client, address, { limit: ITEMS_PER_READ, ...range }).catch(
-      classifyFault,
-    );
-    if (typeof page === "object") for (const entry of page.entries) this.#addItem(shard, entry);
-    return page ?? "missing";
+    const page = await readRange(this.#context.client, address, {
+      limit: ITEMS_PER_READ,
+      ...range,
+    }).catch(classifyFault);
+    if (typeof page !== "object") return page ?? "missing";
+    return { items: page.entries.flatMap((entry) => this.#verify(shard, entry) ?? []), ...page };
   }
 
   /** Ignores a key that belongs to no table of this shard, because no server looks it up. */
-  #addItem(shard: number, entry: OmapEntry): void {
+  #verify(shard: number, entry: OmapEntry): (EncodedItem & { table: Table }) | undefined {
     if (entry.key.byteLength !== KEY_SIZE) return;
     const { prefix, key } = decodeKey(entry.key);
     const table = prefix as Table;
     if (kindOf(table) === undefined || shardOf(table) !== shard) return;
-    const items = this.#openTable(table);
-    if (items.has(key)) return;
+    const isInode = kindOf(table) === "inodes";
+    if ((isInode && table !== inodeTable(key)) || this.#changed.get(table)?.has(key)) return;
     const item = tryDecode(codecOf(table), entry.value);
-    if (item !== undefined && (kindOf(table) !== "inodes" || (item as Inode).ino === key))
-      items.set(key, item);
-    else {
-      this.corruptItems.push({ table, key });
-      this.set(table, key, undefined);
-    }
-  }
-
-  #openTable(table: Table) {
-    const items = this.#tables.get(table) ?? new Map<number, object | undefined>();
-    this.#tables.set(table, items);
-    return items;
+    if (item !== undefined && (!isInode || (item as Inode).ino === key))
+      return { table, key, value: entry.value };
+    this.corruptItems.push({ table, key });
+    this.set(table, key, undefined);
+    return;
   }
 }

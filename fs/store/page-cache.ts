@@ -173,7 +173,7 @@ function findPagePosition(pages: readonly Page[], key: number): number {
   return partitionPoint(pages, ({ until }) => until <= key);
 }
 
-function partitionPoint<T>(items: readonly T[], isBefore: (item: T) => boolean): number {
+export function partitionPoint<T>(items: readonly T[], isBefore: (item: T) => boolean): number {
   let low = 0;
   for (let high = items.length; low < high; ) {
     const middle = (low + high) >> 1;

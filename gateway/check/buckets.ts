@@ -1,7 +1,7 @@
 /** Checks and repairs one bucket: its record, its index shards and its versions. */
 
 import type { Location, Problem } from "../../client/damage.ts";
-import { utf8 } from "../../cluster/base/bytes.ts";
+import { compareBytes, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
@@ -19,7 +19,7 @@ import {
   type StoredBucket,
 } from "../store/bucket-record.ts";
 import { failureToError } from "../store/operation.ts";
-import { ShardLocator } from "../store/shard-locator.ts";
+import { type Shard, ShardLocator } from "../store/shard-locator.ts";
 import { newToken } from "./roots.ts";
 import { findDependency, type Scan } from "./scan.ts";
 import {
@@ -55,25 +55,32 @@ export async function checkBucket(
   }
   const locator = new ShardLocator({ ...scan, bucket: bucket.id });
   const versions = new VersionCheck(scan, bucket, locator);
-  for await (const item of surveyShards(scan, bucket.id, locator)) {
-    const range = toKeyRange("header" in item ? item.header : item);
-    report(range, findDependency(scan, item.object));
-    const problem =
-      "header" in item
-        ? await versions
-            .checkShard(item)
-            .catch((error: unknown) => toShardProblem(error, item.object))
-        : item.problem;
-    if (problem === undefined) continue;
-    // The garbage collector removes the shards of a bucket that was deleted during the check.
-    if (stored !== undefined && (await readBucket(scan, name))?.id !== bucket.id) return;
-    report(range, problem);
-  }
-  if (!(await mayHaveReverted(bucket.id))) return;
-  for (const { object, header } of await findUnlinkedShards(scan, bucket.id)) {
-    const message = `index shard ${object} is unreachable, because it or an earlier shard has reverted to an older version; these keys may be missing or outdated`;
-    report(toKeyRange(header), { state: "damaged", message, repair: "merge it into the index" });
-  }
+  await scan.context.resume(bucket.id, async (start, advance) => {
+    // A resumed check skips versions, but still follows every link.
+    const checkShard = async (shard: Shard): Promise<undefined> => {
+      const { to } = shard.header;
+      if (start && to && compareBytes(to, start) <= 0) return;
+      await versions.checkShard(shard);
+      if (to !== undefined) await advance?.(to);
+    };
+    for await (const item of surveyShards(scan, bucket.id, locator)) {
+      const range = toKeyRange("header" in item ? item.header : item);
+      report(range, findDependency(scan, item.object));
+      const problem =
+        "header" in item
+          ? await checkShard(item).catch((error: unknown) => toShardProblem(error, item.object))
+          : item.problem;
+      if (problem === undefined) continue;
+      // The garbage collector removes the shards of a bucket that was deleted during the check.
+      if (stored !== undefined && (await readBucket(scan, name))?.id !== bucket.id) return;
+      report(range, problem);
+    }
+    if (!(await mayHaveReverted(bucket.id))) return;
+    for (const { object, header } of await findUnlinkedShards(scan, bucket.id)) {
+      const message = `index shard ${object} is unreachable, because it or an earlier shard has reverted to an older version; these keys may be missing or outdated`;
+      report(toKeyRange(header), { state: "damaged", message, repair: "merge it into the index" });
+    }
+  });
 }
 
 export async function repairBucket(scan: Scan, name: BucketName): Promise<void> {

@@ -18,6 +18,8 @@ export function createCheckContext(
     readBackup: async () => undefined,
     report: (finding) => void findings.push(finding),
     onProgress: () => {},
+    resume: (_, check) => check(),
+    yieldTurn: async () => {},
     signal: new AbortController().signal,
     ...overrides,
   };

@@ -4,7 +4,13 @@ import type { CheckSummary } from "../../../admin/check/check.ts";
 import { checkData, repairData } from "../../../admin/operations/check.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { formatSubject } from "../../../client/damage.ts";
-import { formatCount, formatQuantity, sanitize, truncate } from "../../../cluster/base/format.ts";
+import {
+  formatCount,
+  formatQuantity,
+  formatTime,
+  sanitize,
+  truncate,
+} from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { parsePg } from "../../args/parsers.ts";
@@ -67,7 +73,9 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
         count > 0 ? `(${formatCount(count)} items)` : "",
       );
     const { pg } = flags;
-    const reporter = { onProgress, signal, report: printer.print };
+    const onResume = (startedMs: number): void =>
+      progress.printLine(`Resuming the check that started at ${formatTime(startedMs)} UTC.`);
+    const reporter = { onProgress, onResume, signal, report: printer.print };
     const repair =
       flags.yes &&
       (await runOperation(

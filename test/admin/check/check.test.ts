@@ -1,5 +1,5 @@
 /** The check and repair drivers, with a checker whose volumes are lists of object names. */
-import { expect, test, vi } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { type CheckAccess, checkCluster } from "../../../admin/check/check.ts";
 import { repairCluster } from "../../../admin/check/repair.ts";
 import { CheckClient, type PgStatus } from "../../../client/check-client.ts";
@@ -9,14 +9,19 @@ import { sleep } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { MAX_DAMAGE_ENTRIES } from "../../../cluster/coordination/damage-list.ts";
+import { CHECK_PATH } from "../../../cluster/coordination/paths.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { BLOCK_APPLICATION } from "../../../cluster/map/pool-info.ts";
 import { watchDamage } from "../../../monitor/controller/daemon/watches.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 
 const pool = poolId(1);
-const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ id: pool, pgNum: 64 }] });
+const MAP = buildOsdMap(
+  { racks: 1, hosts: 3, osds: 1 },
+  { pools: [{ id: pool, pgNum: 64, application: BLOCK_APPLICATION }] },
+);
 const CLEAN: PgStatus = {
   state: "active+clean",
   intervalSince: 1,
@@ -86,6 +91,7 @@ async function setUp() {
     label: "h1",
     report() {},
     onProgress() {},
+    onResume: vi.fn(),
     onPlanned() {},
   };
   const checkClient = new CheckClient({ client, clock, signal: abort.signal });
@@ -99,6 +105,8 @@ async function setUp() {
   const reportDamage = createDamageReporter({ client: zookeeper, role: "nbd", log });
   return {
     fixture,
+    access,
+    options,
     checker,
     volumes,
     missing,
@@ -256,4 +264,128 @@ test("the signal interrupts a pending request", async () => {
   const reason = new Error("interrupted");
   client.operate.mockImplementation(() => new Promise(() => abort.abort(reason)));
   await expect(check()).rejects.toBe(reason);
+});
+
+test("a check sends fewer requests while responses are slow", async () => {
+  const countRequests = async (latencyMs: number) => {
+    const { fixture, client, stat } = await setUp();
+    const result = await stat("a");
+    client.operate.mockImplementation(() => sleep(fixture.clock, latencyMs).then(() => result));
+    const endMs = fixture.clock.nowMs() + 30 * latencyMs;
+    let count = 0;
+    for (; fixture.clock.nowMs() < endMs; count++) await stat("a");
+    return count;
+  };
+  expect(await countRequests(10)).toBeGreaterThan(25);
+  expect(await countRequests(200)).toBeLessThan(13);
+});
+
+describe("an interrupted check", () => {
+  /** Interrupts a slow check of the volumes v (objects a, b) and w (c, d, e) at object e. */
+  async function interrupt(prepare?: (site: Awaited<ReturnType<typeof setUp>>) => unknown) {
+    const site = await setUp();
+    const { fixture, access, options, checker, volumes, client } = site;
+    const abort = new AbortController();
+    const ids = new Map<string, string>();
+    volumes.set("w", ["c", "d", "e"]);
+    checker.check = (subject, context) =>
+      context.resume(ids.get(subject.name) ?? "", async (start, advance) => {
+        for (const [at, object] of (volumes.get(subject.name) ?? []).entries()) {
+          if (at < (start?.[0] ?? 0)) continue;
+          if (object === "e") abort.abort(new Error("interrupted"));
+          if (!abort.signal.aborted) await sleep(fixture.clock, 31_000);
+          const problem = { state: "damaged", message: object, repair: "" } as const;
+          if ((await context.client.operate({ pool, object }, [])).type === "failed")
+            context.report({ subject, location: { type: "all" }, ...problem });
+          await advance?.(Uint8Array.of(at + 1));
+        }
+      });
+    prepare?.(site);
+    const first = checkCluster(access, { ...options, signal: abort.signal });
+    await expect(fixture.until(first, 200_000)).rejects.toThrow("interrupted");
+    const listReads = async (run: () => Promise<unknown> = site.check) => {
+      await site.readDamage();
+      client.operate.mockClear();
+      await run();
+      return client.operate.mock.calls.map(([{ object }]) => object).join("");
+    };
+    return { ...site, ids, listReads };
+  }
+  type Site = Awaited<ReturnType<typeof interrupt>>;
+
+  test.each(["check", "repair"] as const)(
+    "is resumed once by a %s, which clears an earlier loss",
+    async (command) => {
+      const site = await interrupt(({ declareLost }) => declareLost("a"));
+      expect(await site.listReads(site[command])).toBe("e");
+      expect(site.controller.execute).toHaveBeenCalledOnce();
+      expect(await site.listReads()).toBe("abcde");
+      expect(site.options.onResume).toHaveBeenCalledOnce();
+    },
+  );
+
+  test("repeats its findings", async () => {
+    const { check } = await interrupt(({ missing }) => missing.add("c"));
+    expect(await check()).toMatchObject({ damaged: 1 });
+  });
+
+  test.for<[string, string, (site: Site) => unknown]>([
+    ["a new loss", "abcde", (site) => site.declareLost("a")],
+    ["a damage report", "abe", (site) => site.report("v")],
+    [
+      "too many reports",
+      "abcde",
+      (site) => Array.from({ length: MAX_DAMAGE_ENTRIES }, (_, at) => site.report(`${at}`)),
+    ],
+    ["an unfound object", "abcde", (site) => site.setStatus("x", { unfound: ["x"] })],
+    ["the reuse of a name", "cde", (site) => site.ids.set("w", "new")],
+    [
+      "15 days",
+      "abcde",
+      ({ access }) => {
+        const { clock } = access.zookeeper;
+        const laterMs = clock.wallMs() + 15 * 24 * 3_600_000;
+        vi.spyOn(clock, "wallMs").mockReturnValue(laterMs);
+      },
+    ],
+    [
+      "damage to the checkpoint",
+      "abcde",
+      ({ fixture, access }) =>
+        fixture.until(access.zookeeper.setData(CHECK_PATH, Uint8Array.of(1))),
+    ],
+  ])("after %s reads %s", async ([, reads, change]) => {
+    const site = await interrupt();
+    await change(site);
+    expect(await site.listReads()).toBe(reads);
+  });
+
+  test("stays incomplete while skipped data is unavailable", async () => {
+    const { setStatus, check, listReads } = await interrupt();
+    setStatus("a", { state: "down" });
+    expect(await check()).toMatchObject({ unavailable: 0, isComplete: false });
+    setStatus("a", {});
+    expect(await listReads()).toBe("e");
+  });
+
+  test("starts over after an interrupted repair", async () => {
+    const { fixture, access, options, missing, checker, listReads } = await interrupt();
+    const abort = new AbortController();
+    missing.add("e");
+    checker.repair = async () => abort.abort(new Error("interrupted"));
+    const repair = repairCluster(access, { ...options, signal: abort.signal });
+    await expect(fixture.until(repair)).rejects.toThrow("interrupted");
+    expect(await listReads()).toBe("abcde");
+  });
+
+  test("keeps a report that arrives after a repair has skipped its subject", async () => {
+    const { fixture, checker, missing, report, repair, readDamage } = await interrupt();
+    checker.rebuildHints = async () => {
+      missing.add("a");
+      report("v");
+      await sleep(fixture.clock, 1_000);
+    };
+    await repair();
+    expect(await readDamage()).toEqual(["volume v: a"]);
+  });
 });

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import type { ObjectAddress } from "../../../client/cluster-client.ts";
 import { createCatalog } from "../../../client/record-catalog.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
@@ -204,6 +204,22 @@ describe("the consistency check", () => {
     await fixture.repair();
     await fixture.serve((fs) => createFile(fs, "new"));
     expect(await fixture.check()).toEqual(remaining === undefined ? [] : [remaining]);
+  });
+
+  test("finds and repairs damage in tables of many blocks, and yields to the event loop", async () => {
+    const fixture = await Fixture.create();
+    await fixture.serve((fs) =>
+      Promise.all(Array.from({ length: 1_100 }, (_, at) => createFile(fs, `${at}`))),
+    );
+    const context = createCheckContext(fixture.client, { yieldTurn: vi.fn(async () => {}) });
+    await checkFileSystem({ ...LAYOUT, name: "test", root: DEFAULT_ROOT }, context);
+    expect(context.findings).toEqual([]);
+    expect(context.yieldTurn).toHaveBeenCalled();
+    const damaged = [256, 257, 1_103];
+    for (const ino of damaged) await fixture.changeInode(ino, { nlink: 2 });
+    expect(await fixture.check()).toEqual(damaged.map((ino) => `/d/${ino - FILE - 1}`));
+    await fixture.repair();
+    expect(await fixture.check()).toEqual([]);
   });
 
   test("accepts a file that is truncated before one request and rewritten before another", async () => {

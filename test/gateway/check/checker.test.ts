@@ -223,6 +223,22 @@ describe("index shards", () => {
     expect([...fixture.damaged]).toEqual([]);
   });
 
+  test("a resumed check skips only the shards that end before its position", async () => {
+    const { alice, client, stripe, check } = await start("b", "d");
+    for (const key of KEYS) await alice.put(`/bucket/${key}`, LARGE);
+    const positions: Uint8Array[] = [];
+    await check(client, {
+      resume: (_, run) => run(undefined, async (at) => void positions.push(at)),
+    });
+    while (stripe(0).object !== "") await removeObject(client, stripe(0));
+    const resumeAt = async (at: Uint8Array | undefined) =>
+      (await check(client, { resume: (_, run) => run(at) })).map((line) => line.at(-1)).join("");
+    expect(await resumeAt(positions[0])).toBe("bcd");
+    expect(await resumeAt(positions[1])).toBe("d");
+    // After a merge, the position lies within a shard.
+    expect(await resumeAt(positionOfKey("c"))).toBe("bcd");
+  });
+
   test("lists a prefix that lies between lost shards", async () => {
     const { fixture, alice, shard, lose } = await start("b", "d");
     await alice.put("/bucket/c/1", "x");

@@ -1,0 +1,152 @@
+/**
+ * Lets an interrupted check skip the data that it has found intact (invariant C17). The checkpoint
+ * is one znode, which only the cluster key and admin credentials can read and write.
+ */
+
+import type { CheckClient } from "../../client/check-client.ts";
+import { type CheckContext, isUnavailable } from "../../client/damage.ts";
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { MAX_DAMAGE_ENTRIES, updateDamageList } from "../../cluster/coordination/damage-list.ts";
+import { CHECK_PATH, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { pgEntries } from "../../cluster/map/pg-table.ts";
+import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
+import { xxh64 } from "../../cluster/wire/checksum.ts";
+import {
+  bytes,
+  encode,
+  f64,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u64,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+
+const SAVE_INTERVAL_MS = 30_000;
+const MAX_AGE_MS = 14 * 24 * 3_600_000;
+const MAX_CHECKPOINT_BYTES = 256 << 10;
+
+/** A subject is intact before `position`, or entirely if there is none. */
+const progress = record({ key: str, position: optional(bytes), elapsedMs: f64 });
+const checkpoint = versioned(
+  1,
+  record({ startedMs: f64, digest: u64, subjects: list(progress, { max: MAX_CHECKPOINT_BYTES }) }),
+);
+
+export class Checkpoint {
+  /** Whether skipped data may be in a PG that is unavailable now. */
+  hasUnavailablePg = false;
+  readonly #zookeeper: ZooKeeperClient;
+  readonly #map: OsdMap;
+  readonly #subjects = new Map<string, TypeOf<typeof progress>>();
+  #startedMs: number;
+  #savedAtMs: number;
+
+  constructor(zookeeper: ZooKeeperClient, map: OsdMap) {
+    this.#zookeeper = zookeeper;
+    this.#map = map;
+    this.#startedMs = zookeeper.clock.wallMs();
+    this.#savedAtMs = zookeeper.clock.nowMs();
+  }
+
+  /** Returns the start time of the interrupted check, if there is one that can be resumed. */
+  async load(client: CheckClient): Promise<number | undefined> {
+    const node = await this.#request(async () => {
+      await this.#zookeeper.sync(CHECK_PATH);
+      return await this.#zookeeper.getData(CHECK_PATH);
+    });
+    const saved = node && tryDecode(checkpoint, node.data);
+    if (saved?.digest !== digestLosses(this.#map)) return undefined;
+    if (Math.abs(this.#startedMs - saved.startedMs) > MAX_AGE_MS) return undefined;
+    if (await this.#hasDefects(client)) return undefined;
+    for (const subject of saved.subjects) this.#subjects.set(subject.key, subject);
+    this.#startedMs = saved.startedMs;
+    return saved.startedMs;
+  }
+
+  /** Returns `CheckContext.resume` for a subject. Its position stops at the first finding. */
+  track(name: string, isIntact: () => boolean): CheckContext["resume"] {
+    const { clock } = this.#zookeeper;
+    return async (id, check) => {
+      const key = `${name} ${id}`;
+      if (this.#subjects.has(key) && (await this.#isReported(name))) this.#subjects.delete(key);
+      const saved = this.#subjects.get(key);
+      if (saved !== undefined && saved.position === undefined) return;
+      const startMs = clock.nowMs() - (saved?.elapsedMs ?? 0);
+      const advance = async (position?: Uint8Array): Promise<void> => {
+        if (!isIntact()) return;
+        this.#subjects.set(key, { key, position, elapsedMs: clock.nowMs() - startMs });
+        if (clock.nowMs() - this.#savedAtMs >= SAVE_INTERVAL_MS) await this.#save();
+      };
+      await check(saved?.position, advance);
+      await advance();
+    };
+  }
+
+  async discard(): Promise<void> {
+    this.#subjects.clear();
+    await this.#request(() => this.#zookeeper.delete(CHECK_PATH));
+  }
+
+  /** If not all subjects fit, keeps those that took longest to check. */
+  async #save(): Promise<void> {
+    let size = 0;
+    for (const subject of [...this.#subjects.values()].sort((a, b) => b.elapsedMs - a.elapsedMs)) {
+      size += encode(progress, subject).byteLength;
+      if (size > MAX_CHECKPOINT_BYTES) this.#subjects.delete(subject.key);
+    }
+    const [digest, subjects] = [digestLosses(this.#map), [...this.#subjects.values()]];
+    const data = encode(checkpoint, { startedMs: this.#startedMs, digest, subjects });
+    await this.#request(async () => {
+      await ensurePath(this.#zookeeper, CHECK_PATH);
+      await this.#zookeeper.setData(CHECK_PATH, data);
+    });
+    this.#savedAtMs = this.#zookeeper.clock.nowMs();
+  }
+
+  /** Reports have no time, so any may be newer than the checkpoint. A full list drops reports. */
+  async #isReported(name: string): Promise<boolean> {
+    for (const role of SERVICE_ROLES) {
+      const entries = await updateDamageList(this.#zookeeper, role, (same) => same);
+      if (entries.length >= MAX_DAMAGE_ENTRIES) return true;
+      if (entries.some(({ subject }) => subject === name)) return true;
+    }
+    return false;
+  }
+
+  /** An object that scrub or recovery could not repair may belong to any subject. */
+  async #hasDefects(client: CheckClient): Promise<boolean> {
+    for (const [pool, { pgNum }] of this.#map.pools) {
+      const application = this.#map.poolSettings.get(pool)?.application ?? "";
+      if (!Object.values(APPLICATION_BY_ROLE).includes(application)) continue;
+      try {
+        for (let seed = 0; seed < pgNum; seed++)
+          if ((await client.requireActive({ pool, seed })).size > 0) return true;
+      } catch (error) {
+        if (!isUnavailable(error)) throw error;
+        this.hasUnavailablePg = true;
+      }
+    }
+    return false;
+  }
+
+  /** A check with a server's credential runs without a checkpoint. */
+  #request<T>(send: () => Promise<T>): Promise<T | undefined> {
+    return ignoreError("NOAUTH", ignoreError("NONODE", withRetries(this.#zookeeper, send)));
+  }
+}
+
+/** The digest changes when a PG is declared lost or a pool is deleted. */
+function digestLosses({ pools, lostPgs, checkedLostPgs }: OsdMap): bigint {
+  const epochs = [...pgEntries(lostPgs), ...pgEntries(checkedLostPgs)].map(
+    ([, { epoch }]) => epoch,
+  );
+  return xxh64(utf8(`${[...pools.keys()].sort()} ${epochs.sort()}`));
+}
