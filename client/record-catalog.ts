@@ -9,8 +9,9 @@ import { assertDefined } from "../cluster/base/assert.ts";
 import { successorOf, utf8 } from "../cluster/base/bytes.ts";
 import type { PoolId } from "../cluster/base/ids.ts";
 import { OperationError } from "../cluster/base/operation-error.ts";
-import type { ObjectStep } from "../cluster/message/osd-op.ts";
-import { type Codec, decode, encode, tryDecode } from "../cluster/wire/codec.ts";
+import { type ObjectStep, objectStep } from "../cluster/message/osd-op.ts";
+import { xxh64OfChunks } from "../cluster/wire/checksum.ts";
+import { type Codec, decode, encode, tryDecode, u64 } from "../cluster/wire/codec.ts";
 import { ALLOW_WHEN_FULL } from "./class/space.ts";
 import type { ObjectAddress } from "./cluster-client.ts";
 import type { CheckContext, Subject } from "./damage.ts";
@@ -20,6 +21,8 @@ import { isMissing, REQUIRE_OBJECT, RESTORING, restoreObject } from "./required-
 import { createChecks, type Entries, type Service } from "./service.ts";
 
 export const CATALOG_OBJECT = "catalog";
+/** An xattr that identifies the last change other than a probe. Backups watch it if it exists. */
+export const LAST_CHANGE_ATTRIBUTE = "last-change";
 const LIST_PAGE_SIZE = 500;
 /** Exceeds the number of changes that a record can have had since its backup. */
 const RESTORED_REVISION_GAP = 2 ** 32;
@@ -28,7 +31,7 @@ export interface CatalogRecord {
   readonly name: string;
   /** A new record never reuses an ID. */
   readonly id: string;
-  /** Incremented by every change, so that a delayed compare-and-swap cannot succeed. */
+  /** Incremented by every change except a probe, so that a delayed compare-and-swap fails. */
   readonly revision: number;
 }
 
@@ -36,6 +39,11 @@ export type CatalogAccess = Pick<FencingEnvironment, "client" | "findPool" | "re
 
 /** A record is identified by its name, or also by its ID to rule out a successor of that name. */
 type Target = Pick<CatalogRecord, "name"> & Partial<Pick<CatalogRecord, "id">>;
+
+interface ChangeOptions {
+  /** The change only advances liveness counters, so it gets neither a revision nor a backup. */
+  readonly isProbe?: boolean;
+}
 
 export interface CatalogTransaction<Entry> {
   read(name: string): Promise<Entry | undefined>;
@@ -107,16 +115,19 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   }
 
   /** Applies `change`, which may run several times. It returns its argument to change nothing. */
-  update(target: Target, change: (record: Entry) => Entry): Promise<Entry> {
+  update(target: Target, change: (record: Entry) => Entry, options?: ChangeOptions): Promise<Entry> {
     return this.transact(async (transaction) => {
       const record = await transaction.require(target);
       const changed = change(record);
       return changed === record ? record : transaction.put(changed);
-    });
+    }, options);
   }
 
   /** Runs `body` until its changes commit without any record that it read having changed. */
-  async transact<T>(body: (transaction: CatalogTransaction<Entry>) => Promise<T>): Promise<T> {
+  async transact<T>(
+    body: (transaction: CatalogTransaction<Entry>) => Promise<T>,
+    { isProbe = false }: ChangeOptions = {},
+  ): Promise<T> {
     for (;;) {
       const guards: ObjectStep[] = [];
       const changes: ObjectStep[] = [];
@@ -139,7 +150,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
           return count;
         },
         put: (record) => {
-          const next = { ...record, revision: record.revision + 1 };
+          const next = isProbe ? record : { ...record, revision: record.revision + 1 };
           const value = encode(this.#codec, next);
           changes.push({ type: "setOmapValues", entries: [{ key: utf8(record.name), value }] });
           return next;
@@ -147,6 +158,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
         delete: (name) => changes.push({ type: "removeOmapKeys", keys: [utf8(name)] }),
       });
       if (changes.length === 0) return result;
+      if (!isProbe) changes.push(markChange([...guards, ...changes]));
       const steps = [...guards, ...changes, ...(isCreating ? [] : [ALLOW_WHEN_FULL])];
       if (this.#checks.checkResult(await this.#operate(steps), "MISMATCH")) return result;
     }
@@ -170,6 +182,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     const result = await this.#send([
       { type: "assertExists" },
       { type: "setAttributes", attributes },
+      { type: "removeAttributes", names: [LAST_CHANGE_ATTRIBUTE] },
       ALLOW_WHEN_FULL,
     ]);
     if (!this.#checks.checkResult(result, "NOT_FOUND")) return [];
@@ -232,4 +245,10 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     if (record !== undefined && (id === undefined || id === record.id)) return record;
     throw new OperationError("NOT_FOUND", `${this.#service.noun} ${name} does not exist`);
   }
+}
+
+/** The steps contain IDs and revisions, so no two transactions have the same digest. */
+function markChange(steps: readonly ObjectStep[]): ObjectStep {
+  const digest = encode(u64, xxh64OfChunks(steps.map((step) => encode(objectStep, step))));
+  return { type: "setAttributes", attributes: new Map([[LAST_CHANGE_ATTRIBUTE, digest]]) };
 }

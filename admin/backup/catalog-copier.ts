@@ -4,7 +4,7 @@ import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { ReportDamage, Subject } from "../../client/damage.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
-import { CATALOG_OBJECT } from "../../client/record-catalog.ts";
+import { CATALOG_OBJECT, LAST_CHANGE_ATTRIBUTE } from "../../client/record-catalog.ts";
 import { isMissing, REQUIRE_OBJECT } from "../../client/required-object.ts";
 import { findPool } from "../../client/service-pools.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
@@ -81,6 +81,8 @@ export class CatalogCopier {
   #known:
     | { readonly pool: PoolId; readonly stored: StoredBackup; readonly version?: string }
     | undefined;
+  /** A version that exceeds the limits, and is therefore not read again. */
+  #oversizedVersion: string | undefined;
 
   constructor(source: BackupSource, context: CopierContext) {
     this.#source = source;
@@ -104,14 +106,20 @@ export class CatalogCopier {
     if (this.#known?.pool !== pool)
       this.#known = { pool, stored: await loadBackup(client, address) };
     const { stored } = this.#known;
-    const stat = await this.#read(address, { type: "stat" });
-    if (stat?.type !== "stat") {
+    const [xattrs, stat] = await this.#read(address, { type: "getAttributes" }, { type: "stat" });
+    if (xattrs?.type !== "attributes" || stat?.type !== "stat") {
       if (isComplete(stored)) this.#reportDamage(subject, `object ${object} is missing`);
       return;
     }
-    const version = formatVersion(stat.version);
+    const lastChange = xattrs.attributes.get(LAST_CHANGE_ATTRIBUTE);
+    const version = lastChange ? toHex(lastChange) : formatVersion(stat.version);
     if (version === this.#known.version) return;
-    let entries = await this.#readEntries(address);
+    let entries = version === this.#oversizedVersion ? undefined : await this.#readEntries(address);
+    if (entries === undefined) {
+      this.#oversizedVersion = version;
+      const limit = `${formatBytes(MAX_BACKUP_BYTES)} or ${MAX_BACKUP_ENTRIES} entries`;
+      throw new ClusterError("OVERLOADED", `the object exceeds ${limit}`);
+    }
     if (isComplete(stored) && isInLostPg(this.#context.map() ?? map, pool, object)) {
       throw new ClusterError("UNAVAILABLE", "its PG was declared lost; run kelp check");
     }
@@ -129,33 +137,33 @@ export class CatalogCopier {
     this.#known = { pool, version, stored: await storeBackup(client, stored, entries) };
   }
 
-  /** Pages can be of different versions. The next update then sees a change, and reads them again. */
-  async #readEntries(address: ObjectAddress): Promise<OmapEntry[]> {
+  /**
+   * Returns undefined if the object exceeds the limits. Pages can be of different versions. The next
+   * update then sees a change, and reads them again.
+   */
+  async #readEntries(address: ObjectAddress): Promise<OmapEntry[] | undefined> {
     const entries: OmapEntry[] = [];
     for (let size = 0, from = EMPTY_BYTES; ; ) {
-      const page = await this.#read(address, { type: "getRange", from, limit: PAGE_SIZE });
+      const [page] = await this.#read(address, { type: "getRange", from, limit: PAGE_SIZE });
       if (page?.type !== "entries") throw new ClusterError("UNAVAILABLE", "the object is missing");
       for (const entry of page.entries) {
         entries.push(entry);
         size += entry.key.byteLength + entry.value.byteLength;
         from = successorOf(entry.key);
       }
-      if (size > MAX_BACKUP_BYTES || entries.length > MAX_BACKUP_ENTRIES) {
-        const limit = `${formatBytes(MAX_BACKUP_BYTES)} or ${MAX_BACKUP_ENTRIES} entries`;
-        throw new ClusterError("OVERLOADED", `the object exceeds ${limit}`);
-      }
+      if (size > MAX_BACKUP_BYTES || entries.length > MAX_BACKUP_ENTRIES) return undefined;
       if (page.isComplete) return entries;
     }
   }
 
-  /** Returns undefined if the object is missing. */
-  async #read(address: ObjectAddress, step: ObjectStep) {
+  /** Returns no results if the object is missing. */
+  async #read(address: ObjectAddress, ...steps: ObjectStep[]) {
     const osds = await this.#context.openOsds();
-    const result = await osds.operate(address, [...REQUIRE_OBJECT, step], {
+    const result = await osds.operate(address, [...REQUIRE_OBJECT, ...steps], {
       timeoutMs: TIMEOUT_MS,
     });
-    if (result.type === "done") return result.results.at(-1);
-    if (isMissing(result)) return undefined;
+    if (result.type === "done") return result.results.slice(REQUIRE_OBJECT.length);
+    if (isMissing(result)) return [];
     throw new ClusterError("REMOTE_FAILED", result.failure.detail);
   }
 }

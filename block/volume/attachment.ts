@@ -164,10 +164,7 @@ export class Attachment {
 
   /** Rereads the record, and answers a probe of this attachment. */
   async refresh(): Promise<void> {
-    const volume = await this.#context.catalog.update(this.#volume, (current) =>
-      answerProbe(current, this.#id),
-    );
-    this.#observe(volume);
+    this.#observe(await answerProbe(this.#context.catalog, this.#volume, this.#id));
   }
 
   read(range: ByteRange, options?: RequestOptions): Promise<ReadPart[]> {

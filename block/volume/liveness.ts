@@ -48,8 +48,8 @@ export function checkDetached(
   );
 }
 
-export function answerProbe(volume: VolumeRecord, id: string): VolumeRecord {
-  return advanceCounters(volume, (entry) => entry.id === id && isProbed(entry));
+export function answerProbe(catalog: Catalog, ref: VolumeRef, id: string): Promise<VolumeRecord> {
+  return advanceCounters(catalog, ref, (entry) => entry.id === id && isProbed(entry));
 }
 
 export interface ProbeOptions {
@@ -68,9 +68,7 @@ export async function expireAttachments(
   const { clock, log, wakeups } = environment;
   const catalog = new Catalog(environment);
   const ids = new Set(entries.map(({ id }) => id));
-  let volume = await catalog.update(ref, (current) =>
-    advanceCounters(current, (entry) => ids.has(entry.id) && !isProbed(entry)),
-  );
+  let volume = await advanceCounters(catalog, ref, (each) => ids.has(each.id) && !isProbed(each));
   const probes = new Map(volume.attachments.map(({ id, renewals }) => [id, renewals]));
   const isSilent = ({ id, renewals }: AttachmentEntry) =>
     ids.has(id) && renewals === probes.get(id);
@@ -98,10 +96,17 @@ function isProbed({ renewals }: AttachmentEntry): boolean {
   return renewals % 2 === 1;
 }
 
-function advanceCounters(volume: VolumeRecord, matches: (entry: AttachmentEntry) => boolean) {
-  if (!volume.attachments.some(matches)) return volume;
-  const attachments = volume.attachments.map((entry) =>
-    matches(entry) ? { ...entry, renewals: entry.renewals + 1 } : entry,
-  );
-  return { ...volume, attachments };
+function advanceCounters(
+  catalog: Catalog,
+  ref: VolumeRef,
+  matches: (entry: AttachmentEntry) => boolean,
+): Promise<VolumeRecord> {
+  const advance = (volume: VolumeRecord): VolumeRecord => {
+    if (!volume.attachments.some(matches)) return volume;
+    const attachments = volume.attachments.map((entry) =>
+      matches(entry) ? { ...entry, renewals: entry.renewals + 1 } : entry,
+    );
+    return { ...volume, attachments };
+  };
+  return catalog.update(ref, advance, { isProbe: true });
 }

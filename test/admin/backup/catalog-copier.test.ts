@@ -1,7 +1,11 @@
 import { expect, test } from "vitest";
 import { decodeBackup, loadBackup, storeBackup } from "../../../admin/backup/catalog-backup.ts";
 import { CatalogCopier } from "../../../admin/backup/catalog-copier.ts";
+import { Catalog } from "../../../block/volume/catalog.ts";
+import { answerProbe } from "../../../block/volume/liveness.ts";
+import { createRecord } from "../../../block/volume/record.ts";
 import type { Subject } from "../../../client/damage.ts";
+import { CATALOG_OBJECT } from "../../../client/record-catalog.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
@@ -11,7 +15,7 @@ import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { DATA_POOL, FakeClient, FakeCluster } from "../../gateway/store/fake-cluster.ts";
 
-const ADDRESS = { pool: DATA_POOL, object: "source" };
+const ADDRESS = { pool: DATA_POOL, object: CATALOG_OBJECT };
 const MAP = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ id: DATA_POOL, pgNum: 1 }] });
 
 /** The first character of each string is the version's ID, and the whole string is its material. */
@@ -27,10 +31,12 @@ async function setUp(kind: Subject["kind"]) {
   const osds = new FakeClient(new FakeCluster(fixture.clock));
   // The fake cluster gives every object the same version.
   const version = { epoch: MAP.epoch, number: 0 };
+  const reads = { pages: 0 };
   const operate: FakeClient["operate"] = async (...parameters) => {
+    if (parameters[1].at(-1)?.type === "getRange") reads.pages += 1;
     const result = await osds.operate(...parameters);
     if (result.type === "failed" || result.results.at(-1)?.type !== "stat") return result;
-    return { ...result, results: [{ type: "stat", size: 0, version }] };
+    return { ...result, results: [...result.results.slice(0, -1), { type: "stat", size: 0, version }] };
   };
   const context = {
     client,
@@ -57,7 +63,7 @@ async function setUp(kind: Subject["kind"]) {
     await fixture.until(osds.operate(ADDRESS, steps).then(() => copier.update()));
     return await listBackup();
   };
-  return { fixture, client, context, load, listBackup, change };
+  return { fixture, client, context, load, listBackup, change, copier, operate, reads };
 }
 
 test("a backup follows its source, and outlives it", async () => {
@@ -66,6 +72,40 @@ test("a backup follows its source, and outlives it", async () => {
   expect(await change(putKey("a"), putKey("b"))).toEqual(["a", "b"]);
   expect(await change({ type: "removeOmapKeys", keys: [utf8("a")] })).toEqual(["b"]);
   expect(await change({ type: "remove" })).toEqual(["b"]);
+});
+
+test("a volume catalog is read again after every change except a probe", async () => {
+  const { fixture, change, operate, reads } = await setUp("catalog");
+  const client = { operate, waitForEpoch: async () => {} };
+  const catalog = new Catalog({ client, findPool: () => DATA_POOL });
+  const listAfter = (work: Promise<unknown>) =>
+    fixture.until(work).then(() => change({ type: "stat" }));
+  const volume = {
+    ...createRecord({ name: "a", id: "a", pool: DATA_POOL, objectSize: 4096, size: 0 }, 0),
+    attachments: [{ id: "guest", label: "guest", renewals: 1 }],
+  };
+  await change({ type: "create", isExclusive: true });
+  expect(await listAfter(catalog.transact(async ({ put }) => put(volume)))).toEqual(["a"]);
+  const { pages } = reads;
+  const probed = answerProbe(catalog, volume, "guest");
+  await listAfter(probed);
+  expect(await probed).toMatchObject({ revision: volume.revision + 1, attachments: [{ renewals: 2 }] });
+  expect(reads.pages).toBe(pages);
+  expect(await listAfter(catalog.transact(async (records) => records.delete("a")))).toEqual([]);
+  expect(await listAfter(catalog.suspend().then(() => catalog.restore([volume])))).toEqual(["a"]);
+});
+
+test("an oversized catalog fails every update, and is read again only when it changes", async () => {
+  const { fixture, change, copier, operate, reads } = await setUp("catalog");
+  const keys = Array.from({ length: 33 }, (_, index) => utf8(`${index}`));
+  const value = new Uint8Array(1 << 20);
+  for (const key of keys)
+    await fixture.until(operate(ADDRESS, [{ type: "setOmapValues", entries: [{ key, value }] }]));
+  await expect(change(putKey("a"))).rejects.toMatchObject({ code: "OVERLOADED" });
+  const { pages } = reads;
+  await expect(fixture.until(copier.update())).rejects.toMatchObject({ code: "OVERLOADED" });
+  expect(reads.pages).toBe(pages);
+  expect(await change({ type: "removeOmapKeys", keys })).toEqual(["a"]);
 });
 
 test("a key store that has lost a key version is not copied until it is merged", async () => {

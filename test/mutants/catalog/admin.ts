@@ -63,6 +63,14 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/backup/catalog-copier.test.ts", title: "lost a key version" },
   },
   {
+    name: "admin/backup-misses-restore",
+    invariant: "C13: every change of a catalog except a probe is backed up.",
+    file: "client/record-catalog.ts",
+    find: "names: [LAST_CHANGE_ATTRIBUTE]",
+    replace: "names: []",
+    killedBy: { test: "test/admin/backup/catalog-copier.test.ts", title: "except a probe" },
+  },
+  {
     name: "admin/backup-copies-lost-pg",
     invariant: "C13: a catalog in a lost PG does not replace its backup.",
     file: "admin/backup/catalog-copier.ts",
