@@ -53,6 +53,7 @@ interface ObjectWrite extends ObjectRange {
   /** The bytes that the call has written once this part is done. */
   readonly writtenCount: number;
   readonly isLast: boolean;
+  readonly isTrimming: boolean;
 }
 
 export class FileData {
@@ -90,7 +91,7 @@ export class FileData {
   /** If a write spans objects and a later one fails, the outcome is a short write. */
   write(caller: Caller, ino: number, offset: number, data: Uint8Array): Promise<Outcome> {
     return this.#withLock(`${ino}`, "shared", async () => {
-      const inode = await this.#prepareChange(caller, ino);
+      const inode = await this.#prepareChange(caller, ino, offset + data.byteLength);
       checkFileSize(offset + data.byteLength);
       // New data is visible before its commit, and must never run with the file's old privileges.
       if (data.byteLength > 0 && modeAfterWrite(caller, inode) !== inode.mode)
@@ -107,6 +108,7 @@ export class FileData {
             data: part,
             writtenCount,
             isLast,
+            isTrimming: inode.isTrimming,
             ...range,
           });
         } catch (error) {
@@ -119,9 +121,9 @@ export class FileData {
   }
 
   /** Runs a transaction that changes the size of a file, while no read or write of it is running. */
-  resize(caller: Caller, ino: number, body: (context: CallContext) => Outcome): Promise<Outcome> {
+  resize(caller: Caller, ino: number, size: number, body: (context: CallContext) => Outcome): Promise<Outcome> {
     return this.#withLock(`${ino}`, "exclusive", async () => {
-      await this.#prepareChange(caller, ino);
+      await this.#prepareChange(caller, ino, size);
       const { outcome, lastExtent } = await this.#options.modify(caller, (context) => {
         const { transaction } = context;
         const { usedBytes } = requireInode(transaction, ino);
@@ -145,16 +147,17 @@ export class FileData {
     });
   }
 
-  /** Checks write access, and finishes an earlier truncation so that its data cannot reappear. */
-  async #prepareChange(caller: Caller, ino: number): Promise<Inode> {
+  /** Checks write access, and releases the truncated extents that a size of `end` would expose. */
+  async #prepareChange(caller: Caller, ino: number, end: number): Promise<Inode> {
     for (;;) {
       const inode = await this.#store.transact((transaction) => {
         const inode = requireInode(transaction, ino);
         checkDataAccess(caller, inode, "write");
-        if (inode.isTrimming) continueTrim(transaction, ino);
-        return inode;
+        if (!hasTruncatedExtents(transaction, inode, end)) return inode;
+        continueTrim(transaction, ino);
+        return undefined;
       });
-      if (!inode.isTrimming) return inode;
+      if (inode !== undefined) return inode;
     }
   }
 
@@ -210,8 +213,12 @@ export class FileData {
     this.#pendingBytes += addedBytes;
     try {
       const { maxBytes } = quota();
-      if (maxBytes > 0 && this.#store.counters.usedBytes + this.#pendingBytes > maxBytes)
-        throw new FileError("DQUOT");
+      let { isTrimming } = write;
+      while (maxBytes > 0 && this.#store.counters.usedBytes + this.#pendingBytes > maxBytes) {
+        if (!isTrimming) throw new FileError("DQUOT");
+        // Truncated extents count against the quota until they are released.
+        isTrimming = await this.#store.transact((each) => continueTrim(each, write.ino));
+      }
       const firstSteps: ObjectStep[] = previous
         ? [createWriteGuard(write, previous), { type: "truncate", size: previous.length }]
         : [];
@@ -269,6 +276,12 @@ export class FileData {
 /** Whether a failed write has left no operation in flight. */
 function isFinal(error: unknown): boolean {
   return error instanceof FileError || isRefusal(error);
+}
+
+function hasTruncatedExtents(transaction: MetadataTransaction, inode: Inode, end: number): boolean {
+  if (!inode.isTrimming) return false;
+  const range = { from: Math.ceil(inode.size / OBJECT_SIZE), until: Math.ceil(end / OBJECT_SIZE) };
+  return transaction.scan(extentTable(inode.ino), { limit: 1, ...range }).length > 0;
 }
 
 /** Throws if the first `length` bytes at this index include a hole that may have held data. */

@@ -137,8 +137,9 @@ export class FileSystem {
       if ((guardCtimeNs ?? inode.ctimeNs) !== inode.ctimeNs) throw new FileError("NOT_SYNC");
       return { value: 0, file: setAttributes(context, inode, changes) };
     };
-    if (changes.size === undefined) return this.#modifyOnce(caller, body);
-    return this.#once(caller, () => this.#data.resize(caller, ino, body));
+    const { size } = changes;
+    if (size === undefined) return this.#modifyOnce(caller, body);
+    return this.#once(caller, () => this.#data.resize(caller, ino, size, body));
   }
 
   create(caller: Caller, location: Location, newFile: NewFile): Promise<Outcome> {
@@ -184,10 +185,10 @@ export class FileSystem {
         const created = create(context, location, newFile);
         return needsResize(created) ? created : recordReply(context, created);
       });
-      if (!needsResize(outcome)) return outcome;
+      if (size === undefined || !needsResize(outcome)) return outcome;
       const ino = outcome.value;
       try {
-        return await this.#data.resize(caller, ino, (context) => ({
+        return await this.#data.resize(caller, ino, size, (context) => ({
           value: ino,
           file: setAttributes(context, requireInode(context.transaction, ino), { size }),
         }));

@@ -109,7 +109,7 @@ export function unlinkInode(context: CallContext, inode: Inode): void {
   if (usedBytes > 0) trim(transaction, { ...inode, size: 0 });
 }
 
-/** A change of the size requires the file's exclusive lock, and that the file is not trimming. */
+/** A change of the size requires the file's exclusive lock, and must not expose truncated extents. */
 export function setAttributes(
   context: CallContext,
   before: Inode,

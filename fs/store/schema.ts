@@ -70,7 +70,7 @@ const inodeFields = {
   atimeNs: u64,
   mtimeNs: u64,
   ctimeNs: u64,
-  /** Whether a truncation has left extents beyond the size. The file cannot grow meanwhile. */
+  /** Whether a truncation has left extents beyond the size. The file cannot grow over them. */
   isTrimming: bool,
   /** The parent of a directory. The root is its own parent. */
   parent: optional(u53),

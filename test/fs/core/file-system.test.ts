@@ -386,3 +386,32 @@ test("moving a directory does not pin the symbolic links next to its new ancesto
   await fs.rename(ROOT, at("moved"), at("moved", parent));
   expect(pinnedBytes).toBeLessThan(400_000);
 });
+
+describe("during a long truncation", () => {
+  const EXTENT_COUNT = 800;
+  let ino: number;
+
+  beforeEach(async () => {
+    ino = await make("file", at("large"));
+    await Promise.all(
+      Array.from({ length: EXTENT_COUNT }, (_, index) => write(ino, index * OBJECT_SIZE, "old")),
+    );
+    await fs.setAttributes(ROOT, ino, { size: 0 });
+  });
+
+  test("a write releases only the batches that it reaches, and exposes no old data", async () => {
+    const first = await write(ino, 1, "a");
+    expect(first.file?.after?.usedBytes).toBe(3 * (EXTENT_COUNT - 256) + 2);
+    await restart("abort");
+    const second = await write(ino, 256 * OBJECT_SIZE + 1, "b");
+    expect(second.file?.after?.usedBytes).toBe(3 * (EXTENT_COUNT - 512) + 4);
+    await expectDataObjects(2);
+    expect([await read(ino, 0, 3), await read(ino, 256 * OBJECT_SIZE)]).toEqual(["\0a\0", "\0b"]);
+  });
+
+  test("the removed data does not count against the quota of a write to that file", async () => {
+    await restart("abort", { quota: () => ({ maxBytes: 4, maxFiles: 0 }) });
+    await write(ino, 0, "new");
+    await expectError(write(ino, 3, "er"), "DQUOT");
+  });
+});

@@ -145,11 +145,19 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "file-systems/growth-during-trim",
-    invariant: "F4: A file grows only after its truncation has finished.",
+    invariant: "F4: A file never grows over truncated extents.",
     file: "fs/core/file-data.ts",
-    find: "if (inode.isTrimming) continueTrim(transaction, ino);\n        return inode;",
-    replace: "return { ...inode, isTrimming: false };",
+    find: "#prepareChange(caller, ino, size)",
+    replace: "#prepareChange(caller, ino, 0)",
     killedBy: directed("during a long truncation"),
+  },
+  {
+    name: "file-systems/write-into-truncated-extent",
+    invariant: "F4: A file never grows over truncated extents.",
+    file: "fs/core/file-data.ts",
+    find: "Math.ceil(end / OBJECT_SIZE)",
+    replace: "Math.floor(end / OBJECT_SIZE)",
+    killedBy: unit("a long truncation"),
   },
   {
     name: "file-systems/late-write-executes",

@@ -157,6 +157,7 @@ describe("F4", () => {
       mount.isOrdered = true;
       await writeManyExtents(mount, FILE);
       await mount.setAttributes(FILE, { size: 0 });
+      await mount.write(FILE, OBJECT_SIZE + 4, 2);
       await mount.setAttributes(FILE, { size: MANY_EXTENTS * OBJECT_SIZE });
     }));
 });
