@@ -31,6 +31,8 @@ export const PG_STATES = [
   "recovery_toofull",
   /** Not in Ceph: a replica has shown signs of damage and awaits a deep scrub. */
   "unverified",
+  /** Not in Ceph: the last deep scrub was over two intervals ago. */
+  "scrub_overdue",
 ] as const;
 export type PgStateName = (typeof PG_STATES)[number];
 

@@ -98,6 +98,7 @@ function listStates(
   }
   const { scrubScheduler } = primary;
   if (scrubScheduler?.hasUnverifiedCopy) states.push("unverified");
+  if (scrubScheduler?.isOverdue) states.push("scrub_overdue");
   if (scrubScheduler?.runningScrub !== undefined) states.push("scrubbing");
   if (scrubScheduler?.runningScrub?.isDeep) states.push("deep");
   if (scrubScheduler?.runningScrub?.breaksTies) states.push("repair");

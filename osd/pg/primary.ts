@@ -227,6 +227,7 @@ export class Primary {
 
   tick(nowMs: number): void {
     this.#services?.replication.tick(nowMs);
+    this.#services?.scrubScheduler.tick(nowMs);
   }
 
   async #whenActive(): Promise<ActiveServices> {

@@ -217,6 +217,12 @@ export const HEALTH_CODES = {
       "An OSD found damage on its disk. The affected PGs are being deep-scrubbed and repaired automatically.",
     command: "kelp pg ls --state unverified",
   },
+  PG_NOT_DEEP_SCRUBBED: {
+    severity: WARN,
+    explanation:
+      "Some data has not been checked for disk errors for over twice the deep-scrub-interval. Resolve any other warnings first, then give scrubs more bandwidth or a longer interval.",
+    command: "kelp config set osd recovery-bandwidth-min 16MiB",
+  },
   PG_RECOVERY_FULL: {
     severity: ERR,
     explanation:

@@ -29,6 +29,7 @@ export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
   yield* stateChecks(input, "PG_UNDERSIZED", "Degraded data redundancy", ["undersized"]);
   yield* damageChecks(input);
   yield* stateChecks(input, "PG_UNVERIFIED", "Checking replicas after disk errors", ["unverified"]);
+  yield* stateChecks(input, "PG_NOT_DEEP_SCRUBBED", "Deep scrubs are late", ["scrub_overdue"]);
   const lowSpace = (activity: string): string =>
     `Low space hindering ${activity} (add storage if this doesn't resolve itself)`;
   yield* stateChecks(input, "PG_RECOVERY_FULL", lowSpace("recovery"), ["recovery_toofull"]);

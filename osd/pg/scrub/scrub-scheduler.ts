@@ -29,6 +29,12 @@ import { Scrub, type ScrubOptions } from "./scrub.ts";
 
 /** Minimum delay between comparisons of an inconsistent object that clients keep writing to. */
 const RECHECK_MS = 5_000;
+/** A deep scrub is late after this many times `deep-scrub-interval`. */
+const LATE_INTERVALS = 2;
+/** Running time before a late scrub is reported, so that a cluster that was off can catch up. */
+const LATE_GRACE_MS = 24 * 3_600_000;
+/** A longer gap between ticks means that the host was suspended. */
+const MAX_TICK_GAP_MS = 60_000;
 const RECHECK: ScrubOptions = { isDeep: true, breaksTies: false, isReportOnly: true };
 const SHALLOW: ScrubOptions = { isDeep: false, breaksTies: false };
 const DEEP: ScrubOptions = { isDeep: true, breaksTies: false };
@@ -51,6 +57,8 @@ export class ScrubScheduler {
   #unfinishedPass: ScrubPass | undefined;
   #statusSequence = 0;
   #nextRecheckAtMs = 0;
+  #lastTickAtMs = 0;
+  #lateForMs = 0;
 
   constructor(context: ActiveContext) {
     this.#context = context;
@@ -61,6 +69,20 @@ export class ScrubScheduler {
   get hasUnverifiedCopy(): boolean {
     const { local, peers } = this.#context;
     return isUnverified(local.damage) || peers.some(({ damage }) => isUnverified(damage));
+  }
+
+  get isOverdue(): boolean {
+    return this.#lateForMs >= LATE_GRACE_MS;
+  }
+
+  tick(nowMs: number): void {
+    const { host, local } = this.#context;
+    const { deepMs } = local.info.lastScrub;
+    const maxAgeMs = LATE_INTERVALS * host.settings.deepScrubInterval;
+    const isLate = deepMs > 0 && maxAgeMs > 0 && host.clock.wallMs() - deepMs > maxAgeMs;
+    const elapsedMs = Math.min(nowMs - this.#lastTickAtMs, MAX_TICK_GAP_MS);
+    this.#lateForMs = isLate ? this.#lateForMs + elapsedMs : 0;
+    this.#lastTickAtMs = nowMs;
   }
 
   /** Handles a replica's request for a deep scrub. */

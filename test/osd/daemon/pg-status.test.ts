@@ -180,3 +180,11 @@ test("a down PG reports the OSDs that may have its data", async () => {
   await cluster.until("a down PG", () => cluster.primary?.blocker?.type === "down");
   expect(new Set(buildPgStat(primaryPg(cluster)).holders)).toEqual(new Set([first, second]));
 });
+
+test("a PG whose deep scrubs are suspended becomes scrub_overdue", async () => {
+  const cluster = await PgCluster.start({ settings: { deepScrubInterval: 1_000 } });
+  cluster.publish((map) => ({ ...map, flags: new Set(["nodeep-scrub"]) }));
+  await cluster.advance(5_000);
+  for (let minute = 0; minute < 25 * 60; minute++) cluster.primary?.tick(minute * 60_000);
+  expect(pgStatus(cluster).states).toBe("active+clean+scrub_overdue");
+});

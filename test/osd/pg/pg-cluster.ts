@@ -3,6 +3,7 @@
  * and controller. Tests inject faults explicitly, for example by dropping a message or killing an
  * OSD.
  */
+import type { OsdSettings } from "../../../osd/config/osd-config.ts";
 import { expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -60,6 +61,7 @@ export interface PgClusterOptions {
   readonly size?: number;
   readonly minSize?: number;
   readonly logEntries?: number;
+  readonly settings?: Partial<OsdSettings>;
 }
 
 export interface RequestOptions {

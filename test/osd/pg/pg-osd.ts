@@ -21,7 +21,7 @@ import type {
 } from "../../../cluster/net/transport.ts";
 import { messageSize } from "../../../cluster/net/transport.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import { osdConfig } from "../../../osd/config/osd-config.ts";
+import { type OsdSettings, osdConfig } from "../../../osd/config/osd-config.ts";
 import { Dispatcher } from "../../../osd/daemon/dispatcher.ts";
 import { LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
 import { MapQueue } from "../../../osd/daemon/map-queue.ts";
@@ -100,7 +100,7 @@ class SlowStore extends MemoryStore {
 /** The network and controller, as seen by a PgOsd. */
 export interface OsdEnvironment {
   readonly scheduler: Scheduler;
-  readonly options: { readonly logEntries?: number };
+  readonly options: { readonly logEntries?: number; readonly settings?: Partial<OsdSettings> };
   /** Resolves when the scheduler admits background work (recovery, backfill or scrub). */
   admit(): Promise<void>;
   send(from: PeerName, to: OsdId, request: WireMessage): void;
@@ -301,6 +301,7 @@ export class PgOsd {
       pgLogEntries: logEntries,
       scrubInterval: 0,
       deepScrubInterval: 0,
+      ...cluster.options.settings,
     };
     return {
       self,

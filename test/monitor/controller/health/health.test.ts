@@ -102,6 +102,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   PG_UNDERSIZED: { pgStat: inState("active", "undersized") },
   PG_DAMAGED: { pgStat: inState("active", "inconsistent") },
   PG_UNVERIFIED: { pgStat: inState("active", "unverified") },
+  PG_NOT_DEEP_SCRUBBED: { pgStat: inState("active", "clean", "scrub_overdue") },
   PG_RECOVERY_FULL: { pgStat: inState("active", "recovery_toofull") },
   PG_BACKFILL_FULL: { pgStat: inState("active", "backfill_toofull") },
   OBJECT_UNFOUND: { pgStat: () => ({ objects: 2, unfound: 1 }) },

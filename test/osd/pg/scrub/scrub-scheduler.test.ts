@@ -101,3 +101,23 @@ test("a periodic scrub yields its reservation after each slice, and a requested 
   expect(run.mock.calls.map(([, start]) => start?.[0] ?? 0)).toEqual([0, 1, 0, 1, 2]);
   expect(reserve).toHaveBeenCalledTimes(3);
 });
+
+test.each([
+  ["is overdue after a day of being late", {}, true],
+  ["is not overdue within two intervals", { days: 13 }, false],
+  ["is not overdue in a new PG", { deepMs: 0 }, false],
+  ["is not overdue if deep scrubs are disabled", { settings: { deepScrubInterval: 0 } }, false],
+  ["is not overdue soon after a start", { ticks: 23 * 60 }, false],
+  ["is not overdue after a suspension", { ticks: 3, tickMs: 500 * HOUR_MS }, false],
+])("a deep scrub %s", async (_, changes, isOverdue) => {
+  const given = { days: 15, deepMs: 1, ticks: 25 * 60, tickMs: 60_000, settings: {}, ...changes };
+  const { days, deepMs, ticks, tickMs, settings } = given;
+  const { scheduler, host } = createScheduler(days * 24 * HOUR_MS, { shallowMs: deepMs, deepMs });
+  Object.assign(host.settings as OsdSettings, settings);
+  for (let tick = 0; tick < ticks; tick++) scheduler.tick(tick * tickMs);
+  expect(scheduler.isOverdue).toBe(isOverdue);
+  run.mockResolvedValue({ inconsistent: [], inconsistentCount: 0 });
+  await scheduler.runDue();
+  scheduler.tick(ticks * tickMs);
+  expect(scheduler.isOverdue).toBe(false);
+});
