@@ -408,6 +408,24 @@ test.each([0, 2])(
   },
 );
 
+test.each([0, 2])("omap records that a file repair drops on member %i return", async (index) => {
+  const { cluster, osds } = await start();
+  const damaged = osds[index] as OsdId;
+  const disk = assertDefined(cluster.disks.get(damaged), "a disk");
+  const key = Uint8Array.of(1);
+  await cluster.execute("a", [{ type: "setOmapValues", entries: [{ key, value: key }] }]);
+  await cluster.flushJournal(damaged);
+  const records = await disk.meta.getRange(kindRange("r"));
+  expect(records).toHaveLength(1);
+  await cluster.waitFor(disk.meta.batch(records.map(([key]) => ({ type: "delete", key }))));
+  disk.fileRepairCount += 1;
+  await restart(cluster, osds);
+  await untilHealthy(cluster);
+  await cluster.flushJournal(damaged);
+  expect(await disk.meta.getRange(kindRange("r"))).toHaveLength(1);
+  expect(cluster.osd(damaged).repairs.count).toBe(2);
+});
+
 test.each([true, false])("the only copy survives lost witnesses (logged: %s)", async (isLogged) => {
   const { cluster, osds } = await start({ size: 1, isLogged });
   const { meta, witness } = assertDefined(cluster.disks.get(osds[0]), "a disk");
