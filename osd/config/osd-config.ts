@@ -12,10 +12,18 @@ export const osdConfig = defineConfig({
   }),
   pgLogEntries: integer({
     about:
-      "Number of entries kept in each PG log. An OSD that missed more writes than this is backfilled instead of recovered from the log.",
+      "Number of entries normally kept in each PG log. An OSD that missed more writes than the log holds is backfilled.",
     default: 1_000,
     min: 50,
     max: 100_000,
+    runtime: true,
+  }),
+  pgLogExtraEntries: integer({
+    about:
+      "Further log entries per OSD for PGs that are missing a replica, at most 9,000 for each PG. An entry takes up to about 1 KB of memory.",
+    default: 50_000,
+    min: 0,
+    max: 1_000_000,
     runtime: true,
   }),
   backfillsMax: integer({

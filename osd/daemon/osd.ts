@@ -437,6 +437,7 @@ export class Osd {
       admit: (kind, bytes, signal) => this.activity.scheduler.admit(kind, bytes, signal),
       charge: (kind, bytes) => this.activity.scheduler.charge(kind, bytes),
       recordRepair: () => void this.#repairs.add(1).catch(fail),
+      canExtendLogs: () => this.pgs.canExtendLogs(),
       isFailsafeFull: (member) => this.#failsafe.isFull(member),
       recordRecovery: (objects, bytes) => {
         this.activity.recordRecovery(objects, bytes);

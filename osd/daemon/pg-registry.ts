@@ -168,6 +168,13 @@ export class PgRegistry {
     this.#pgs.delete(formatPgId(pg));
   }
 
+  canExtendLogs(): boolean {
+    const { pgLogEntries, pgLogExtraEntries } = this.#options.host.settings;
+    let count = 0;
+    for (const { local } of this.#pgs.values()) count += local.countExtraEntries(pgLogEntries);
+    return count < pgLogExtraEntries;
+  }
+
   /** Resolves when the effects of all maps so far are durable. */
   untilPersisted(): Promise<void> {
     return this.#persisting;

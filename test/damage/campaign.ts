@@ -50,6 +50,7 @@ export class Campaign {
     try {
       await cluster.set("controller", "markdown-count-max", "1000");
       await cluster.set("osd", "pg-log-entries", "50");
+      await cluster.set("osd", "pg-log-extra-entries", "0");
       await cluster.set("osd", "backfills-max", "8");
       const env = { NODE_OPTIONS: `--import ${compiledPath("test/damage/preload.js")}` };
       const victim = await cluster.addOsd({ env });

@@ -74,6 +74,8 @@ export interface PgHost {
   charge(kind: BackgroundWork, bytes: number): void;
   /** Whether this OSD or a peer is at its own full limit, whatever the map says (invariant R10). */
   isFailsafeFull(osd: OsdId): boolean;
+  /** Whether the logs of this OSD's PGs have yet to use up `pg-log-extra-entries`. */
+  canExtendLogs(): boolean;
   /** Updates the recovery statistics. */
   recordRecovery(objects: number, bytes: number): void;
   /** Counts a damaged object on this OSD towards the OSD_TOO_MANY_REPAIRS health check. */

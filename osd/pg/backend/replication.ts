@@ -15,7 +15,7 @@ import { resultSize } from "../../op/plan.ts";
 import type { OpenObject } from "../../store/object-store.ts";
 import type { LogEntry } from "../../types/log-entry.ts";
 import type { ObjectChange } from "../../types/object-change.ts";
-import type { LocalPg } from "../state/local-pg.ts";
+import { type LocalPg, TRIM_STEP } from "../state/local-pg.ts";
 import { type Interval, IntervalEnded } from "./interval.ts";
 import { requestHeader } from "./pg-context.ts";
 import type { PgHost } from "./pg-host.ts";
@@ -30,6 +30,8 @@ const MAX_BATCH_BYTES = 256 << 10;
 /** Estimated encoded size of a write without its data, and of each omap entry or xattr in it. */
 const WRITE_OVERHEAD = 256;
 const ITEM_OVERHEAD = 16;
+/** Limits the growth of a log, which a returning OSD must merge before the PG becomes active. */
+const MAX_EXTRA_LOG_ENTRIES = 9_000;
 
 export interface ReplicatedWrite {
   readonly entry: LogEntry;
@@ -186,6 +188,8 @@ export class Replication {
   readonly #awaitingRepair = new Set<number>();
   #committedNumber: number;
   #isFlushScheduled = false;
+  /** Log entries to keep in addition to `pg-log-entries`. */
+  #extraLogEntries: number;
 
   /**
    * `repair` recovers an object that a write found to be corrupt on the primary. It also resolves
@@ -206,6 +210,7 @@ export class Replication {
     const { number } = local.log.head;
     this.#localNumber = number;
     this.#committedNumber = number;
+    this.#extraLogEntries = local.countExtraEntries(host.settings.pgLogEntries);
     for (const { osd } of peers) {
       this.#streams.set(osd, new ReplicaStream(number, (batch) => this.#deliver(osd, batch)));
     }
@@ -227,6 +232,7 @@ export class Replication {
     const { number } = entry.version;
     const bytes = payload.length === 0 ? EMPTY_BYTES : concatBytes(...payload);
     const records = [this.#local.append(entry, nowMs)];
+    this.#adjustLogLength();
     const trimTo = this.#trimPoint();
     records.push(...this.#local.trimTo(trimTo, nowMs));
     assert(
@@ -292,12 +298,30 @@ export class Replication {
     for (const stream of this.#streams.values()) stream.tick(nowMs);
   }
 
+  get #logLength(): number {
+    return this.#host.settings.pgLogEntries + this.#extraLogEntries;
+  }
+
+  /**
+   * Lets the log grow while a replica is absent, so that it can return without backfill. Afterwards
+   * the log shrinks in steps, so that no write has to delete thousands of entries.
+   */
+  #adjustLogLength(): void {
+    if (this.#peers.length + 1 >= this.#interval.mapping.size) {
+      this.#extraLogEntries = Math.max(0, this.#extraLogEntries - TRIM_STEP);
+      return;
+    }
+    const isFull = this.#local.log.size > this.#logLength;
+    if (isFull && this.#extraLogEntries < MAX_EXTRA_LOG_ENTRIES && this.#host.canExtendLogs())
+      this.#extraLogEntries += 1;
+  }
+
   /**
    * Returns how far to trim the log. Uncommitted entries are kept, because peering may find them
    * divergent.
    */
   #trimPoint(): number {
-    const oldest = this.#local.log.head.number - this.#host.settings.pgLogEntries;
+    const oldest = this.#local.log.head.number - this.#logLength;
     return Math.max(0, Math.min(oldest, this.#committedNumber));
   }
 

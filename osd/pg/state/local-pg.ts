@@ -32,7 +32,7 @@ export const missingCodec = versioned(1, missingObject);
 export const duplicateCodec = versioned(1, duplicate);
 
 /** Minimum number of entries trimmed at once, because each trim also rewrites the info. */
-const TRIM_STEP = 64;
+export const TRIM_STEP = 64;
 
 export interface PgContents {
   readonly info: PgInfo;
@@ -130,6 +130,11 @@ export class LocalPg {
     if (entry.request !== undefined) this.duplicates.noteRequest(entry.request, nowMs);
     this.#info = { ...this.#info, counts: addToCounts(this.#info.counts, entry) };
     return write;
+  }
+
+  /** Counts the log entries beyond those that trimming to `length` can leave. */
+  countExtraEntries(length: number): number {
+    return Math.max(0, this.log.size - length - TRIM_STEP);
   }
 
   /** Trims the log up to `number`, unless that would remove fewer than TRIM_STEP entries. */

@@ -299,6 +299,7 @@ export class PgOsd {
     const settings = {
       ...loadConfig(osdConfig, {}).values,
       pgLogEntries: logEntries,
+      pgLogExtraEntries: 0,
       scrubInterval: 0,
       deepScrubInterval: 0,
       ...cluster.options.settings,
@@ -339,6 +340,7 @@ export class PgOsd {
       charge: (_, bytes) => {
         this.chargedBytes += bytes;
       },
+      canExtendLogs: () => this.pgs.canExtendLogs(),
       isFailsafeFull: (osd) => this.failsafeFullOsds.has(osd),
       recordRecovery: () => {},
       recordRepair: () => void this.repairs.add(1),

@@ -106,6 +106,7 @@ test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(
       minSize: randomBetween(prng, 1, size),
       pgNum: randomBetween(prng, 1, 2),
       logEntries: randomPick(prng, [5, 70, 1_000]),
+      settings: { pgLogExtraEntries: seed % 3 === 0 ? 50 : 0 },
     });
     const clients = ["x", "y"].map((name) => new Client(cluster, prng, name));
     const running = Promise.all(clients.map((client) => client.run()));

@@ -225,6 +225,7 @@ const OSD_SETTINGS: OsdSettings = {
   heartbeatGrace: 2_000,
   // A short PG log, so that restarted OSDs often need backfill.
   pgLogEntries: 5,
+  pgLogExtraEntries: 0,
   scrubInterval: 0,
   deepScrubInterval: 0,
 };
