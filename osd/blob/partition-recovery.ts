@@ -193,8 +193,10 @@ async function hasLogRecords(directory: string): Promise<boolean> {
 export async function convertExtentDatabase(
   source: string,
   options: PartitionOptions,
+  onProgress?: (percent: number) => void,
 ): Promise<void> {
   const { beforeRepair, partitionBytes } = options;
+  onProgress?.(0);
   await (
     await openLevelStore({ directory: source, beforeRepair, ...EXTENT_STORE_OPTIONS })
   ).close();
@@ -209,7 +211,8 @@ export async function convertExtentDatabase(
   try {
     const index = await PartitionIndex.open(database);
     const scanner = new TableScanner();
-    for (const tables of groups) {
+    const percentOf = (count: number) => Math.floor((100 * count) / groups.length);
+    for (const [position, tables] of groups.entries()) {
       await repairTables(source, tables, beforeRepair);
       const name = createPartitionName(lastKeys.indexOf(tables.at(-1)?.largest));
       const directory = join(staging, name);
@@ -217,6 +220,7 @@ export async function convertExtentDatabase(
       for (const table of tables) await link(join(source, table.name), join(directory, table.name));
       await syncDirectory(directory);
       await index.seal(name, await scanner.scan(directory, tables));
+      if (percentOf(position + 1) > percentOf(position)) onProgress?.(percentOf(position + 1));
     }
   } finally {
     await database.close();

@@ -60,6 +60,8 @@ export function directoryDisk(
         memory,
         blobStore,
         create: osd === undefined,
+        onConversionProgress: (percent) =>
+          log?.info(`converting the store in ${directory}: ${percent}% (a restart begins again)`),
         onRepair: (problem) => log?.warn(`repairing the store in ${directory}: ${problem}`),
       }).catch((error: unknown) => {
         throw addReplacementHint(error, osd);

@@ -79,6 +79,8 @@ export interface LevelObjectStoreOptions {
   readonly verifyIndexes?: boolean;
   /** Called with a description of each damaged file before it is repaired. */
   readonly onRepair?: ((problem: string) => void) | undefined;
+  /** Reports the conversion of an older store, which reads all its extents. */
+  readonly onConversionProgress?: (percent: number) => void;
   readonly memory?: StoreMemory;
   /** Must be the kind that the store was created with. "leveldb" by default. */
   readonly blobStore?: BlobStoreKind | undefined;
@@ -214,7 +216,7 @@ class StoreOpener {
     };
     const unpartitioned = join(directory, "extent");
     if ((await exists(unpartitioned)) && !(await exists(options.directory))) {
-      await convertExtentDatabase(unpartitioned, options);
+      await convertExtentDatabase(unpartitioned, options, this.#options.onConversionProgress);
     }
     // Only a completed conversion has an index, so it must not be created beside the old database.
     const isConverted = await exists(unpartitioned);

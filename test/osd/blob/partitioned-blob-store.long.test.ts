@@ -362,9 +362,11 @@ test("converts a single extent database without copying it, despite crashes", SL
   await database.flush();
   await old.write([blobOf(448)]);
   await old.close();
+  const percents: number[] = [];
   const convert = ({ root, options }: Fixture) =>
-    convertExtentDatabase(join(root, "extent"), options);
+    convertExtentDatabase(join(root, "extent"), options, (percent) => percents.push(percent));
   const images = await fixture.recordCrashes(() => convert(fixture));
+  expect(percents).toEqual([0, 20, 40, 60, 80, 100]);
   expect((await stat((await largestFile(directory, ".ldb")).path)).nlink).toBe(2);
   const live = [448, ...range(0, 450).filter(isOdd)];
   for (const image of [...images.filter((_, at) => at % 3 === 0), fixture]) {
