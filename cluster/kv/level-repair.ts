@@ -23,7 +23,7 @@ import {
 } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { ClusterError } from "../base/error.ts";
+import { ClusterError, messageOf } from "../base/error.ts";
 import { ignoreMissing } from "./durable-directory.ts";
 import { writeDurableFile } from "./durable-file.ts";
 import { checkLogs, readDamagedFile, type VerifyDepth, verifyTableFile } from "./level-check.ts";
@@ -150,7 +150,9 @@ export class TableRepairer {
     const path = join(this.#directory, TRACE_FILE);
     if (this.#shouldTrace) this.#trace = await open(path, "w");
     else await rm(path, { force: true });
-    this.#checkingDeferred = this.#checkDeferredTables().catch(() => undefined);
+    this.#checkingDeferred = this.#checkDeferredTables().catch((error: unknown) => {
+      if (!this.#closed.signal.aborted) this.#fail(`cannot verify its tables: ${messageOf(error)}`);
+    });
   }
 
   /** Fails only after the last table, so that one restart repairs all of them. */
@@ -158,7 +160,9 @@ export class TableRepairer {
     let firstProblem: string | undefined;
     for (const table of this.#deferredTables.splice(0)) {
       await delay(DEFERRED_CHECK_PAUSE_MS, undefined, { signal: this.#closed.signal, ref: false });
-      const problem = await verifyTableFile(this.#directory, table, "indexes");
+      const problem = await verifyTableFile(this.#directory, table, "indexes").catch(
+        (error: unknown) => `cannot read table ${table.name}: ${messageOf(error)}`,
+      );
       // A compaction may have deleted the table.
       if (!problem || !(await ignoreMissing(stat(join(this.#directory, table.name))))) continue;
       firstProblem ??= problem;

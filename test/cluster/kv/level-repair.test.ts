@@ -1,4 +1,4 @@
-import { readdir, readFile, rm, truncate, writeFile } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
@@ -110,6 +110,16 @@ describe("a damaged table", () => {
     await vi.waitUntil(() => store.tableFailure, { timeout: 10_000 });
     await store.close();
     expect([await countIntact(options), repairCount]).toEqual([40, 1]);
+  });
+
+  test("fails the store if the background check cannot read it", async () => {
+    await rm(table.path);
+    await mkdir(table.path);
+    const options = { verifyFiles: "indexes", maxStartupChecks: 0 } as const;
+    const store = await open(options);
+    await vi.waitUntil(() => store.tableFailure, { timeout: 10_000 });
+    await store.close();
+    await expectRejection(open(options), "STORE_FAILED");
   });
 
   test("is repaired after a failed compaction", async () => {
