@@ -21,7 +21,7 @@ export interface PoolAccess {
 }
 
 export function findPool(
-  service: Service,
+  service: Pick<Service, "application" | "poolName">,
   map: OsdMap | undefined,
   name = service.poolName,
 ): PoolId | undefined {

@@ -9,6 +9,7 @@
  * Processes at adjacent stages work together. The stage is that of the operator's key file, and is
  * not read from the cluster, which a thief of the old key can write. Each stage may be repeated.
  */
+import { findPool } from "../../client/service-pools.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { EMPTY_BYTES, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
@@ -156,14 +157,13 @@ async function requireLatestKey({ client, keyring }: Session): Promise<void> {
 
 /** Without the record, the master keys and webhooks would appear not to exist (invariant S10). */
 async function requirePoolRecord(context: OperationContext): Promise<void> {
-  const { poolSettings } = await context.map();
+  const map = await context.map();
   const recorded = await readRecordedPools(context.session.client);
-  if (recorded !== undefined && poolSettings.has(recorded.index)) return;
-  for (const { name, application } of poolSettings.values()) {
-    if (name !== GATEWAY_POOL_NAMES.index || application !== GATEWAY_APPLICATION) continue;
-    const hint = "Start or restart a gateway, and then repeat this command.";
-    throw errorWithHint("FAILED", `pool ${name} is not recorded as the index pool`, hint);
-  }
+  if (recorded !== undefined && map.poolSettings.has(recorded.index)) return;
+  const poolName = GATEWAY_POOL_NAMES.index;
+  if (findPool({ application: GATEWAY_APPLICATION, poolName }, map) === undefined) return;
+  const hint = "Start or restart a gateway, and then repeat this command.";
+  throw errorWithHint("FAILED", `pool ${poolName} is not recorded as the index pool`, hint);
 }
 
 async function distributeKeys(

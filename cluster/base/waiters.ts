@@ -75,3 +75,15 @@ export class Semaphore {
     else next();
   }
 }
+
+/** Runs tasks one at a time, in order. A failed task does not affect later ones. */
+export class SerialQueue {
+  /** Resolves when all tasks submitted so far have ended. */
+  drained: Promise<unknown> = Promise.resolve();
+
+  run<T>(task: () => Promise<T>): Promise<T> {
+    const result = this.drained.then(task);
+    this.drained = result.catch(() => undefined);
+    return result;
+  }
+}

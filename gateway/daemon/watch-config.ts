@@ -1,4 +1,5 @@
 /** Keeps a gateway's settings up to date with the central configuration. */
+import { findPool } from "../../client/service-pools.ts";
 import type { PeerName, PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
@@ -40,9 +41,8 @@ export function findClassPool(
 ): PoolId | undefined {
   const poolName = config.values.storageClasses?.get(storageClass);
   if (poolName === undefined) return undefined;
-  for (const [id, { name, application }] of map?.poolSettings ?? []) {
-    if (name === poolName && application === GATEWAY_APPLICATION && id !== pools.index) return id;
-  }
+  const id = findPool({ application: GATEWAY_APPLICATION, poolName }, map);
+  if (id !== undefined && id !== pools.index) return id;
   const message = `Storage class ${storageClass} is unavailable: "${poolName}" is not an S3 data pool.`;
   throw new ServiceError("UNKNOWN_STORAGE_CLASS", message);
 }

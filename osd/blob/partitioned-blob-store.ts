@@ -12,6 +12,7 @@
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 import {
@@ -70,7 +71,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   #rotation: Promise<void> | undefined;
   #hasFailed = false;
   /** Settles when the last queued holder of the index lock has released it. */
-  #lockTail: Promise<unknown> = Promise.resolve();
+  readonly #indexChanges = new SerialQueue();
   #closed: Promise<void> | undefined;
 
   private constructor(options: PartitionOptions, index: PartitionIndex) {
@@ -162,7 +163,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
 
   async #close(): Promise<void> {
     await this.#rotation?.catch(() => undefined);
-    await this.#lockTail;
+    await this.#indexChanges.drained;
     const parts = [...this.#open.map(({ writer }) => writer), this.#copy, this.#index, this.#files];
     await Promise.all(parts.map((part) => part?.close()));
   }
@@ -392,11 +393,9 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
 
   /** Serializes changes to the index. Writes and ordinary reads do not take this lock. */
   #withIndexLock<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#lockTail.then(work).catch((error: unknown) => {
+    return this.#indexChanges.run(work).catch((error: unknown) => {
       throw fileError(error, "update", this.#options.directory);
     });
-    this.#lockTail = result.catch(() => undefined);
-    return result;
   }
 
   #pathOf(name: string): string {

@@ -8,6 +8,7 @@
  */
 import { ClusterError } from "../../cluster/base/error.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 import {
@@ -52,7 +53,7 @@ export class SegmentBlobStore implements BlobStore, CleanableStore<number> {
   readonly #log: SegmentLog;
   readonly #readTracker = new ReadTracker();
   /** Settles when the last queued holder of the index lock has released it. */
-  #lockTail: Promise<unknown> = Promise.resolve();
+  readonly #indexChanges = new SerialQueue();
   #failure: { readonly error: unknown } | undefined;
   #closed: Promise<void> | undefined;
 
@@ -167,7 +168,7 @@ export class SegmentBlobStore implements BlobStore, CleanableStore<number> {
   }
 
   async #close(): Promise<void> {
-    await this.#lockTail;
+    await this.#indexChanges.drained;
     await this.#log.close();
     await Promise.all([this.#index.close(), this.#smallBlobs.close(), this.#files.close()]);
   }
@@ -238,9 +239,7 @@ export class SegmentBlobStore implements BlobStore, CleanableStore<number> {
 
   /** Serializes changes to the index. Appends and reads do not take this lock. */
   #withIndexLock<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#lockTail.then(() => this.#recordFailure(work));
-    this.#lockTail = result.catch(() => undefined);
-    return result;
+    return this.#indexChanges.run(() => this.#recordFailure(work));
   }
 
   async #mutate(work: () => Promise<void>): Promise<void> {
