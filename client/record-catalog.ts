@@ -115,7 +115,11 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   }
 
   /** Applies `change`, which may run several times. It returns its argument to change nothing. */
-  update(target: Target, change: (record: Entry) => Entry, options?: ChangeOptions): Promise<Entry> {
+  update(
+    target: Target,
+    change: (record: Entry) => Entry,
+    options?: ChangeOptions,
+  ): Promise<Entry> {
     return this.transact(async (transaction) => {
       const record = await transaction.require(target);
       const changed = change(record);

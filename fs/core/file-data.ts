@@ -121,7 +121,12 @@ export class FileData {
   }
 
   /** Runs a transaction that changes the size of a file, while no read or write of it is running. */
-  resize(caller: Caller, ino: number, size: number, body: (context: CallContext) => Outcome): Promise<Outcome> {
+  resize(
+    caller: Caller,
+    ino: number,
+    size: number,
+    body: (context: CallContext) => Outcome,
+  ): Promise<Outcome> {
     return this.#withLock(`${ino}`, "exclusive", async () => {
       await this.#prepareChange(caller, ino, size);
       const { outcome, lastExtent } = await this.#options.modify(caller, (context) => {

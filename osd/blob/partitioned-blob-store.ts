@@ -11,8 +11,8 @@
  */
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
-import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
+import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 import {

@@ -7,8 +7,8 @@
  * a segment's live blobs to the end of the log and removing the segment (invariant R7).
  */
 import { ClusterError } from "../../cluster/base/error.ts";
-import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
+import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 import {

@@ -36,7 +36,10 @@ async function setUp(kind: Subject["kind"]) {
     if (parameters[1].at(-1)?.type === "getRange") reads.pages += 1;
     const result = await osds.operate(...parameters);
     if (result.type === "failed" || result.results.at(-1)?.type !== "stat") return result;
-    return { ...result, results: [...result.results.slice(0, -1), { type: "stat", size: 0, version }] };
+    return {
+      ...result,
+      results: [...result.results.slice(0, -1), { type: "stat", size: 0, version }],
+    };
   };
   const context = {
     client,
@@ -89,7 +92,10 @@ test("a volume catalog is read again after every change except a probe", async (
   const { pages } = reads;
   const probed = answerProbe(catalog, volume, "guest");
   await listAfter(probed);
-  expect(await probed).toMatchObject({ revision: volume.revision + 1, attachments: [{ renewals: 2 }] });
+  expect(await probed).toMatchObject({
+    revision: volume.revision + 1,
+    attachments: [{ renewals: 2 }],
+  });
   expect(reads.pages).toBe(pages);
   expect(await listAfter(catalog.transact(async (records) => records.delete("a")))).toEqual([]);
   expect(await listAfter(catalog.suspend().then(() => catalog.restore([volume])))).toEqual(["a"]);

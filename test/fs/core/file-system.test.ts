@@ -404,7 +404,8 @@ describe("during a long truncation", () => {
     expect(first.file?.after?.usedBytes).toBe(3 * (EXTENT_COUNT - 256) + 2);
     await restart("abort");
     const second = await write(ino, 256 * OBJECT_SIZE + 1, "b");
-    expect(second.file?.after?.usedBytes).toBe(3 * (EXTENT_COUNT - 512) + 4);
+    // The second batch starts with the new extent, which is kept.
+    expect(second.file?.after?.usedBytes).toBe(3 * (EXTENT_COUNT - 511) + 4);
     await expectDataObjects(2);
     expect([await read(ino, 0, 3), await read(ino, 256 * OBJECT_SIZE)]).toEqual(["\0a\0", "\0b"]);
   });

@@ -3,7 +3,7 @@
  * and controller. Tests inject faults explicitly, for example by dropping a message or killing an
  * OSD.
  */
-import type { OsdSettings } from "../../../osd/config/osd-config.ts";
+
 import { expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -28,6 +28,7 @@ import { objectHashOf, pgOfHash } from "../../../cluster/map/pool.ts";
 import type { ObjectStep, Operate, PgCommand } from "../../../cluster/message/osd-op.ts";
 import type { PgStat } from "../../../cluster/message/osd-report.ts";
 import { movePgs, splitPgs } from "../../../monitor/controller/edit/pg-split.ts";
+import type { OsdSettings } from "../../../osd/config/osd-config.ts";
 import { buildPgStat, type PrimaryPg } from "../../../osd/daemon/pg-status.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
 import type { Pg } from "../../../osd/pg/pg.ts";

@@ -156,24 +156,27 @@ test.each([
   [0, 1_000, false],
   [2, 1_000, false],
   [2, 20, true],
-])("member %i misses 300 writes with %i extra log entries (backfill: %s)", async (index, pgLogExtraEntries, expected) => {
-  const settings = { pgLogExtraEntries };
-  const cluster = await PgCluster.start({ osds: 3, logEntries: 50, settings });
-  const osds = cluster.acting as ThreeOsds;
-  const absent = osds[index as 0 | 2];
-  const names = Array.from({ length: 10 }, (_, number) => `o${number}`);
-  cluster.stop(absent);
-  for (let round = 1; round <= 30; round++) {
-    await cluster.putAll(names, `${round}`);
-  }
-  let isBackfilled = false;
-  cluster.shouldDrop = ({ type }) => {
-    isBackfilled ||= type === "backfillProgress";
-    return false;
-  };
-  await cluster.restart(absent);
-  await cluster.untilClean();
-  expect([isBackfilled, await cluster.dataOn(absent, "o7")]).toEqual([expected, "30"]);
-  await cluster.putAll(names, "clean");
-  expect(osds.map((osd) => cluster.pgOn(osd)?.local.countExtraEntries(50))).toEqual([0, 0, 0]);
-});
+])(
+  "member %i misses 300 writes with %i extra log entries (backfill: %s)",
+  async (index, pgLogExtraEntries, expected) => {
+    const settings = { pgLogExtraEntries };
+    const cluster = await PgCluster.start({ osds: 3, logEntries: 50, settings });
+    const osds = cluster.acting as ThreeOsds;
+    const absent = osds[index as 0 | 2];
+    const names = Array.from({ length: 10 }, (_, number) => `o${number}`);
+    cluster.stop(absent);
+    for (let round = 1; round <= 30; round++) {
+      await cluster.putAll(names, `${round}`);
+    }
+    let isBackfilled = false;
+    cluster.shouldDrop = ({ type }) => {
+      isBackfilled ||= type === "backfillProgress";
+      return false;
+    };
+    await cluster.restart(absent);
+    await cluster.untilClean();
+    expect([isBackfilled, await cluster.dataOn(absent, "o7")]).toEqual([expected, "30"]);
+    await cluster.putAll(names, "clean");
+    expect(osds.map((osd) => cluster.pgOn(osd)?.local.countExtraEntries(50))).toEqual([0, 0, 0]);
+  },
+);
