@@ -20,6 +20,7 @@ const SPACE_SAMPLE_MS = 3_000;
 const MAX_READS = 20_000;
 /** After a restart, reading this many objects repeatedly warms up the code but not the caches. */
 const WARM_UP_OBJECTS = 16;
+const MAX_WARM_UP_BYTES = 2 ** 30;
 
 export interface Plan {
   readonly objectBytes: number;
@@ -140,7 +141,7 @@ class AgingRun {
   async #measureReads(): Promise<Reads> {
     // Few objects are read twice, even after the first step.
     const count = Math.min(MAX_READS, Math.ceil(this.#plan.objectsPerStep / 4));
-    await this.#read(count, WARM_UP_OBJECTS);
+    await this.#warmUp();
     const get = await this.#read(count);
     await this.#system.kill();
     if (canEvictPageCache()) await execute("vmtouch", ["-eq", ...this.#system.directories]);
@@ -148,8 +149,14 @@ class AgingRun {
     this.#processes = await this.#system.start();
     await this.#read(1);
     const restartSeconds = (performance.now() - startMs) / 1_000;
-    await this.#read(count, WARM_UP_OBJECTS);
+    await this.#warmUp();
     return { get, restartSeconds, coldGet: await this.#read(count) };
+  }
+
+  /** The JIT compiler needs about 12,000 small reads. */
+  #warmUp(): Promise<Load> {
+    const maxCount = Math.floor(MAX_WARM_UP_BYTES / this.#plan.objectBytes);
+    return this.#read(Math.min(MAX_READS, maxCount, 4 * this.#objectCount), WARM_UP_OBJECTS);
   }
 
   #read(count: number, objectCount = this.#objectCount): Promise<Load> {
