@@ -323,7 +323,7 @@ export class Osd {
     const isFullReport = this.#reportCount % FULL_REPORT_EVERY === 0;
     this.#reportCount += 1;
     const space = await this.#failsafe.measure();
-    this.#reclaimer.roomBytes = space.totalBytes * map.ratios.nearfull - space.usedBytes;
+    this.#reclaimer.recordSpace(space, map.ratios.nearfull);
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
@@ -447,6 +447,7 @@ export class Osd {
         this.activity.recordCommit(bytes, latencyMs);
         // `bytes` does not include omap entries, which hold small S3 objects.
         this.#failsafe.recordWrite(bytes + OPERATION_COST_BYTES);
+        this.#reclaimer.recordWrite(bytes);
         this.#bytesUntilReport -= bytes + OPERATION_COST_BYTES;
         if (this.#bytesUntilReport <= 0) this.#startReport();
       },

@@ -1,7 +1,7 @@
 /** Decides when the OSD's store reclaims disk space, and throttles that as background work. */
 import type { Log } from "../../cluster/base/log.ts";
 import type { Scheduler } from "../scheduler/scheduler.ts";
-import type { ObjectStore } from "../store/object-store.ts";
+import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 
 /**
  * The OSD is idle after a pause in writes of this length. Optional cleaning waits for that, so that
@@ -14,18 +14,23 @@ const ROUND_INTERVAL_MS = 1_000;
  * charges per request.
  */
 const ADMISSION_BYTES = 4 << 20;
+/** Clients may write this share of the free space between two steps of the cleaner. */
+const WRITE_SHARE = 1 / 16;
 
 export interface SpaceReclaimerOptions {
-  readonly store: Pick<ObjectStore, "reclaim">;
+  readonly store: Pick<ObjectStore, "reclaim" | "sweep">;
   readonly scheduler: Pick<Scheduler, "admit">;
   readonly log: Log;
   readonly fail: (error: unknown) => void;
 }
 
 export class SpaceReclaimer {
-  /** Space left below the nearfull ratio. */
-  roomBytes = Number.POSITIVE_INFINITY;
   readonly #options: SpaceReclaimerOptions;
+  #maxGarbageBytes = Number.POSITIVE_INFINITY;
+  #freeBytes = Number.POSITIVE_INFINITY;
+  #writtenBytes = 0;
+  #admission: AbortController | undefined;
+  #isSweeping = false;
   #isRunning = false;
   #isUrgent = false;
   #commits = 0;
@@ -43,21 +48,58 @@ export class SpaceReclaimer {
     this.#isUrgent = isUrgent;
     if (this.#isRunning) return;
     this.#msSinceLastRound += elapsedMs;
-    const isIdle = () => this.#idleMs >= QUIET_MS;
-    if (this.#msSinceLastRound < ROUND_INTERVAL_MS) return;
+    if (this.#msSinceLastRound >= ROUND_INTERVAL_MS) this.#startRound();
+  }
+
+  recordSpace({ totalBytes, usedBytes, garbageBytes = 0 }: StoreSpace, nearfull: number): void {
+    this.#freeBytes = totalBytes - usedBytes;
+    this.#maxGarbageBytes = totalBytes * nearfull - (usedBytes - garbageBytes);
+  }
+
+  /** Clients can fill a small disk within one pause of the cleaner, so their writes end its pauses. */
+  recordWrite(bytes: number): void {
+    this.#writtenBytes += bytes;
+    if (this.#writtenBytes < Math.max(this.#freeBytes * WRITE_SHARE, ADMISSION_BYTES)) return;
+    this.#writtenBytes = 0;
+    this.#admission?.abort();
+    if (!this.#isRunning) this.#startRound();
+    else if (!this.#isSweeping) this.#startSweep();
+  }
+
+  #startRound(): void {
     this.#isRunning = true;
     this.#msSinceLastRound = 0;
     const { store, log, fail } = this.#options;
-    const throttle = (bytes: number) => this.#throttle(bytes);
-    const roomBytes = () => this.roomBytes;
-    store.reclaim({ isUrgent: () => this.#isUrgent, roomBytes, isIdle, log, throttle }).then(() => {
+    const round = store.reclaim({
+      isUrgent: () => this.#isUrgent,
+      isIdle: () => this.#idleMs >= QUIET_MS,
+      maxGarbageBytes: () => this.#maxGarbageBytes,
+      throttle: (bytes) => this.#throttle(bytes),
+      log,
+    });
+    round.then(() => {
       this.#isRunning = false;
     }, fail);
   }
 
+  /** The cleaner cannot await a sweep itself, because a sweep waits for the writes that it paces. */
+  #startSweep(): void {
+    this.#isSweeping = true;
+    this.#options.store.sweep().then(() => {
+      this.#isSweeping = false;
+    }, this.#options.fail);
+  }
+
   async #throttle(bytes: number): Promise<void> {
-    for (let remainingBytes = bytes; remainingBytes > 0; remainingBytes -= ADMISSION_BYTES) {
-      await this.#options.scheduler.admit("trim", Math.min(remainingBytes, ADMISSION_BYTES));
+    this.#admission = new AbortController();
+    const { signal } = this.#admission;
+    const { scheduler } = this.#options;
+    try {
+      for (let remainingBytes = bytes; remainingBytes > 0; remainingBytes -= ADMISSION_BYTES) {
+        await scheduler.admit("trim", Math.min(remainingBytes, ADMISSION_BYTES), signal);
+      }
+    } catch (error) {
+      if (error !== signal.reason) throw error;
     }
   }
 }

@@ -78,13 +78,13 @@ export class Cleaner {
     }
   }
 
-  #measurePressure({ roomBytes }: ReclaimOptions): number {
+  #measurePressure({ maxGarbageBytes }: ReclaimOptions): number {
     const { garbageBytes } = this;
     const liveBytes = this.#stores.reduce((sum, { units }) => sum + units.liveBytes, 0);
     const limit = Math.min(
       Math.max(GARBAGE_PER_LIVE_BYTE * liveBytes, MIN_GARBAGE_LIMIT_BYTES),
       (this.#spareBytes + garbageBytes) / 2,
-      garbageBytes + Math.max(0, roomBytes?.() ?? Number.POSITIVE_INFINITY),
+      Math.max(0, maxGarbageBytes?.() ?? Number.POSITIVE_INFINITY),
     );
     return garbageBytes && garbageBytes / limit;
   }

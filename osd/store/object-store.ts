@@ -127,8 +127,8 @@ export interface StoreSpace {
 export interface ReclaimOptions {
   /** Whether the disk is nearly full now, so that even a small gain is worth a compaction. */
   readonly isUrgent: () => boolean;
-  /** Space left below the nearfull ratio, as of the last report. By default, unlimited. */
-  readonly roomBytes?: () => number;
+  /** The garbage that fits beside the live data below the nearfull ratio. By default, unlimited. */
+  readonly maxGarbageBytes?: () => number;
   /** Whether no client has written for a few seconds. This can change during a long pass. */
   readonly isIdle: () => boolean;
   /** Resolves when this much background I/O may proceed. A rejection aborts `reclaim`. */
@@ -214,6 +214,8 @@ export interface ObjectStore {
   space(): Promise<StoreSpace>;
   /** Returns the space of deleted data to the file system. One call at a time. */
   reclaim(options: ReclaimOptions): Promise<void>;
+  /** Turns the data of recent deletes into garbage that a running `reclaim` can free. */
+  sweep(): Promise<void>;
   /** Waits for submitted transactions, then closes the store. */
   close(): Promise<void>;
 }

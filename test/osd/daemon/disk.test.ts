@@ -1,6 +1,6 @@
 import { readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { DiskWatchdog, HANG_TIMEOUT_MS } from "../../../osd/daemon/disk-watchdog.ts";
@@ -60,16 +60,24 @@ describe("DiskWatchdog", () => {
 
 describe("SpaceReclaimer", () => {
   /** Creates a reclaimer whose compaction rounds never finish. */
-  function start() {
+  function start(isAdmitting = true) {
+    const sweep = vi.fn(async () => {});
     const rounds: ReclaimOptions[] = [];
     const admitted: number[] = [];
     const reclaimer = new SpaceReclaimer({
-      store: { reclaim: (options) => new Promise(() => rounds.push(options)) },
-      scheduler: { admit: async (_, bytes) => void admitted.push(bytes) },
+      store: { reclaim: (options) => new Promise(() => rounds.push(options)), sweep },
+      scheduler: {
+        admit: (_, bytes, signal) =>
+          new Promise((resolve, reject) => {
+            signal?.addEventListener("abort", () => reject(signal.reason));
+            admitted.push(bytes);
+            if (isAdmitting) resolve();
+          }),
+      },
       log: SILENT_LOG,
       fail: () => {},
     });
-    return { reclaimer, rounds, admitted };
+    return { reclaimer, rounds, admitted, sweep };
   }
 
   test("a running round stops being urgent once the disk has room", () => {
@@ -101,6 +109,20 @@ describe("SpaceReclaimer", () => {
     expect(rounds[0]?.isIdle()).toBe(true);
     reclaimer.tick(1_000, { commits: 1, isUrgent: false });
     expect(rounds[0]?.isIdle()).toBe(false);
+  });
+
+  test("on a small disk, writes start a round, end its pauses and reveal new garbage", async () => {
+    const { reclaimer, rounds, sweep } = start(false);
+    reclaimer.recordSpace({ totalBytes: 8e12, usedBytes: 7e12 }, 0.75);
+    reclaimer.recordWrite(1e9);
+    expect(rounds).toEqual([]);
+    reclaimer.recordSpace({ totalBytes: 4e8, usedBytes: 3e8, garbageBytes: 1e8 }, 0.75);
+    reclaimer.recordWrite(1e7);
+    expect(rounds.map((round) => round.maxGarbageBytes?.())).toEqual([1e8]);
+    const pause = rounds[0]?.throttle(1e7);
+    reclaimer.recordWrite(1e7);
+    await pause;
+    expect([rounds.length, sweep.mock.calls.length]).toEqual([1, 1]);
   });
 
   test("charges all compaction I/O to the background scheduler", async () => {

@@ -31,7 +31,7 @@ function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
   };
   const run = (mode = "busy", nearfullBytes = 2 ** 40) =>
     cleaner.run({
-      roomBytes: () => nearfullBytes - units.liveBytes - units.garbageBytes,
+      maxGarbageBytes: () => nearfullBytes - units.liveBytes,
       isUrgent: () => mode === "urgent",
       isIdle: () => mode === "idle",
       throttle,
