@@ -2,6 +2,7 @@
  * Operations on hosts. A host is known by the name that its OSDs and its agent report. Monitors
  * report no host name, so they are matched by address.
  */
+import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
 import { formatPercent, formatQuantity, sanitize } from "../../cluster/base/format.ts";
@@ -354,7 +355,7 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
     const failedDaemons = agent ? await listFailedDaemons({ ...agent, keyring }) : [];
     const isAgentDown = failedDaemons.includes("agent");
     const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
-    const reported = rows.filter(({ isHeard }) => isHeard).map(({ utilization }) => utilization);
+    const reported = rows.filter(({ isHeard }) => isHeard).map(peakUtilization);
     return {
       ...host,
       roles,

@@ -135,6 +135,8 @@ const osdDfRow = record({
    */
   utilization: f64,
   variance: f64,
+  /** The device of the journal and metadata, if it is a separate one. */
+  metadata: optional(record({ totalBytes: u53, usedBytes: u53 })),
   pgCount: u32,
   /**
    * The size of the objects in the OSD's PGs. `usedBytes` covers the whole, possibly shared, disk.

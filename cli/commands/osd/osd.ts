@@ -44,6 +44,8 @@ import {
   formatTable,
   RIGHT,
   type TableOptions,
+  numberColumn,
+  tabulate,
 } from "../../output/table.ts";
 import { deviceClassOf } from "../crush/crush-items.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
@@ -303,7 +305,19 @@ export function formatOsdDf(df: OsdDf, options: TableOptions = {}): string[] {
   return [
     ...formatTable(COLUMNS, [...rows.map(formatRow), sum], options),
     `${spread.join("  ")}\n`,
+    ...formatMetadataDevices(rows, options),
   ];
+}
+
+function formatMetadataDevices(rows: readonly OsdDfRow[], options: TableOptions): string[] {
+  const devices = rows.flatMap(({ osd, metadata }) => (metadata ? { osd, ...metadata } : []));
+  const table = tabulate(devices, options, [
+    numberColumn("ID", ({ osd }) => osd),
+    numberColumn("SIZE", ({ totalBytes }) => formatBytes(totalBytes)),
+    numberColumn("USED", ({ usedBytes }) => formatBytes(usedBytes)),
+    numberColumn("%USED", ({ usedBytes, totalBytes }) => formatPercent(usedBytes / totalBytes)),
+  ]);
+  return devices.length === 0 ? [] : ["\n", "Metadata devices:\n", ...table];
 }
 
 function formatRow(row: OsdDfRow): Cell[] {

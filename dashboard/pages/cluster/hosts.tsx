@@ -73,21 +73,31 @@ const DISK_COLUMNS: Column<OsdDfRow>[] = [
   { title: "Class", kind: "secondary", cell: ({ deviceClass }) => deviceClass },
   {
     title: "Used",
-    cell: ({ osd, isHeard, utilization, totalBytes }) =>
+    cell: ({ osd, isHeard, usedBytes, totalBytes, metadata }) =>
       isHeard ? (
         <div class="field">
-          {formatPercent(utilization)} of {formatBytes(totalBytes)}
-          <Meter
-            label={`Disk usage of osd.${osd}`}
-            fraction={utilization}
-            tone={toneOfUsage(utilization)}
-          />
+          <DiskUsage label={`Disk usage of osd.${osd}`} {...{ usedBytes, totalBytes }} />
+          {metadata && (
+            <DiskUsage label={`Metadata usage of osd.${osd}`} prefix="Metadata: " {...metadata} />
+          )}
         </div>
       ) : (
         <span class="muted">unknown</span>
       ),
   },
 ];
+
+function DiskUsage(props: NonNullable<OsdDfRow["metadata"]> & { label: string; prefix?: string }) {
+  const { label, prefix, usedBytes, totalBytes } = props;
+  const fraction = totalBytes && usedBytes / totalBytes;
+  return (
+    <>
+      {prefix}
+      {formatPercent(fraction)} of {formatBytes(totalBytes)}
+      <Meter label={label} fraction={fraction} tone={toneOfUsage(fraction)} />
+    </>
+  );
+}
 
 const GATEWAY_COLUMNS: Column<GatewayView>[] = [
   { title: "Gateway", cell: ({ name }) => name },

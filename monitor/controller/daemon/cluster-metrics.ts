@@ -116,6 +116,11 @@ export const CLUSTER_GAUGES: readonly ClusterGauge[] = [
   perOsd("used_ratio", "Used fraction of the OSD's disk", (row) =>
     row.isHeard ? row.utilization : undefined,
   ),
+  perOsd(
+    "metadata_used_ratio",
+    "Used fraction of the OSD's metadata device, if any",
+    ({ metadata }) => metadata && metadata.usedBytes / metadata.totalBytes,
+  ),
   perPool("pgs", "PGs of the pool", ({ pgNum }) => pgNum),
   perPool("objects", "Objects in the pool", ({ objects }) => objects),
   perPool(

@@ -90,6 +90,7 @@ export function computeOsdDf(
       totalBytes: total,
       usedBytes: used,
       utilization,
+      metadata: entry?.stat.metadata,
       storeBytes: entry?.stat.storeBytes,
       garbageBytes: entry?.stat.garbageBytes,
       variance: ratio(fills.get(osd) ?? (isShared ? 0 : utilization), average),

@@ -154,7 +154,7 @@ const ROW: OsdDfRow = {
 test("osd df fits 80 columns and shows dashes for OSDs without statistics", () => {
   const unreported = { ...ROW, osd: osdId(123), isHeard: false, isUp: false, reweight: 0 };
   const lines = formatOsdDf({
-    rows: [ROW, { ...ROW, osd: osdId(1), totalBytes: 9.5 * 2 ** 40, variance: 1.234 }, unreported],
+    rows: [{ ...ROW, metadata: { totalBytes: 4 * GIB, usedBytes: 3 * GIB } }, { ...ROW, osd: osdId(1), totalBytes: 9.5 * 2 ** 40, variance: 1.234 }, unreported],
     totalBytes: 10 * 2 ** 40,
     usedBytes: 50 * GIB,
     utilization: 0.005,
@@ -171,6 +171,10 @@ test("osd df fits 80 columns and shows dashes for OSDs without statistics", () =
     123  hdd     1.000  0.000        -       -       -      -     -   33  down
                         TOTAL   10 TiB  50 GiB  40 GiB   0.5%
     MIN/MAX VAR: 1.00/1.23  STDDEV: 3.21
+
+    Metadata devices:
+    ID   SIZE   USED  %USED
+     0  4 GiB  3 GiB  75.0%
     "
   `);
 });
