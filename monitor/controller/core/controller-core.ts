@@ -207,6 +207,7 @@ function onElected(
     lastBalanceAtMs: nowMs,
     lastPgMove: undefined,
     nextSsdCheckAtMs: nowMs,
+    ssdCheckReweights: undefined,
     ssdMoveAtMs: new Map(),
     nextPeriodicAtMs: nowMs,
     nextTrimAtMs: nowMs,

@@ -200,6 +200,8 @@ export interface LeaderState {
   lastBalanceAtMs: number;
   lastPgMove: PgMove | undefined;
   nextSsdCheckAtMs: number;
+  /** The reweights at the last check that moved no pool. */
+  ssdCheckReweights: OsdMap["reweights"] | undefined;
   /** The earliest time at which each metadata pool may move to SSDs. */
   readonly ssdMoveAtMs: Map<PoolId, number>;
   /** When the once-a-second tasks (health, quotas, balancing, trimming) run next. */

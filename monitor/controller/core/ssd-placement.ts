@@ -46,10 +46,11 @@ export function placeMetadataPools(
   summary: PgSummary,
   nowMs: number,
 ): void {
-  if (nowMs < leader.nextSsdCheckAtMs) return;
+  const map = pendingMapOf(leader.pipeline);
+  // A pool whose SSDs have all been marked out is unavailable until it moves.
+  if (nowMs < leader.nextSsdCheckAtMs && map.reweights === leader.ssdCheckReweights) return;
   leader.nextSsdCheckAtMs = nowMs + CHECK_INTERVAL_MS;
   const { ssdMoveAtMs } = leader;
-  const map = pendingMapOf(leader.pipeline);
   const postpone = (pool: PoolId, delayMs: number) =>
     ssdMoveAtMs.set(pool, Math.max(ssdMoveAtMs.get(pool) ?? 0, nowMs + delayMs));
   for (const [pool, { name }] of map.poolSettings) {
@@ -65,6 +66,7 @@ export function placeMetadataPools(
     proposeEdit(state, leader, () => move, { author: state.name }, nowMs);
     return;
   }
+  leader.ssdCheckReweights = map.reweights;
 }
 
 function planMove(context: PoolContext, leader: LeaderState, summary: PgSummary): Edit | undefined {

@@ -99,6 +99,15 @@ test("restores redundancy when an SSD is out, and returns only a day later", () 
   expect([cluster.after(SETTLE_MS), cluster.after(RETURN_DELAY_MS)]).toEqual([false, true]);
 });
 
+test("leaves SSDs that are all out without waiting for the next periodic check", () => {
+  const cluster = new MixedCluster();
+  expect(cluster.after(SETTLE_MS)).toBe(true);
+  cluster.apply({ type: "osdOut", osds: [0, 2, 4].map(osdId) });
+  cluster.runFor(2_000);
+  cluster.publishAll();
+  expect(cluster.isOnSsds).toBe(false);
+});
+
 test("stays when a whole host is out, because hard disks would add no replica", () => {
   const cluster = new MixedCluster();
   cluster.after(SETTLE_MS);
