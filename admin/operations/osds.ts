@@ -166,7 +166,9 @@ async function requireSafeToDestroy(context: OperationContext, osd: OsdId): Prom
   const reason = await whyRejected(context, { type: "osdSafeToDestroy", osds: [osd] });
   if (reason === undefined) return;
   const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
-  throw errorWithHint("REJECTED", reason, hint);
+  const isDown = (await context.map()).osds.get(osd)?.up === false;
+  const reuse = ' If no other OSD can take it, see "Replacing a disk" in the operations guide.';
+  throw errorWithHint("REJECTED", reason, isDown ? hint + reuse : hint);
 }
 
 async function remove(

@@ -269,13 +269,17 @@ export abstract class DaemonAgent<L extends Layout> {
     await this.updateCredentials?.(withoutDaemon(this.layout, entry.name));
     // A disk's directory is kept, because it is a mount point. Another disk may be mounted there now.
     const isDeleted = !entry.disk || (await deleteOsdData(entry.disk, this.layout.cluster, osd));
-    // Free the space on a shared metadata disk even if the data disk has failed.
-    if (entry.metadata) await rm(entry.metadata, { recursive: true, force: true });
-    await this.deleteFiles(entry.name);
-    await this.saveLayout(withoutDaemon(this.layout, entry.name));
-    const text = isDeleted
+    let text = isDeleted
       ? `osd.${osd} removed and its data deleted`
       : `osd.${osd} removed; its disk was not found, so ${entry.metadata ? "only its metadata" : "no data"} was deleted`;
+    // Either disk may have failed. Leftover metadata is harmless, because no other OSD has its UUID.
+    if (entry.metadata) {
+      await rm(entry.metadata, { recursive: true, force: true }).catch(({ code }) => {
+        text = `osd.${osd} removed, but ${entry.metadata} could not be deleted (${code})`;
+      });
+    }
+    await this.deleteFiles(entry.name);
+    await this.saveLayout(withoutDaemon(this.layout, entry.name));
     this.options.notify(text);
     return done(text, osd);
   }

@@ -1,6 +1,6 @@
 /** Changing and removing hosts, with a real controller and a host agent that runs no processes. */
 import { readdirSync } from "node:fs";
-import { mkdir, rename } from "node:fs/promises";
+import { mkdir, rename, symlink } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
@@ -155,7 +155,7 @@ test("an added disk gets the host's kind of blob store", async () => {
   expect(await readIdentity(diskOf(4))).toMatchObject({ blobStore: "files" });
 });
 
-test("OSDs share a metadata disk, and osd rm frees its part even without the data disk", async () => {
+test("OSDs share a metadata disk, and osd rm works if either disk has failed", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3]);
   const ssd = join(root, "ssd");
@@ -180,6 +180,12 @@ test("OSDs share a metadata disk, and osd rm frees its part even without the dat
   await kelp.reportStats();
   await kelp.out("osd", "rm", "4");
   expect(readdirSync(ssd)).toEqual([`osd-${(await readIdentity(diskOf(5)))?.uuid}`]);
+  // A link to itself makes every access fail.
+  await rename(ssd, join(root, "failed-ssd"));
+  await symlink(ssd, ssd);
+  await kelp.reportStats();
+  await kelp.out("osd", "rm", "5");
+  expect(readdirSync(diskOf(5))).toEqual([]);
 });
 
 test("osd kill is recorded even if the agent does not confirm it", async () => {
