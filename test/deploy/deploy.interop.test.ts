@@ -251,7 +251,8 @@ function describeChart(directory: string): void {
   });
 
   test("its pods form a cluster across zones, and their probes track it", TIMEOUT, async () => {
-    const values = "failureDomain=zone gateway.replicas=1 nbd.enabled=true nbd.replicas=1";
+    const values = `failureDomain=zone gateway.replicas=1 nbd.enabled=true nbd.replicas=1
+      osd.metadataStorage.size=4Gi`;
     await helm("install", "full", values);
     const pods = openPods("full");
     const names = await pods.load(8);
@@ -267,6 +268,7 @@ function describeChart(directory: string): void {
       "root=default zone=c host=node2",
     ]);
     expect(await kelp(admin, "pool get gateway.data")).toContain("replicated_zone");
+    expect(await containers.podman("exec", osd0, "ls", "/var/lib/kelp-metadata")).toMatch(/^osd-/);
     await expect(kelp(osd0, "user ls")).rejects.toThrow(/osd credential "osds"/);
     for (const name of names.filter((each) => !each.includes("monitor")))
       expect(await containers.podman("exec", name, "ls", "/etc/kelp/key")).toBe("");

@@ -14,7 +14,7 @@ const TIMEOUT_MS = 300_000;
 const ADDRESS = "198.18.0.1";
 const CREDENTIAL = "/var/lib/kelp/tls/gateway.host1.pem";
 const CREATE_ROOT = `
-  chmod 755 .; mkdir -p usr etc/systemd/system opt/bin mnt/disk1 var/lib var/log
+  chmod 755 .; mkdir -p usr etc/systemd/system opt/bin mnt/disk1 mnt/ssd var/lib var/log
   for each in bin sbin lib lib64; do ln -s usr/$each $each; done
   cp -L /etc/os-release /etc/passwd /etc/group /etc/login.defs /etc/hosts etc
   touch etc/machine-id; ln -s /opt/kelp/dist/cli/main.js opt/main.js
@@ -68,7 +68,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
     useContainer();
 
     test("resumes a killed bootstrap, and serves S3 on a privileged port", async () => {
-      const bootstrap = `kelp bootstrap --name host1 --address ${ADDRESS} --port 443 --disk /mnt/disk1 --systemd`;
+      const bootstrap = `kelp bootstrap --name host1 --address ${ADDRESS} --port 443 --disk /mnt/disk1 --metadata-disk /mnt/ssd --systemd`;
       await run(`${bootstrap} & until [ -e /var/lib/kelp/mon.1/kelp ]; do kill -0 $!; sleep 0.05; done
         kill -9 $!; while pgrep -f '^/opt/bin/node'; do sleep 0.1; done; [ ! -e /var/lib/kelp/host.json ]`);
       expect(await run(bootstrap)).toContain("--disk DIR --systemd");
@@ -98,6 +98,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
         "cat /var/lib/kelp/key",
         "ls /var/lib/kelp/tls",
         "ls /mnt/disk1/store",
+        "ls /mnt/ssd/osd-*/meta",
         "ln -s key /var/lib/kelp/keystone.json",
         `python3 -c 'import socket; socket.socket(socket.AF_UNIX).connect("/run/kelp-nbd.sock")'`,
         ...others.flatMap((other) => [`kill -USR1 ${other}`, `cat /proc/${other}/environ`]),
