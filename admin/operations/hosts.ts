@@ -2,7 +2,7 @@
  * Operations on hosts. A host is known by the name that its OSDs and its agent report. Monitors
  * report no host name, so they are matched by address.
  */
-import { peakUtilization } from "../../cluster/message/osd-report.ts";
+
 import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
 import { formatPercent, formatQuantity, sanitize } from "../../cluster/base/format.ts";
@@ -34,6 +34,7 @@ import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { isOsd } from "../../cluster/map/placement.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import type { Command, Impact } from "../../cluster/message/command.ts";
+import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
 import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";

@@ -42,9 +42,9 @@ import {
   type Column,
   formatFields,
   formatTable,
+  numberColumn,
   RIGHT,
   type TableOptions,
-  numberColumn,
   tabulate,
 } from "../../output/table.ts";
 import { deviceClassOf } from "../crush/crush-items.ts";

@@ -154,7 +154,11 @@ const ROW: OsdDfRow = {
 test("osd df fits 80 columns and shows dashes for OSDs without statistics", () => {
   const unreported = { ...ROW, osd: osdId(123), isHeard: false, isUp: false, reweight: 0 };
   const lines = formatOsdDf({
-    rows: [{ ...ROW, metadata: { totalBytes: 4 * GIB, usedBytes: 3 * GIB } }, { ...ROW, osd: osdId(1), totalBytes: 9.5 * 2 ** 40, variance: 1.234 }, unreported],
+    rows: [
+      { ...ROW, metadata: { totalBytes: 4 * GIB, usedBytes: 3 * GIB } },
+      { ...ROW, osd: osdId(1), totalBytes: 9.5 * 2 ** 40, variance: 1.234 },
+      unreported,
+    ],
     totalBytes: 10 * 2 ** 40,
     usedBytes: 50 * GIB,
     utilization: 0.005,
