@@ -35,6 +35,7 @@ export interface SegmentBlobStoreOptions {
   /** Set after a file repair, which may have dropped records of the index. */
   readonly isIndexRepaired?: boolean;
   readonly files: SegmentFiles;
+  readonly segmentBytes?: number;
   /** Used in error messages, for example "the segment index in /var/lib/kelp/osd.3". */
   readonly name: string;
 }
@@ -67,7 +68,7 @@ export class SegmentBlobStore implements BlobStore, CleanableStore<number> {
 
   /** On success the store takes ownership of its components; on failure the caller closes them. */
   static async open(options: SegmentBlobStoreOptions): Promise<SegmentBlobStore> {
-    const { name, files, isIndexRepaired = false } = options;
+    const { name, files, segmentBytes, isIndexRepaired = false } = options;
     const remedy = "recover this OSD from its peers";
     const index = new SegmentIndex(
       await openChecksummedStore(options.index, {
@@ -78,7 +79,7 @@ export class SegmentBlobStore implements BlobStore, CleanableStore<number> {
     );
     const sizes = await index.load();
     if (isIndexRepaired) await index.rebuild();
-    const log = await SegmentLog.open(files, await index.readCheckpoint(), sizes);
+    const log = await SegmentLog.open(files, await index.readCheckpoint(), sizes, segmentBytes);
     return new SegmentBlobStore(options, index, log);
   }
 

@@ -21,7 +21,7 @@ import {
 } from "./segment-files.ts";
 import { type BlobLocation, type LogPosition, logPosition } from "./segment-index.ts";
 
-/** A segment is sealed once it has this size. The cleaner rewrites one segment at a time. */
+/** By default, a segment is sealed at this size. The cleaner rewrites one segment at a time. */
 export const SEGMENT_BYTES = 32 << 20;
 /** A group of this size accepts no further appends. Bounds the latency of one sync. */
 const MAX_GROUP_BYTES = 8 << 20;
@@ -59,6 +59,7 @@ export class SegmentLog {
   /** Durable blobs that the index does not have yet. Changes in the same tick as `end`. */
   readonly unindexed = new Map<number, BlobLocation>();
   readonly #files: SegmentFiles;
+  readonly #segmentBytes: number;
   #end: LogPosition;
   #writer: SegmentWriter | undefined;
   /** The group that new appends join, until its write starts. */
@@ -66,7 +67,8 @@ export class SegmentLog {
   /** The last queued write. A rejection propagates to all later ones (invariant R5). */
   #tail: Promise<unknown> = Promise.resolve();
 
-  private constructor(files: SegmentFiles, sizes: Map<number, number>, end: LogPosition) {
+  private constructor(files: SegmentFiles, sizes: Map<number, number>, end: LogPosition, segmentBytes: number) {
+    this.#segmentBytes = segmentBytes;
     this.#files = files;
     this.sizes = sizes;
     this.#end = end;
@@ -77,6 +79,7 @@ export class SegmentLog {
     files: SegmentFiles,
     checkpoint: LogPosition,
     recordedSizes: ReadonlyMap<number, number>,
+    segmentBytes = SEGMENT_BYTES,
   ): Promise<SegmentLog> {
     // Replay needs exact sizes. The others only steer the cleaner.
     const sizes = await files.list((segment) =>
@@ -86,7 +89,7 @@ export class SegmentLog {
       .filter((segment) => segment >= checkpoint.segment)
       .sort((left, right) => left - right);
     const end = { segment: (recent.at(-1) ?? checkpoint.segment) + 1, offset: 0 };
-    const log = new SegmentLog(files, sizes, end);
+    const log = new SegmentLog(files, sizes, end, segmentBytes);
     for (const segment of recent) {
       let position: LogPosition | undefined =
         segment === checkpoint.segment ? checkpoint : { segment, offset: 0 };
@@ -150,7 +153,7 @@ export class SegmentLog {
 
   async #write(group: Group): Promise<LogPosition> {
     if (this.#openGroup === group) this.#openGroup = undefined;
-    if (this.#end.offset >= SEGMENT_BYTES) await this.#sealActive();
+    if (this.#end.offset >= this.#segmentBytes) await this.#sealActive();
     const { segment, offset } = this.#end;
     this.#writer ??= await this.#files.create(segment);
     const encodeHeader = () =>

@@ -235,8 +235,10 @@ class StoreOpener {
     const marker = join(directory, REBUILD_FILE);
     const isIndexRepaired = await exists(marker);
     const name = `the segment index in ${directory}`;
+    // Cleaning stores a segment twice for a moment, so a small disk gets smaller segments.
+    const segmentBytes = (await new DiskSpace(directory).choosePartitionBytes()) / 2;
     const segments = this.#track(
-      await SegmentBlobStore.open({ smallBlobs, index, isIndexRepaired, files, name }),
+      await SegmentBlobStore.open({ smallBlobs, index, isIndexRepaired, files, segmentBytes, name }),
     );
     if (isIndexRepaired) await rm(marker);
     return segments;

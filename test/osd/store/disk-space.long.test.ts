@@ -1,4 +1,4 @@
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
@@ -46,6 +46,15 @@ withTmpfs.each(BLOB_STORE_KINDS)(
     expect(hasBallast()).toBe(true);
   },
 );
+
+withTmpfs("a small disk gets small segments", async () => {
+  const { directory } = mount(128 * MIB);
+  const store = await openLevelObjectStore({ directory, blobStore: "files", create: true });
+  onTestFinished(() => store.close());
+  for (const name of "abc")
+    await writeFull(store, await store.open(keyOf(name)), patternOf(3 * MIB, 1));
+  expect(readdirSync(join(directory, "segments")).length).toBeGreaterThan(2);
+});
 
 withTmpfs("a running store keeps its ballast until a compaction can use it", async () => {
   const { disk, directory } = mount(64 * MIB);
