@@ -5,8 +5,10 @@ import { totalmem } from "node:os";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { isSystemError } from "../../cluster/base/operation-error.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
 import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
+import { fileError } from "../blob/file-reader.ts";
 import { KvBlobStore } from "../blob/kv-blob-store.ts";
 import { memoryBudget } from "../config/osd-memory.ts";
 import type { JournalFile } from "../store/journal-file.ts";
@@ -64,6 +66,7 @@ export function directoryDisk(
           log?.info(`converting the store in ${directory}: ${percent}% (a restart begins again)`),
         onRepair: (problem) => log?.warn(`repairing the store in ${directory}: ${problem}`),
       }).catch((error: unknown) => {
+        if (isSystemError(error)) throw fileError(error, "open the store in", directory);
         throw addReplacementHint(error, osd);
       }),
     record: (identity, osd) => recordOsd(directory, identity, osd),

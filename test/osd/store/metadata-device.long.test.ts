@@ -57,6 +57,13 @@ test.each(BLOB_STORE_KINDS)(
   },
 );
 
+test("reports an unreadable device as a disk failure", async () => {
+  const { metadata, restart } = await createOsd(temporaryDirectory());
+  await rm(join(metadata, "generation"));
+  await mkdir(join(metadata, "generation"));
+  await expect(restart()).rejects.toMatchObject({ code: "STORE_FAILED" });
+});
+
 test("refuses an unmounted or swapped device, and follows one that has moved", async () => {
   const [mount, moved] = [temporaryDirectory(), temporaryDirectory()];
   const { directory, restart } = await createOsd(mount);
