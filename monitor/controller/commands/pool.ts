@@ -22,7 +22,7 @@ import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { type CrushMap, RULE_TYPE } from "../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
-import { AUTOMATIC_RULE, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
+import { AUTOMATIC_RULE, pinChosenRules, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { formatChoices, isRejection } from "./format.ts";
 import { rejectUnknownRule } from "./lookup.ts";
@@ -270,7 +270,8 @@ export function poolSet(
   const values = fields
     .map((field) => `${settingName(field)} ${String(command[field])}`)
     .join(", ");
-  return isSameSettings(settings, pool.settings)
+  const changesPin = pinChosenRules(pending, pending, command) !== pending;
+  return isSameSettings(settings, pool.settings) && !changesPin
     ? edit(pending, `pool "${command.name}" already has ${values}`)
     : edit(map, `set ${values} on pool "${command.name}"`);
 }

@@ -5,6 +5,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PoolInfo, PoolSettings } from "../../../cluster/map/pool-info.ts";
 import { analyzeRule } from "../../../cluster/map/rule-constraints.ts";
+import { peakUtilization } from "../../../cluster/message/osd-report.ts";
 import { MAX_LISTED_POOLS, type PoolDfRow } from "../../../cluster/message/query.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { ratio } from "./osd-df.ts";
@@ -110,6 +111,7 @@ function computeAvailableBytes(
   for (const { osds, newest } of groupByDisk(stats, fractions.keys())) {
     const { stat } = newest;
     if (stat.totalBytes === 0) continue;
+    if (peakUtilization(stat) >= map.ratios.full) return 0;
     const fraction = osds.reduce((sum, osd) => sum + (fractions.get(osd) ?? 0), 0);
     const free = Math.max(0, stat.totalBytes * map.ratios.full - stat.usedBytes);
     minAvailable = Math.min(minAvailable ?? Number.POSITIVE_INFINITY, free / fraction);

@@ -74,6 +74,13 @@ describe("a pool's available space", () => {
     expect(df(mapOf(weights, { size }), { used })?.maxAvailBytes).toBeCloseTo(expected);
   });
 
+  test("is 0 if a metadata device is full", () => {
+    const [map, osds] = [mapOf([1, 1, 1], {}), createOsdStats()];
+    const stat = osdStat({ usedBytes: 0, metadata: { totalBytes: 100, usedBytes: 96 } });
+    recordOsdStat(osds, map, report(map, 0, { stat }), 0);
+    expect(computePoolDf(osds, map, summaryOf(map, {}))[0]?.maxAvailBytes).toBe(0);
+  });
+
   test("does not count OSDs that are out", () => {
     const map = withOut(mapOf([1, 1, 1], { size: 2 }), 1);
     expect(df(map, { used: [0, 900, 0] })?.maxAvailBytes).toBeCloseTo(950);
