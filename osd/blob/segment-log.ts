@@ -67,7 +67,12 @@ export class SegmentLog {
   /** The last queued write. A rejection propagates to all later ones (invariant R5). */
   #tail: Promise<unknown> = Promise.resolve();
 
-  private constructor(files: SegmentFiles, sizes: Map<number, number>, end: LogPosition, segmentBytes: number) {
+  private constructor(
+    files: SegmentFiles,
+    sizes: Map<number, number>,
+    end: LogPosition,
+    segmentBytes: number,
+  ) {
     this.#segmentBytes = segmentBytes;
     this.#files = files;
     this.sizes = sizes;

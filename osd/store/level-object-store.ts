@@ -238,7 +238,14 @@ class StoreOpener {
     // Cleaning stores a segment twice for a moment, so a small disk gets smaller segments.
     const segmentBytes = (await new DiskSpace(directory).choosePartitionBytes()) / 2;
     const segments = this.#track(
-      await SegmentBlobStore.open({ smallBlobs, index, isIndexRepaired, files, segmentBytes, name }),
+      await SegmentBlobStore.open({
+        smallBlobs,
+        index,
+        isIndexRepaired,
+        files,
+        segmentBytes,
+        name,
+      }),
     );
     if (isIndexRepaired) await rm(marker);
     return segments;
