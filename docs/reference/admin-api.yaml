@@ -4313,6 +4313,21 @@ paths:
                           type: number
                         variance:
                           type: number
+                        metadata:
+                          type: object
+                          properties:
+                            totalBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            usedBytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                          required:
+                            - totalBytes
+                            - usedBytes
+                          additionalProperties: false
                         pgCount:
                           type: integer
                           minimum: 0

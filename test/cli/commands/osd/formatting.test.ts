@@ -177,8 +177,8 @@ test("osd df fits 80 columns and shows dashes for OSDs without statistics", () =
     MIN/MAX VAR: 1.00/1.23  STDDEV: 3.21
 
     Metadata devices:
-    ID   SIZE   USED  %USED
-     0  4 GiB  3 GiB  75.0%
+    ID     SIZE     USED  %USED
+     0  4.0 GiB  3.0 GiB  75.0%
     "
   `);
 });
