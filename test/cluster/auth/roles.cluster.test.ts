@@ -79,6 +79,7 @@ describe("znodes", () => {
     auth: [EVERYONE, OWNERS],
     backup: [OWNERS, OWNERS],
     build: [OWNERS, OWNERS],
+    check: [OWNERS, OWNERS],
     cluster: [EVERYONE, OWNERS],
     config: [EVERYONE, OWNERS],
     controller: [EVERYONE, OWNERS],
