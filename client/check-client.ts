@@ -5,7 +5,7 @@
  * unavailable for the lifetime of the client, so that a check waits for it only once.
  *
  * Checkers have a fixed number of requests in flight, so the client paces them by delaying responses
- * that were slow. An idle cluster is checked at full speed, and a busy one gets about a third of the load.
+ * that were slow. The request rate falls to about a third when latency is far above the target.
  */
 import { type Clock, sleep } from "../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../cluster/base/error.ts";

@@ -78,8 +78,8 @@ export interface CheckContext {
   /** Called with the number of items examined since the previous call. */
   readonly onProgress: (count: number) => void;
   /**
-   * Runs `check`, unless an interrupted check has found the subject with this ID intact. `check` can
-   * pass `advance` the position before which it has reported everything, and may skip up to `start`.
+   * Runs `check`, unless an interrupted check has found the subject with this ID intact. `check` may
+   * skip the items before `start`. It calls `advance` once it has reported all findings before a position.
    */
   readonly resume: (
     id: string,

@@ -111,7 +111,7 @@ export class Checkpoint {
     this.#savedAtMs = this.#zookeeper.clock.nowMs();
   }
 
-  /** Reports have no time, so any may be newer than the checkpoint. A full list drops reports. */
+  /** Damage reports have no timestamp, so any may postdate the checkpoint. A full list may omit some. */
   async #isReported(name: string): Promise<boolean> {
     for (const role of SERVICE_ROLES) {
       const entries = await updateDamageList(this.#zookeeper, role, (same) => same);

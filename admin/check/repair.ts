@@ -99,10 +99,11 @@ class Repair {
     pass.checkpoint = this.#pass.checkpoint;
     const summary = await pass.run(async (checker, subject, isReported) => {
       const result = this.#results.get(formatSubject(subject));
-      // A report may be newer than the first pass.
+      // A damage report may be newer than the first pass.
       if (result === "intact" && !isReported) return createCounts();
       if (typeof result === "object") pass.context.report(result);
-      // A repair has accounted for the lost PGs. A later check does not know that, so it cannot resume.
+      // A repair has accounted for the lost PGs. A later check would not know that, so the result
+      // for a repaired subject is kept out of the checkpoint.
       return await pass.checkSubject(
         checker,
         subject,

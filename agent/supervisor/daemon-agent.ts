@@ -11,6 +11,7 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
 import { agentName } from "../../cluster/coordination/agent-requests.ts";
 import { fingerprintOf, openKeyFiles, stageIdOf } from "../../cluster/coordination/key-rotation.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
@@ -77,7 +78,7 @@ export abstract class DaemonAgent<L extends Layout> {
   protected readonly options: DaemonAgentOptions<L>;
   protected layout: L;
   readonly #messenger: DeferredMessenger<AgentMessage>;
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
   /** Decrypts new key files. It is never stored, so a copy of the host's disk does not reveal it. */
   readonly #deliveryKey = generateKeyPairSync("ec", { namedCurve: "P-256" });
   #hasChangedKeys = false;
@@ -144,9 +145,7 @@ export abstract class DaemonAgent<L extends Layout> {
   }
 
   protected enqueue<Result>(work: () => Promise<Result>): Promise<Result | AgentResponse> {
-    const done = this.#queue.then(work).catch(toErrorResponse);
-    this.#queue = done.catch(() => {});
-    return done;
+    return this.#queue.run(work).catch(toErrorResponse);
   }
 
   protected launch(name: string, text: string, osd?: OsdId): PendingStart {

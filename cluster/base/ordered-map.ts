@@ -187,25 +187,25 @@ function endPosition<V>(chunks: readonly Chunk<V>[], { lt, lte }: ScanOptions): 
 function lowerBound<V>(chunks: readonly Chunk<V>[], key: Uint8Array): Position {
   const chunk = findChunk(chunks, key);
   const keys = chunks[chunk]?.keys ?? [];
-  return { chunk, index: partition(keys, (other) => compareBytes(other, key) < 0) };
+  return { chunk, index: partitionPoint(keys, (other) => compareBytes(other, key) < 0) };
 }
 
 /** Returns the position of the first key that is greater than `key`. */
 function upperBound<V>(chunks: readonly Chunk<V>[], key: Uint8Array): Position {
   const chunk = findChunk(chunks, key);
   const keys = chunks[chunk]?.keys ?? [];
-  return { chunk, index: partition(keys, (other) => compareBytes(other, key) <= 0) };
+  return { chunk, index: partitionPoint(keys, (other) => compareBytes(other, key) <= 0) };
 }
 
 /** Returns the last chunk whose first key is not greater than `key`, or else the first chunk. */
 function findChunk<V>(chunks: readonly Chunk<V>[], key: Uint8Array): number {
   const startsAtOrBeforeKey = (chunk: Chunk<V>) =>
     compareBytes(chunk.keys[0] as Uint8Array, key) <= 0;
-  return Math.max(0, partition(chunks, startsAtOrBeforeKey) - 1);
+  return Math.max(0, partitionPoint(chunks, startsAtOrBeforeKey) - 1);
 }
 
 /** Binary search: returns the length of the prefix of `items` for which `isLeft` holds. */
-function partition<T>(items: readonly T[], isLeft: (item: T) => boolean): number {
+export function partitionPoint<T>(items: readonly T[], isLeft: (item: T) => boolean): number {
   let low = 0;
   let high = items.length;
   while (low < high) {

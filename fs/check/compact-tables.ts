@@ -1,7 +1,7 @@
 /** Tables that keep millions of items in a few bytes each, outside the JavaScript heap. */
 import { deflateRawSync, inflateRawSync } from "node:zlib";
+import { partitionPoint } from "../../cluster/base/ordered-map.ts";
 import { bytes, decode, encode, list, record, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
-import { partitionPoint } from "../store/page-cache.ts";
 
 const NUMBERS_PER_CHUNK = 256;
 const ITEMS_PER_BLOCK = 256;

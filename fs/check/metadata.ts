@@ -50,7 +50,7 @@ export class Metadata {
   readonly mismatches: MetadataProblem[] = [];
   /** The inodes that are in no directory. */
   readonly orphans = new Set<number>();
-  /** By object number. Zero if no extent uses the object. */
+  /** The length of each extent by object number, or VERIFIED. Zero if no extent uses the object. */
   readonly extentLengths = new SparseArray(Int32Array);
   /** The lowest counters that fit the tables. */
   readonly counters = { nextIno: ROOT_INO, nextObject: 0, inodeCount: 0, usedBytes: 0 };
@@ -63,7 +63,7 @@ export class Metadata {
     directory: new SparseArray(Float64Array),
     key: new SparseArray(Float64Array),
   };
-  /** Includes the root. */
+  /** The number of inodes that the tree walk has reached, including the root. */
   #reachedCount = 1;
 
   private constructor(snapshot: MetadataSnapshot) {

@@ -4,7 +4,7 @@
  * A stored item differs from its value at a checkpoint only if a later journal record has changed
  * it (invariant F1). The shards can therefore be read at any time, provided that all records since
  * that checkpoint are applied on top. The shards' items are kept compressed, and only changed items
- * are objects.
+ * are kept decoded.
  */
 
 import { type CheckContext, isUnavailable } from "../../client/damage.ts";
@@ -203,12 +203,8 @@ export class MetadataSnapshot {
   /** Applies the readable records up to `head`, and returns the number of the others. */
   async applyRecords(head: JournalHead): Promise<number> {
     let missingCount = head.sequence - this.#sequence;
-    for await (const { changes } of readRecords(
-      this.#context.client,
-      this.#layout,
-      this.#sequence,
-      head,
-    )) {
+    const { client } = this.#context;
+    for await (const { changes } of readRecords(client, this.#layout, this.#sequence, head)) {
       for (const { table, key, item } of changes) this.set(table, key, item);
       missingCount -= 1;
     }

@@ -2,6 +2,7 @@
  * The metadata cache. A page holds all items in one key range of a table, so it also answers
  * lookups of absent keys. Pages exist only in memory, and evicting one never requires a write.
  */
+import { partitionPoint } from "../../cluster/base/ordered-map.ts";
 import { END_KEY, kindOf, measureItem, type Table } from "./schema.ts";
 
 const MAX_CACHE_BYTES = 96 << 20;
@@ -171,16 +172,6 @@ export function findKeyPosition(keys: readonly number[], key: number): number {
 /** Returns the position of the first page that ends after `key`. */
 function findPagePosition(pages: readonly Page[], key: number): number {
   return partitionPoint(pages, ({ until }) => until <= key);
-}
-
-export function partitionPoint<T>(items: readonly T[], isBefore: (item: T) => boolean): number {
-  let low = 0;
-  for (let high = items.length; low < high; ) {
-    const middle = (low + high) >> 1;
-    if (isBefore(items[middle] as T)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 function measureItems(items: readonly object[]): number {

@@ -53,8 +53,8 @@ export class JobRunner {
   /** Alerts from each job's last run. */
   readonly #alerts = new Map<Job, readonly JobAlert[]>();
   readonly #lifetime = new AbortController();
-  /** Set while this gateway is the first. */
-  #leadership: AbortController | undefined;
+  /** Stops the jobs that only the first gateway runs. Undefined on the other gateways. */
+  #undividedJobs: AbortController | undefined;
   #running: Promise<unknown> = Promise.resolve();
 
   constructor(options: JobRunnerOptions) {
@@ -90,14 +90,14 @@ export class JobRunner {
     this.#share = { index, count: gateways.length };
     const local = jobs.filter((job) => job.runsOnEveryGateway);
     if (isStarting) this.#start(local, this.#lifetime.signal);
-    if (index > 0) this.#stopLeaderJobs();
-    else if (this.#leadership === undefined) this.#startLeaderJobs();
+    if (index > 0) this.#stopUndividedJobs();
+    else if (this.#undividedJobs === undefined) this.#startUndividedJobs();
   }
 
   /** Waits only briefly: a job can block on unavailable OSDs, and overlapping runs are safe. */
   async stop(): Promise<void> {
     this.#lifetime.abort();
-    this.#leadership?.abort();
+    this.#undividedJobs?.abort();
     await new Promise<void>((resolve, reject) => {
       const timer = this.#options.clock.after(STOP_TIMEOUT_MS, resolve);
       this.#running.finally(() => timer.cancel()).then(() => resolve(), reject);
@@ -105,9 +105,9 @@ export class JobRunner {
     await Promise.all([this.#membership.stop(), this.#report.stop(), this.#members.stop()]);
   }
 
-  #stopLeaderJobs(): void {
-    this.#leadership?.abort();
-    this.#leadership = undefined;
+  #stopUndividedJobs(): void {
+    this.#undividedJobs?.abort();
+    this.#undividedJobs = undefined;
     for (const job of this.#alerts.keys()) if (!job.runsOnEveryGateway) this.#alerts.delete(job);
     this.#report.update(this.#encodeReport());
   }
@@ -116,10 +116,10 @@ export class JobRunner {
     return encode(jobReport, { alerts: [...this.#alerts.values()].flat() });
   }
 
-  #startLeaderJobs(): void {
-    this.#leadership = new AbortController();
+  #startUndividedJobs(): void {
+    this.#undividedJobs = new AbortController();
     const jobs = this.#options.jobs.filter((job) => !job.runsOnEveryGateway);
-    this.#start(jobs, this.#leadership.signal);
+    this.#start(jobs, this.#undividedJobs.signal);
   }
 
   #start(jobs: readonly Job[], signal: AbortSignal): void {

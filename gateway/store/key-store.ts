@@ -157,7 +157,7 @@ export class KeyStore {
     return deriveKey(this.#customerSalt, "customer key", toHex(customerKey));
   }
 
-  /** Returns all keys in name order, including damaged ones. An invalid name was never a key. */
+  /** Returns all keys in name order, including damaged ones. Skips entries with invalid names. */
   async list(): Promise<KeySummary[]> {
     const keys: KeySummary[] = [];
     for await (const entry of this.#root.listOmapEntries()) {

@@ -50,7 +50,7 @@ interface Account {
     | undefined;
   /** The result of the last summation that succeeded. */
   lastBaseline?: Usage;
-  /** Writes use `lastBaseline` without waiting, from a timeout until a summation succeeds. */
+  /** Whether the last summation timed out. Writes then use `lastBaseline` without waiting. */
   hasTimedOut?: boolean;
 }
 

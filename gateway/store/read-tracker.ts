@@ -71,7 +71,7 @@ export class ReadTracker {
   /** Reads of striped versions. */
   readonly #stripedReads = new Set<Read>();
   #timer: Timer | undefined;
-  /** On the monotonic clock. Undefined if this gateway holds no lease. */
+  /** When the lease was last written, on the monotonic clock. Undefined if there is no lease. */
   #renewedAtMs: number | undefined;
   #isUpdating = false;
 
@@ -229,7 +229,7 @@ export interface ReadLeases {
   minSafeAgeMs: number;
 }
 
-/** Also removes the leases that have expired. */
+/** Reads the leases of all gateways, and removes those that have expired. */
 export async function loadReadLeases({ client, pool }: LongReadStore): Promise<ReadLeases> {
   const address = { pool, object: LONG_READS_OBJECT };
   const leases: ReadLeases = { gateways: [], pinned: new Set(), minSafeAgeMs: 0 };

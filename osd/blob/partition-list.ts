@@ -2,6 +2,7 @@
  * The sealed partitions, from the oldest to the newest. Their ranges of blob numbers ascend, but
  * neighbours can overlap, because writes complete out of order and the journal is replayed.
  */
+import { partitionPoint } from "../../cluster/base/ordered-map.ts";
 import type { BlobRange } from "./blob-store.ts";
 import type { Partition } from "./partition-index.ts";
 
@@ -72,12 +73,6 @@ export class PartitionList {
 
   /** Binary search for the first slot that matches. */
   #search(matches: (slot: Slot) => boolean): number {
-    let [low, high] = [0, this.#slots.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (matches(this.#slots[middle] as Slot)) high = middle;
-      else low = middle + 1;
-    }
-    return low;
+    return partitionPoint(this.#slots, (slot) => !matches(slot));
   }
 }

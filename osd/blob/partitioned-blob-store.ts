@@ -70,7 +70,6 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   /** Stays set after a failure, which then fails all writes (invariant R5). */
   #rotation: Promise<void> | undefined;
   #hasFailed = false;
-  /** Settles when the last queued holder of the index lock has released it. */
   readonly #indexChanges = new SerialQueue();
   #closed: Promise<void> | undefined;
 

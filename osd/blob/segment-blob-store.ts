@@ -53,7 +53,6 @@ export class SegmentBlobStore implements BlobStore, CleanableStore<number> {
   readonly #index: SegmentIndex;
   readonly #log: SegmentLog;
   readonly #readTracker = new ReadTracker();
-  /** Settles when the last queued holder of the index lock has released it. */
   readonly #indexChanges = new SerialQueue();
   #failure: { readonly error: unknown } | undefined;
   #closed: Promise<void> | undefined;

@@ -5,6 +5,7 @@
  * agree on all earlier entries that both still have.
  */
 import { assert } from "../../../cluster/base/assert.ts";
+import { partitionPoint } from "../../../cluster/base/ordered-map.ts";
 import {
   compareVersions,
   isSameVersion,
@@ -115,15 +116,8 @@ export class PgLog {
   /** Returns the newest version that is not after `version`, or undefined if the tail is newer. */
   latestAtOrBefore(version: ObjectVersion): ObjectVersion | undefined {
     if (compareVersions(version, this.#tail) < 0) return undefined;
-    let low = 0;
-    let high = this.#entries.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (compareVersions((this.#entries[middle] as PackedEntry).version, version) <= 0) {
-        low = middle + 1;
-      } else high = middle;
-    }
-    return low === 0 ? this.#tail : (this.#entries[low - 1] as PackedEntry).version;
+    const isAtOrBefore = (entry: PackedEntry) => compareVersions(entry.version, version) <= 0;
+    return this.#entries[partitionPoint(this.#entries, isAtOrBefore) - 1]?.version ?? this.#tail;
   }
 
   /** Returns the entries after `number`, oldest first. */
