@@ -9,21 +9,18 @@ import {
   needsDriveCacheFlush,
   syncDirectory,
 } from "../../cluster/kv/durable-directory.ts";
+import { allocateAligned, openDirect, writeDirect } from "./direct-io.ts";
 import { FileReader, fileError } from "./file-reader.ts";
 
 /** Direct I/O needs offsets, lengths and memory that are aligned to this size. */
 export const BLOCK_BYTES = 4 << 10;
 /** Smaller appends go through the page cache, where reads then find them. */
 export const MIN_DIRECT_BYTES = 512 << 10;
-/** 8 MiB, in WebAssembly pages. */
-const DIRECT_BUFFER_PAGES = 128;
+const DIRECT_BUFFER_BYTES = 8 << 20;
 const NAME_DIGITS = 10;
 const NAME_PATTERN = /^\d+\.seg$/;
 const APPEND_FLAGS = constants.O_WRONLY | constants.O_APPEND | constants.O_DSYNC;
 const CREATE_FLAGS = APPEND_FLAGS | constants.O_CREAT | constants.O_EXCL;
-
-/** WebAssembly memory is the only page-aligned buffer that JavaScript can allocate. */
-declare const WebAssembly: { Memory: new (pages: { initial: number }) => { buffer: ArrayBuffer } };
 
 export interface SegmentWriter {
   /**
@@ -89,7 +86,8 @@ export class SegmentDirectory implements SegmentFiles {
       await handle.close();
       throw fileError(error, "create", path);
     }
-    const direct = await openDirect(path);
+    // Allocating page cache would take a quarter of the CPU time of a large append.
+    const direct = await openDirect(path, APPEND_FLAGS);
     let size = 0;
     const append = async (parts: readonly Uint8Array[]): Promise<void> => {
       const start = size;
@@ -97,9 +95,7 @@ export class SegmentDirectory implements SegmentFiles {
       const isAligned = start % BLOCK_BYTES === 0 && size % BLOCK_BYTES === 0;
       if (direct === undefined || !isAligned || size - start < MIN_DIRECT_BYTES)
         return await writeFully(handle, parts);
-      this.#directBuffer ??= new Uint8Array(
-        new WebAssembly.Memory({ initial: DIRECT_BUFFER_PAGES }).buffer,
-      );
+      this.#directBuffer ??= allocateAligned(DIRECT_BUFFER_BYTES);
       for (const bytes of copyInto(this.#directBuffer, parts)) {
         const written = await writeDirect(direct, bytes);
         if (written < bytes.byteLength) await writeFully(handle, [bytes.subarray(written)]);
@@ -129,25 +125,6 @@ export class SegmentDirectory implements SegmentFiles {
 
   #pathOf(segment: number): string {
     return join(this.#directory, `${String(segment).padStart(NAME_DIGITS, "0")}.seg`);
-  }
-}
-
-/**
- * Large appends bypass the page cache, whose allocations would take a quarter of their CPU time.
- * Returns undefined if the platform or the file system has no direct I/O.
- */
-async function openDirect(path: string): Promise<FileHandle | undefined> {
-  if (constants.O_DIRECT === undefined) return undefined;
-  return await open(path, APPEND_FLAGS | constants.O_DIRECT).catch(() => undefined);
-}
-
-/** Returns the number of bytes written, which is 0 if the file system needs a larger alignment. */
-async function writeDirect(handle: FileHandle, bytes: Uint8Array): Promise<number> {
-  try {
-    return (await handle.write(bytes)).bytesWritten;
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EINVAL") return 0;
-    throw error;
   }
 }
 

@@ -7,6 +7,8 @@
  * The commit mark is the sequence number of an entry that was durable when the mark was written. It
  * tells a damaged newest entry from a torn one. It is written lazily and never synced, because an
  * older mark is still true.
+ *
+ * Entries use direct I/O where possible. It is cheaper, and never reads an evicted block from disk.
  */
 import { randomBytes } from "node:crypto";
 import { constants } from "node:fs";
@@ -16,11 +18,15 @@ import { ignoreMissing, needsDriveCacheFlush } from "../../cluster/kv/durable-di
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { readDamagedFile } from "../../cluster/kv/level-check.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
+import { allocateAligned, openDirect, writeDirect } from "../blob/direct-io.ts";
 
 /** Journal alignment. A multiple of the sector size, so a write cannot tear earlier entries. */
 export const BLOCK_BYTES = 4096;
 /** Journal size, much larger than the data that is normally waiting to be applied. */
 const JOURNAL_BYTES = 16 << 20;
+/** Larger entries are rare, and go through the page cache. */
+const MAX_DIRECT_BYTES = 1 << 20;
+const SYNC_FLAGS = constants.O_RDWR | constants.O_DSYNC;
 const SIZE_OFFSET = 8;
 /** The mark has its own sector. Its second half is the complement of the first. */
 const MARK_OFFSET = 512;
@@ -40,7 +46,8 @@ export interface JournalFile {
   read(): Promise<Uint8Array>;
   /**
    * Writes at a block-aligned offset and resolves when the data is durable. A crash during the
-   * write may persist any subset of the blocks. Calls must not overlap.
+   * write may persist any subset of the blocks. The rest of the last block may be zeroed.
+   * Calls must not overlap.
    */
   write(offset: number, bytes: Uint8Array): Promise<void>;
   close(): Promise<void>;
@@ -50,7 +57,7 @@ export interface JournalFile {
 export async function openJournalFile(path: string, { create = false } = {}): Promise<JournalFile> {
   try {
     if (create && (await ignoreMissing(stat(path))) === undefined) await createFile(path);
-    const handle = await ignoreMissing(open(path, constants.O_RDWR | constants.O_DSYNC));
+    const handle = await ignoreMissing(open(path, SYNC_FLAGS));
     if (handle === undefined) throw new ClusterError("STORE_CORRUPT", "the file is missing");
     try {
       const header = new DataView(new ArrayBuffer(BLOCK_BYTES));
@@ -59,7 +66,9 @@ export async function openJournalFile(path: string, { create = false } = {}): Pr
       // Truncation would silently drop committed entries.
       if ((await handle.stat()).size !== BLOCK_BYTES + size)
         throw new ClusterError("STORE_CORRUPT", SIZE_MISMATCH);
-      return new DiskFile(path, handle, await open(path, "r+"), header);
+      const markHandle = await open(path, "r+");
+      const directHandle = await openDirect(path, SYNC_FLAGS);
+      return new DiskFile(path, { handle, markHandle, directHandle }, header);
     } catch (error) {
       await handle.close();
       throw error;
@@ -69,22 +78,39 @@ export async function openJournalFile(path: string, { create = false } = {}): Pr
   }
 }
 
+export function roundUpToBlock(size: number): number {
+  return Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
+}
+
+interface JournalHandles {
+  readonly handle: FileHandle;
+  /** Opened without O_DSYNC. */
+  readonly markHandle: FileHandle;
+  readonly directHandle: FileHandle | undefined;
+}
+
 class DiskFile implements JournalFile {
   readonly id: bigint;
   readonly size: number;
   readonly commitMark: number | undefined;
   readonly #path: string;
   readonly #handle: FileHandle;
-  /** A second handle, without O_DSYNC. */
   readonly #markHandle: FileHandle;
+  readonly #directHandle: FileHandle | undefined;
+  #directBuffer: Uint8Array | undefined;
   #committed = 0;
   #markTimer: NodeJS.Timeout | undefined;
-  #marking: Promise<unknown> = Promise.resolve();
+  #lastWrite: Promise<unknown> = Promise.resolve();
 
-  constructor(path: string, handle: FileHandle, markHandle: FileHandle, header: DataView) {
+  constructor(
+    path: string,
+    { handle, markHandle, directHandle }: JournalHandles,
+    header: DataView,
+  ) {
     this.#path = path;
     this.#handle = handle;
     this.#markHandle = markHandle;
+    this.#directHandle = directHandle;
     this.id = header.getBigUint64(0);
     this.size = header.getUint32(SIZE_OFFSET);
     const mark = header.getBigInt64(MARK_OFFSET);
@@ -104,17 +130,8 @@ class DiskFile implements JournalFile {
     }
   }
 
-  async write(offset: number, bytes: Uint8Array): Promise<void> {
-    try {
-      for (let done = 0; done < bytes.byteLength; ) {
-        const position = BLOCK_BYTES + offset + done;
-        const result = await this.#handle.write(bytes, done, bytes.byteLength - done, position);
-        done += result.bytesWritten;
-      }
-      if (needsDriveCacheFlush()) await this.#handle.sync();
-    } catch (error) {
-      throw fileError(error, "write to", this.#path);
-    }
+  write(offset: number, bytes: Uint8Array): Promise<void> {
+    return this.#enqueue(() => this.#writeDurably(BLOCK_BYTES + offset, bytes));
   }
 
   markCommitted(sequence: number): void {
@@ -124,8 +141,40 @@ class DiskFile implements JournalFile {
 
   async close(): Promise<void> {
     if (this.#markTimer !== undefined) this.#writeMark();
-    await this.#marking;
-    await Promise.all([this.#handle.close(), this.#markHandle.close()]);
+    await this.#lastWrite;
+    await Promise.all([
+      this.#handle.close(),
+      this.#markHandle.close(),
+      this.#directHandle?.close(),
+    ]);
+  }
+
+  /**
+   * Runs one write at a time. The mark can share a cached page with entries, so writing it during a
+   * direct write could restore their old contents.
+   */
+  #enqueue<T>(write: () => Promise<T>): Promise<T> {
+    const result = this.#lastWrite.then(write);
+    this.#lastWrite = result.catch(() => undefined);
+    return result;
+  }
+
+  async #writeDurably(position: number, bytes: Uint8Array): Promise<void> {
+    const size = bytes.byteLength;
+    try {
+      let done = 0;
+      if (this.#directHandle !== undefined && size <= MAX_DIRECT_BYTES) {
+        this.#directBuffer ??= allocateAligned(MAX_DIRECT_BYTES);
+        const blocks = this.#directBuffer.subarray(0, roundUpToBlock(size));
+        blocks.fill(0, size).set(bytes);
+        done = await writeDirect(this.#directHandle, blocks, position);
+      }
+      while (done < size)
+        done += (await this.#handle.write(bytes, done, size - done, position + done)).bytesWritten;
+      if (needsDriveCacheFlush()) await this.#handle.sync();
+    } catch (error) {
+      throw fileError(error, "write to", this.#path);
+    }
   }
 
   #writeMark(): void {
@@ -134,9 +183,7 @@ class DiskFile implements JournalFile {
     const mark = Buffer.alloc(MARK_SIZE);
     mark.writeBigInt64BE(BigInt(this.#committed));
     mark.writeBigInt64BE(~BigInt(this.#committed), MARK_SIZE / 2);
-    this.#marking = this.#marking
-      .then(() => this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET))
-      .catch(() => undefined);
+    void this.#enqueue(() => this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET));
   }
 }
 

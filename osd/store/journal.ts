@@ -16,7 +16,7 @@ import { xxh64 } from "../../cluster/wire/checksum.ts";
 import type { Codec } from "../../cluster/wire/codec.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
-import { BLOCK_BYTES, type JournalFile } from "./journal-file.ts";
+import { BLOCK_BYTES, type JournalFile, roundUpToBlock } from "./journal-file.ts";
 
 const CHECKSUM_SIZE = 8;
 const HEADER_SIZE = 28;
@@ -163,8 +163,4 @@ function decodeEntry(bytes: Uint8Array): JournalEntry | undefined {
   if (end > bytes.byteLength) return undefined;
   if (xxh64(bytes.subarray(CHECKSUM_SIZE, end)) !== checksum) return undefined;
   return { sequence: header.u53(), body: bytes.subarray(HEADER_SIZE, end) };
-}
-
-function roundUpToBlock(size: number): number {
-  return Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
 }

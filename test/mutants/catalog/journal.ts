@@ -100,11 +100,19 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "journal/mark-overlaps-entry",
+    invariant: "A buffered write of the commit mark never overlaps a direct write.",
+    file: "osd/store/journal-file.ts",
+    find: "this.#lastWrite.then(write)",
+    replace: "write()",
+    killedBy: { test: "test/osd/store/journal-file.test.ts", title: "commit mark waits" },
+  },
+  {
     name: "journal/reopened-without-dsync",
     invariant: "Writes to a reopened journal file are synchronous.",
     file: "osd/store/journal-file.ts",
-    find: "open(path, constants.O_RDWR | constants.O_DSYNC)",
-    replace: "open(path, constants.O_RDWR)",
+    find: "constants.O_RDWR | constants.O_DSYNC",
+    replace: "constants.O_RDWR",
     killedBy: {
       test: "test/osd/store/journal-file.test.ts",
       title: "reopened journal are synchronous",

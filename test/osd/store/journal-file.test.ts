@@ -1,7 +1,8 @@
 import { constants } from "node:fs";
 import { open, readdir, readFile, readlink, realpath, truncate } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeEach, expect, test, vi } from "vitest";
+import { setImmediate } from "node:timers/promises";
+import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { BLOCK_BYTES, openJournalFile } from "../../../osd/store/journal-file.ts";
 import { inodeOf, syncsOnPlatform } from "../../cluster/kv/recorded-syncs.ts";
 import { temporaryDirectory } from "../../support/temporary-directory.ts";
@@ -51,6 +52,8 @@ test.runIf(process.platform === "linux").each(["new", "reopened"])(
     const flags = await openFlagsOf(path);
     await file.close();
     expect(flags.map((each) => each & constants.O_DSYNC)).toContain(constants.O_DSYNC);
+    // The exception is the descriptor for the commit mark.
+    expect(flags.filter((each) => (each & constants.O_DSYNC) === 0)).toHaveLength(1);
   },
 );
 
@@ -65,6 +68,46 @@ test("flushes the drive cache after each write on macOS only", async () => {
     darwin: [{ inode: await inodeOf(path), observed: 7 }],
     linux: [],
   });
+});
+
+async function spyOnWrites() {
+  const handle = await open(path);
+  await handle.close();
+  const write = vi.spyOn(Object.getPrototypeOf(handle), "write");
+  onTestFinished(() => write.mockRestore());
+  return write;
+}
+
+test.runIf(process.platform === "linux")("mixes direct and buffered writes", async () => {
+  const file = await openJournalFile(path, CREATE);
+  await file.write(0, new Uint8Array(2 << 20).fill(1));
+  await file.write(0, Uint8Array.of(2, 2));
+  await file.write(BLOCK_BYTES, Uint8Array.of(3));
+  (await spyOnWrites()).mockRejectedValueOnce({ code: "EINVAL" });
+  await file.write(2 * BLOCK_BYTES, Uint8Array.of(4));
+  const bytes = await file.read();
+  await file.close();
+  const starts = [0, 1, 2, 3].map((block) =>
+    bytes
+      .subarray(block * BLOCK_BYTES)
+      .slice(0, 2)
+      .join(),
+  );
+  expect(starts).toEqual(["2,2", "3,0", "4,1", "1,1"]);
+});
+
+test("the commit mark waits for a write in flight", async () => {
+  const file = await openJournalFile(path, CREATE);
+  const write = await spyOnWrites();
+  let startedWrites = 0;
+  write.mockImplementationOnce(async () => {
+    await setImmediate();
+    startedWrites = write.mock.calls.length;
+    return { bytesWritten: BLOCK_BYTES };
+  });
+  file.markCommitted?.(1);
+  await Promise.all([file.write(0, new Uint8Array(BLOCK_BYTES)), file.close()]);
+  expect([startedWrites, write.mock.calls.length]).toEqual([1, 2]);
 });
 
 test("reads a bad sector as zeros", async () => {
