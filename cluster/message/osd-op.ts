@@ -72,8 +72,11 @@ export const objectStep = union({
   /** Creates the object if it does not exist. */
   create: { id: 32, body: record({ isExclusive: bool }) },
   write: { id: 33, body: record({ offset: u53, length: u53 }) },
-  /** Replaces the data, keeping attributes and omap. */
-  writeFull: { id: 34, body: record({ length: u53 }) },
+  /**
+   * Replaces the data, keeping attributes and omap. In a first step, `isNewName` promises that no
+   * other request has ever written the object, which saves a round trip (invariant O10).
+   */
+  writeFull: { id: 34, body: record({ length: u53, isNewName: optional(bool) }) },
   append: { id: 35, body: record({ length: u53 }) },
   zero: { id: 36, body: record({ offset: u53, length: u53 }) },
   truncate: { id: 37, body: record({ size: u53 }) },

@@ -83,7 +83,7 @@ export const stripeOwner = versioned(
 );
 export type StripeOwner = TypeOf<typeof stripeOwner>;
 
-/** Creates the only stripe of an object, atomically with the record of its owner. */
+/** Creates the only stripe of an object under an unused ID, atomically with its owner record. */
 export async function createOwnedStripe(
   { client, pool }: StripePool,
   { id, owner }: { readonly id: string; readonly owner: StripeOwner },
@@ -92,7 +92,7 @@ export async function createOwnedStripe(
   const address = stripeAddress(pool, id, 0);
   const attributes = new Map([[OWNER_XATTR, encode(stripeOwner, owner)]]);
   const steps = [
-    { type: "writeFull", length: sizeOf(data) },
+    { type: "writeFull", length: sizeOf(data), isNewName: true },
     { type: "setAttributes", attributes },
   ] as const;
   await operateOrThrow(client, address, steps, { data });

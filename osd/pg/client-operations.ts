@@ -9,7 +9,7 @@
  * observed, and require a read lease (invariant O2).
  *
  * A write is planned only against a version that the PG log or a majority of the members confirms
- * (invariant O10).
+ * (invariant O10), unless it creates an object under a name that has never been used.
  */
 import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
@@ -275,6 +275,8 @@ class RunningOperation {
     if (logged !== undefined) {
       return isSameVersion(logged, stored) || recovery.markCorrupt(this.#object).then(() => false);
     }
+    const [first] = this.#request.operation.steps;
+    if (head === undefined && first?.type === "writeFull" && first.isNewName) return true;
     return !this.#isMutation || this.#hasVoted || this.#confirmWithReplicas(stored);
   }
 

@@ -225,6 +225,14 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/osd/pg/damage.test.ts", title: "copies on member 0" },
   },
   {
+    name: "replication/any-name-counts-as-new",
+    invariant: "O10: a majority confirms an object's absence, unless its name is new.",
+    file: "osd/pg/client-operations.ts",
+    find: " && first.isNewName",
+    replace: "",
+    killedBy: { test: "test/osd/pg/damage.test.ts", title: "absence of a new name" },
+  },
+  {
     name: "replication/stored-version-overrides-log",
     invariant: "O10: the primary checks its copy against the PG log.",
     file: "osd/pg/client-operations.ts",

@@ -87,6 +87,19 @@ describe.each([true, false])("O10: a write, with its object in the log: %s", (is
   );
 });
 
+test.each([
+  { name: "a", isNewName: false, isHidden: true, repairs: 1 },
+  { name: "gone", isNewName: true, isHidden: false, repairs: 1 },
+  { name: "a", isNewName: true, isHidden: true, repairs: 0 },
+])("O10: only the absence of a new name goes unconfirmed: %j", async (each) => {
+  const { name, isNewName, isHidden, repairs } = each;
+  const { cluster, osds } = await start({ isLogged: false });
+  await falsify(cluster, osds[0], name, isHidden ? undefined : "old");
+  await cluster.execute(name, [{ type: "writeFull", length: 3, isNewName }], { data: "two" });
+  expect(cluster.osd(osds[0]).repairs.count).toBe(repairs);
+  expect(await cluster.copiesOf(name)).toEqual(["two", "two", "two"]);
+});
+
 describe("O11: absence", () => {
   test.each([
     ["a", undefined, "one"],
