@@ -120,6 +120,10 @@ export class CheckClient implements Methods {
     return { pool, seed: pgOfHash(info, objectHashOf(info, object)) };
   }
 
+  get hasUnavailablePg(): boolean {
+    return this.#unavailable.size > 0;
+  }
+
   forgetScrubResults(): void {
     this.#defects.clear();
   }

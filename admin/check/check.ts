@@ -190,13 +190,14 @@ export class CheckPass {
       this.context.report(finding);
     };
     this.startActivity(`Checking ${formatSubject(subject)}`);
-    const isIntact = () => outcome.damaged + outcome.unavailable === 0;
+    const isIntact = () => outcome.damaged + outcome.unavailable === 0 && !this.#mayMissReverts();
     const resume = this.checkpoint?.track(formatSubject(subject), isIntact) ?? this.context.resume;
     try {
       await checker.check(subject, { ...this.context, resume, ...overrides, report });
     } catch (error) {
       report(this.toFinding(subject, error));
     }
+    if (this.checkpoint && this.#mayMissReverts()) this.checkpoint.hasUnavailablePg = true;
     if (isCatalog(subject) && outcome.damaged > 0) await this.checkpoint?.discard();
     return outcome;
   };
@@ -245,6 +246,12 @@ export class CheckPass {
       ...damaged.slice(0, MAX_DAMAGE_ENTRIES),
       ...entries.filter(({ subject }) => !resolved.has(subject)),
     ]);
+  }
+
+  /** Checkers detect reverted metadata in pool listings, which skip unavailable PGs without a finding. */
+  #mayMissReverts(): boolean {
+    const { lostPgs, checkedLostPgs } = this.map;
+    return lostPgs.size + checkedLostPgs.size > 0 && this.client.hasUnavailablePg;
   }
 
   async #areActive(pgs: readonly PgId[]): Promise<boolean> {

@@ -41,7 +41,7 @@ const checkpoint = versioned(
 );
 
 export class Checkpoint {
-  /** Whether skipped data may be in a PG that is unavailable now. */
+  /** Whether an unavailable PG makes the check incomplete, although no finding may name it. */
   hasUnavailablePg = false;
   readonly #zookeeper: ZooKeeperClient;
   readonly #map: OsdMap;

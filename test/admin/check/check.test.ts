@@ -280,6 +280,29 @@ test("a check sends fewer requests while responses are slow", async () => {
   expect(await countRequests(200)).toBeLessThan(13);
 });
 
+test.each(["check", "repair"] as const)(
+  "after a loss, a %s does not rely on a listing that skipped a PG",
+  async (command) => {
+    const site = await setUp();
+    const { fixture, checker, controller, declareLost, setStatus } = site;
+    let hasListedAll = false;
+    checker.check = (subject, context) =>
+      context.resume("", async () => {
+        await sleep(fixture.clock, 31_000);
+        await context.client.list(pool, { limit: 99, skipsUnavailable: true });
+        setStatus("a", {});
+        if (hasListedAll)
+          context.report({ subject, location: { type: "all" }, state: "damaged", message: "" });
+      });
+    declareLost("a");
+    setStatus("a", { state: "peering" });
+    await site[command]();
+    expect(controller.execute).not.toHaveBeenCalled();
+    hasListedAll = true;
+    expect(await site.check()).toMatchObject({ damaged: 1 });
+  },
+);
+
 describe("an interrupted check", () => {
   /** Interrupts a slow check of the volumes v (objects a, b) and w (c, d, e) at object e. */
   async function interrupt(prepare?: (site: Awaited<ReturnType<typeof setUp>>) => unknown) {

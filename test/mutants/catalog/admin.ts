@@ -154,6 +154,14 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/check/check.test.ts", title: "repeats its findings" },
   },
   {
+    name: "admin/resume-trusts-partial-listing",
+    invariant: "C17: after a loss, an unavailable PG stops the checkpoint.",
+    file: "admin/check/check.ts",
+    find: " && !this.#mayMissReverts()",
+    replace: "",
+    killedBy: { test: "test/admin/check/check.test.ts", title: "listing that skipped a PG" },
+  },
+  {
     name: "admin/resume-ignores-loss",
     invariant: "C17: a new loss invalidates a checkpoint.",
     file: "admin/check/checkpoint.ts",
