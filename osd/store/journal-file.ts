@@ -14,6 +14,7 @@ import { randomBytes } from "node:crypto";
 import { constants } from "node:fs";
 import { type FileHandle, open, stat } from "node:fs/promises";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
 import { ignoreMissing, needsDriveCacheFlush } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { readDamagedFile } from "../../cluster/kv/level-check.ts";
@@ -100,7 +101,11 @@ class DiskFile implements JournalFile {
   #directBuffer: Uint8Array | undefined;
   #committed = 0;
   #markTimer: NodeJS.Timeout | undefined;
-  #lastWrite: Promise<unknown> = Promise.resolve();
+  /**
+   * Runs one write at a time. The mark can share a cached page with entries, so writing it during a
+   * direct write could restore their old contents.
+   */
+  readonly #writes = new SerialQueue();
 
   constructor(
     path: string,
@@ -131,7 +136,7 @@ class DiskFile implements JournalFile {
   }
 
   write(offset: number, bytes: Uint8Array): Promise<void> {
-    return this.#enqueue(() => this.#writeDurably(BLOCK_BYTES + offset, bytes));
+    return this.#writes.run(() => this.#writeDurably(BLOCK_BYTES + offset, bytes));
   }
 
   markCommitted(sequence: number): void {
@@ -141,22 +146,12 @@ class DiskFile implements JournalFile {
 
   async close(): Promise<void> {
     if (this.#markTimer !== undefined) this.#writeMark();
-    await this.#lastWrite;
+    await this.#writes.drained;
     await Promise.all([
       this.#handle.close(),
       this.#markHandle.close(),
       this.#directHandle?.close(),
     ]);
-  }
-
-  /**
-   * Runs one write at a time. The mark can share a cached page with entries, so writing it during a
-   * direct write could restore their old contents.
-   */
-  #enqueue<T>(write: () => Promise<T>): Promise<T> {
-    const result = this.#lastWrite.then(write);
-    this.#lastWrite = result.catch(() => undefined);
-    return result;
   }
 
   async #writeDurably(position: number, bytes: Uint8Array): Promise<void> {
@@ -183,7 +178,7 @@ class DiskFile implements JournalFile {
     const mark = Buffer.alloc(MARK_SIZE);
     mark.writeBigInt64BE(BigInt(this.#committed));
     mark.writeBigInt64BE(~BigInt(this.#committed), MARK_SIZE / 2);
-    void this.#enqueue(() => this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET));
+    void this.#writes.run(() => this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET));
   }
 }
 
