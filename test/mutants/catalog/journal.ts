@@ -103,8 +103,8 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     name: "journal/mark-overlaps-entry",
     invariant: "A buffered write of the commit mark never overlaps a direct write.",
     file: "osd/store/journal-file.ts",
-    find: "this.#lastWrite.then(write)",
-    replace: "write()",
+    find: "this.#writes.run(() => this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET))",
+    replace: "this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET)",
     killedBy: { test: "test/osd/store/journal-file.test.ts", title: "commit mark waits" },
   },
   {
