@@ -45,7 +45,7 @@ export default defineConfig({
     outputFile: { json: ".ci/out/vitest.json" },
     coverage: {
       include: ["{admin,agent,block,cli,client,cluster,crush,fs,gateway,monitor,osd}/**/*.ts"],
-      exclude: ["crush/simd/assembly", "cluster/wire/crc"],
+      exclude: ["crush/simd/assembly", "cluster/wire/crc", "cluster/erasure/assembly"],
       reporter: ["text-summary", "html"],
     },
   },

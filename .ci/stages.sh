@@ -58,7 +58,7 @@ stage_generated() {
   local status=0
   cmp crush/simd/simd-binary.ts "$SCRATCH/simd-binary.ts" || status=1
   node crush/simd/assembly/build.mjs --check || status=1
-  node cluster/wire/crc/build.mjs --check || status=1
+  node cluster/build-kernels.mjs --check || status=1
   # Other stages count these tests, so they write no report here.
   npx vitest run --reporter=default test/docs.test.ts || status=1
   npx vitest run --reporter=default test/admin/server.cluster -t admin-api.yaml || status=1

@@ -14,7 +14,9 @@ import {
 const cluster = (names: string): string[] => names.split(" ").map((name) => `cluster/${name}`);
 
 /** The libraries that every daemon may use. */
-const COMMON = cluster("base wire config net auth runtime map message zookeeper coordination");
+const COMMON = cluster(
+  "base wire config net auth runtime erasure map message zookeeper coordination",
+);
 
 const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer"), "client"];
 const DAEMONS = ["monitor", "osd", "gateway", "block", "fs"];
@@ -28,10 +30,11 @@ const LAYERS: Layers = {
   "cluster/net": cluster("base wire"),
   "cluster/auth": cluster("base wire kv net"),
   "cluster/runtime": cluster("base wire config kv net auth"),
-  "cluster/map": ["crush", ...cluster("base wire")],
+  "cluster/erasure": cluster("base wire"),
+  "cluster/map": ["crush", ...cluster("base wire erasure")],
   "cluster/balancer": ["crush", ...cluster("base map")],
   "bench/placement": ["crush", ...cluster("base map balancer")],
-  "cluster/message": cluster("base wire map"),
+  "cluster/message": cluster("base wire erasure map"),
   "cluster/zookeeper": cluster("base wire net runtime"),
   "cluster/coordination": COMMON,
   client: COMMON,
@@ -85,7 +88,7 @@ const OTHER_ENTRY_POINTS = [
   "vitest.config.ts",
 ];
 
-const ASSEMBLYSCRIPT = /^(?:crush\/simd\/assembly|cluster\/wire\/crc)\//;
+const ASSEMBLYSCRIPT = /^(?:crush\/simd\/assembly|cluster\/(?:wire\/crc|erasure\/assembly))\//;
 
 /** The files that may create or rename files themselves. State files use `writeDurableFile`. */
 const FILE_WRITERS = [
