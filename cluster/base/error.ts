@@ -17,6 +17,8 @@ export const CLUSTER_ERRORS = {
   MAP_ROLLED_BACK:
     "the coordinator lost recent changes, for example by a restore from backup; do not wipe or replace OSD disks",
   OVERLOADED: "too many requests are queued; retry later with lower concurrency",
+  PG_READ_ONLY:
+    "too few OSDs are up to write safely, and the write may or may not have taken effect; see kelp health",
   POOL_MISSING: "a required pool no longer exists",
   PROGRAM_OUTDATED: "the data was written by a newer version of Kelp; upgrade this program",
   REMOTE_FAILED: "the request failed on the remote side",

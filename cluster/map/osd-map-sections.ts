@@ -36,7 +36,13 @@ import { epochCodec, MAX_OSD_COUNT, osdIdCodec, osdInfo, reweightCodec } from ".
 import { MAP_FLAGS, type MapFlag, type OsdMap } from "./osd-map.ts";
 import { formatPgId, type PgId } from "./pg-id.ts";
 import type { OsdOrNone } from "./placement.ts";
-import { poolIdCodec, poolInfo, poolScaling, poolSettings } from "./pool-info.ts";
+import {
+  erasureProfileCodec,
+  poolIdCodec,
+  poolInfo,
+  poolScaling,
+  poolSettings,
+} from "./pool-info.ts";
 import {
   byPgTable,
   mapTable,
@@ -156,6 +162,11 @@ export const SECTIONS: readonly Section[] = [
     table: setTable(),
     key: poolIdCodec,
     value: noValue,
+  }),
+  field("erasureProfiles", NOT_UNDOABLE, {
+    id: 24,
+    name: "erasure profile of pool",
+    ...keyedEntries(poolIdCodec, erasureProfileCodec),
   }),
   field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleEntry(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),

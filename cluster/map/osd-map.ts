@@ -11,6 +11,7 @@
 import { OPTIMAL_TUNABLES } from "../../crush/map/tunables.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import { type Epoch, epoch, type OsdId, type PoolId } from "../base/ids.ts";
+import type { ErasureProfile } from "../erasure/profile.ts";
 import type { Feature } from "./features.ts";
 import type { OsdInfo, OsdReweight } from "./osd-info.ts";
 import type { PgTable } from "./pg-table.ts";
@@ -65,6 +66,8 @@ export interface OsdMap {
   readonly pools: ReadonlyMap<PoolId, PoolInfo>;
   /** Pools without an entry have the defaults; see `scalingOf`. */
   readonly poolScaling: ReadonlyMap<PoolId, PoolScaling>;
+  /** One entry for each erasure-coded pool, which never changes (invariant C18). */
+  readonly erasureProfiles: ReadonlyMap<PoolId, ErasureProfile>;
   /** The highest pool ID ever allocated. IDs are never reused. */
   readonly poolIdMax: number;
   readonly pgTemp: PgTable<readonly OsdOrNone[]>;
@@ -113,6 +116,7 @@ export const BLANK_MAP: OsdMap = {
   osds: EMPTY,
   pools: EMPTY,
   poolScaling: EMPTY,
+  erasureProfiles: EMPTY,
   poolIdMax: 0,
   pgTemp: EMPTY,
   primaryTemp: EMPTY,

@@ -6,17 +6,21 @@
  * A are three intervals, although the first and last are equal (invariant C7).
  */
 import type { Epoch, OsdId } from "../base/ids.ts";
+import type { ErasureProfile } from "../erasure/profile.ts";
 import type { OsdMap } from "./osd-map.ts";
 import { placementOf } from "./osd-map-placement.ts";
 import type { PgId } from "./pg-id.ts";
 import { isOsd, type OsdSet } from "./placement.ts";
 import { hashBitsOf } from "./pool.ts";
+import { erasureProfileOf } from "./pool-info.ts";
 
 export interface PgMapping {
   readonly up: OsdSet;
   readonly acting: OsdSet;
   readonly size: number;
   readonly minSize: number;
+  /** Undefined for a replicated pool. */
+  readonly erasure?: ErasureProfile | undefined;
   readonly pgNum: number;
   /** Changes when this PG splits. A split of other PGs does not end its interval. */
   readonly hashBits: number;
@@ -37,7 +41,9 @@ export function pgMappingOf(map: OsdMap, pg: PgId): PgMapping | undefined {
     (osd) => map.osds.get(osd as OsdId)?.upFrom ?? [],
   );
   const { pgNum } = info;
-  return { up, acting, size, minSize, pgNum, hashBits: hashBitsOf(pg.seed, pgNum), upFrom };
+  const erasure = erasureProfileOf(map, pg.pool);
+  const hashBits = hashBitsOf(pg.seed, pgNum);
+  return { up, acting, size, minSize, erasure, pgNum, hashBits, upFrom };
 }
 
 export function isSamePgMapping(

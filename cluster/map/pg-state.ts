@@ -1,4 +1,4 @@
-/** Ceph's PG states. The index is the bit number on the wire, so only append. */
+/** Ceph's PG states. The index is the bit number on the wire, and all 32 bits are in use. */
 export const PG_STATES = [
   "creating",
   "peering",
@@ -33,6 +33,8 @@ export const PG_STATES = [
   "unverified",
   /** Not in Ceph: the last deep scrub was over two intervals ago. */
   "scrub_overdue",
+  /** Not in Ceph: an erasure-coded PG is active below min_size, and refuses writes. */
+  "read_only",
 ] as const;
 export type PgStateName = (typeof PG_STATES)[number];
 
@@ -40,7 +42,7 @@ export type PgStateName = (typeof PG_STATES)[number];
 export type PgState = number;
 
 export function pgState(...names: readonly PgStateName[]): PgState {
-  return names.reduce((state, name) => state | (1 << PG_STATES.indexOf(name)), 0);
+  return names.reduce((state, name) => state | (1 << PG_STATES.indexOf(name)), 0) >>> 0;
 }
 
 export function isInState(state: PgState, name: PgStateName): boolean {

@@ -2,6 +2,7 @@
 import { RULE_TYPE } from "../../crush/map/types.ts";
 import { type PoolId, poolId } from "../base/ids.ts";
 import type { Role } from "../base/principal.ts";
+import type { ErasureProfile } from "../erasure/profile.ts";
 import {
   bool,
   type Codec,
@@ -87,6 +88,16 @@ export function scalingOf(
   id: PoolId,
 ): PoolScaling {
   return map.poolScaling.get(id) ?? { pgNumTarget: map.pools.get(id)?.pgNum ?? 0, autoscale: true };
+}
+
+export const erasureProfileCodec: Codec<ErasureProfile> = record({ k: u32, m: u32 });
+
+/** Returns undefined if the pool is replicated or does not exist. */
+export function erasureProfileOf(
+  map: { readonly erasureProfiles: ReadonlyMap<PoolId, ErasureProfile> },
+  id: PoolId,
+): ErasureProfile | undefined {
+  return map.erasureProfiles.get(id);
 }
 
 export function placementPool(id: PoolId, info: PoolInfo, settings: PoolSettings): PlacementPool {

@@ -8,6 +8,7 @@
 
 import { epochCodec, osdIdCodec } from "../map/osd-info.ts";
 import { MAP_FLAGS } from "../map/osd-map.ts";
+import { erasureProfileCodec } from "../map/pool-info.ts";
 import {
   bool,
   bytes,
@@ -67,6 +68,8 @@ const COMMANDS = {
       minSize: optional(u32),
       /** A rule name. Defaults to the first matching replicated rule. */
       rule: optional(str),
+      /** Makes the pool erasure-coded, which determines its size and min_size. */
+      erasure: optional(erasureProfileCodec),
       application: str,
       confirm: bool,
     }),

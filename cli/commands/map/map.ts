@@ -32,6 +32,7 @@ export function toMapJson(map: OsdMap): object {
     }),
     poolIdMax: map.poolIdMax,
     pools: listPools(map),
+    erasureProfiles: Object.fromEntries(map.erasureProfiles),
     pinnedPools: [...map.pinnedPools],
     pgUpmap: pgTableToJson(map.pgUpmap, "osds"),
     pgUpmapItems: pgTableToJson(map.pgUpmapItems, "items"),

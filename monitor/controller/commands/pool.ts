@@ -7,6 +7,7 @@
 
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import { formatProfile, isValidProfile, PROFILE_SYNTAX } from "../../../cluster/erasure/profile.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { type PlacementPool, ruleIdOf } from "../../../cluster/map/pool.ts";
@@ -24,6 +25,7 @@ import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import { AUTOMATIC_RULE, pinChosenRules, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
+import { crushCreateRule } from "./crush-map.ts";
 import { formatChoices, isRejection } from "./format.ts";
 import { rejectUnknownRule } from "./lookup.ts";
 import { CATALOG_SERVICES } from "./pool-hazards.ts";
@@ -118,8 +120,10 @@ export function poolCreate(
   command: CommandOf<"poolCreate">,
   { settings: config }: CommandContext,
 ): CommandResult {
-  const { name, application, confirm } = command;
-  const { pgNum = DEFAULT_PG_NUM, size = config.poolDefaultSize } = command;
+  const { name, application, confirm, erasure, pgNum = DEFAULT_PG_NUM } = command;
+  const size = erasure ? erasure.k + erasure.m : (command.size ?? config.poolDefaultSize);
+  if (erasure && !isValidProfile(erasure))
+    return rejected("INVALID", `invalid profile ${formatProfile(erasure)}: use ${PROFILE_SYNTAX}`);
   const error =
     checkPoolName(pending, name) ??
     checkApplication(application) ??
@@ -131,20 +135,31 @@ export function poolCreate(
   const created = nextEpoch(pending);
   const info: PoolInfo = {
     created,
-    type: "replicated",
+    type: erasure ? "erasure" : "replicated",
     pgNum,
     pgpNum: pgNum,
     hashpspool: true,
     objectHash: STRING_HASH.rjenkins,
     isQuotaFull: false,
   };
-  const ruleName = command.rule ?? config.poolDefaultRule;
-  const rule = chooseRuleset(pending, ruleName, { id, size, ...info });
+  const ruleName = command.rule ?? (erasure ? "erasure_osd" : config.poolDefaultRule);
+  const ruled =
+    erasure && command.rule === undefined
+      ? crushCreateRule(pending, {
+          type: "crushCreateRule",
+          name: "erasure_osd",
+          ruleType: "erasure",
+          root: "default",
+          failureDomain: "osd",
+        })
+      : edit(pending, "");
+  if (ruled.type === "rejected") return ruled;
+  const rule = chooseRuleset(ruled.map, ruleName, { id, size, ...info });
   if (typeof rule !== "number") return rule;
   const settings: PoolSettings = {
     name,
     size,
-    minSize: command.minSize ?? defaultMinSize(size),
+    minSize: erasure ? erasure.k + 1 : (command.minSize ?? defaultMinSize(size)),
     rule,
     application,
     nodelete: false,
@@ -153,7 +168,8 @@ export function poolCreate(
   };
   const pgs = new Map(Array.from({ length: pgNum }, (_, seed) => [seed, created] as const));
   const map: OsdMap = {
-    ...pending,
+    ...ruled.map,
+    ...(erasure && { erasureProfiles: new Map(pending.erasureProfiles).set(id, erasure) }),
     pools: new Map(pending.pools).set(id, info),
     poolSettings: new Map(pending.poolSettings).set(id, settings),
     poolIdMax: id,
@@ -381,6 +397,7 @@ function withoutPool(map: OsdMap, id: PoolId): OsdMap {
     pools: withoutKey(map.pools, id),
     poolSettings: withoutKey(map.poolSettings, id),
     poolScaling: withoutKey(map.poolScaling, id),
+    erasureProfiles: withoutKey(map.erasureProfiles, id),
     pgUpmap: withoutKey(map.pgUpmap, id),
     pgUpmapItems: withoutKey(map.pgUpmapItems, id),
     pgTemp: withoutKey(map.pgTemp, id),

@@ -202,7 +202,7 @@ export function markPgsStale(
     const reporter = stats.reporters[seed] as number;
     if (reporter === NO_REPORTER || !matches(seed, reporter)) continue;
     stats.reporters[seed] = NO_REPORTER;
-    setState(stats, seed, (stats.reportedStates[seed] as number) | STALE, nowMs);
+    setState(stats, seed, ((stats.reportedStates[seed] as number) | STALE) >>> 0, nowMs);
   }
 }
 
@@ -217,7 +217,7 @@ export function setStaleByReporter(
     const reporter = stats.reporters[seed] as number;
     if (reporter === NO_REPORTER || !matches(reporter)) continue;
     const reported = stats.reportedStates[seed] as number;
-    setState(stats, seed, isStale ? reported | STALE : reported, nowMs);
+    setState(stats, seed, isStale ? (reported | STALE) >>> 0 : reported, nowMs);
   }
 }
 

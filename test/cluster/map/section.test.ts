@@ -238,6 +238,7 @@ describe("the sections of the OSD map", () => {
       pgTemp: pgTable([[pg, [osdId(1), NONE]]]),
       primaryTemp: pgTable([[pg, osdId(1)]]),
       creating: pgTable([[pg, epoch(1)]]),
+      erasureProfiles: new Map([[pg.pool, { k: 2, m: 1 }]]),
       pinnedPools: new Set([pg.pool]),
       checkedLostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 4 }]]),
       lostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 4 }]]),

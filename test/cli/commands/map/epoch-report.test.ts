@@ -111,6 +111,7 @@ const FULL: OsdMap = {
   pgTemp: pgTable([[PG, [osdId(1)]]]),
   primaryTemp: pgTable([[PG, osdId(1)]]),
   creating: pgTable([[PG, epoch(7)]]),
+  erasureProfiles: new Map([[PG.pool, { k: 2, m: 1 }]]),
   pinnedPools: new Set([PG.pool]),
   checkedLostPgs: pgTable([[PG, { epoch: epoch(1), pgNum: 4 }]]),
   lostPgs: pgTable([[PG, { epoch: epoch(7), pgNum: 4 }]]),
