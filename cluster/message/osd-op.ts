@@ -8,6 +8,7 @@
  * A read step sees the attribute and omap changes of earlier steps. An operation that modifies the
  * object cannot read its data.
  */
+import { fragmentHeader } from "../erasure/fragment.ts";
 import { epochCodec } from "../map/osd-info.ts";
 import {
   bool,
@@ -188,6 +189,20 @@ export const CLIENT_MESSAGES = {
   /** Waits briefly for a PG to activate. The response is `pgActive`, `backoff` or `retarget`. */
   waitForPg: { id: 0x0408, body: messageBody({ pg: pgIdCodec, epoch: epochCodec }) },
 
+  /** Reads a range of whichever fragment an OSD has. The response is `fragment` or `failed`. */
+  readFragment: {
+    id: 0x0409,
+    body: messageBody({ pg: pgIdCodec, epoch: epochCodec, object: str, offset: u53, length: u53 }),
+  },
+
+  /** The object may exist even if nothing is found. Only its primary can tell (invariant E2). */
+  fragment: {
+    id: 0x041a,
+    body: messageBody({
+      found: optional(record({ version: objectVersion, header: fragmentHeader })),
+      isCorrupt: bool,
+    }),
+  },
   operationResult: {
     id: 0x0410,
     body: messageBody({

@@ -5,6 +5,7 @@
  * rejected (invariant O5). An operation on an inactive PG gets a backoff, because waiting here would
  * use up the limits of a connection that other PGs share.
  */
+import { utf8Size } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Epoch, OsdId, PeerName, PoolId } from "../../cluster/base/ids.ts";
 import { describePrincipal, type Principal } from "../../cluster/base/principal.ts";
@@ -12,7 +13,11 @@ import { formatPgId } from "../../cluster/map/pg-id.ts";
 import { pgEntry } from "../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../cluster/map/pool.ts";
 import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
-import { MAX_LIST_PAGE_SIZE, type Operate } from "../../cluster/message/osd-op.ts";
+import {
+  MAX_LIST_PAGE_SIZE,
+  MAX_OBJECT_NAME_SIZE,
+  type Operate,
+} from "../../cluster/message/osd-op.ts";
 import type {
   InboundMessage,
   OutboundMessage,
@@ -22,7 +27,9 @@ import type {
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import { IntervalEnded } from "../pg/backend/interval.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
+import { readFragment } from "../pg/backend/stored-fragment.ts";
 import { checkBlocklist } from "../pg/client-operations.ts";
+import { serveFragmentPull } from "../pg/erasure/fragment-requests.ts";
 import { respondWithoutPg } from "../pg/peer-queries.ts";
 import type { Pg } from "../pg/pg.ts";
 import type { Primary } from "../pg/primary.ts";
@@ -88,6 +95,10 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
         await maps.waitForEpoch(message.epoch, context);
         this.#checkPoolAccess(principal, message.pg.pool);
         return await this.#list(message, context);
+      case "readFragment":
+        await maps.waitForEpoch(message.epoch, context);
+        this.#checkPoolAccess(principal, message.pg.pool);
+        return await this.#readFragment(from, message);
       case "waitForPg":
         await maps.waitForEpoch(message.epoch, context);
         this.#checkPoolAccess(principal, message.pg.pool);
@@ -135,6 +146,8 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     await maps.waitForEpoch(message.sender.epoch, context);
     const osd = peers.identify(from, message.sender);
     if (osd === undefined) return { message: this.#staleResponse() };
+    if (message.type === "pullFragment")
+      return await serveFragmentPull(this.#options.host.store, pgs.get(message.pg)?.local, message);
     const pg = await this.#resolvePg(osd, message);
     if (pg === undefined) {
       // Peering must not mistake a copy that has lost its info for one that never saw a write (O12).
@@ -245,6 +258,29 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       return await primary.operate({ client: from, operation: message, hash, payload });
     } catch (error) {
       return this.#retargetAfter(error);
+    }
+  }
+
+  async #readFragment(from: PeerName, request: OsdMessageOf<"readFragment">): Promise<OsdResponse> {
+    const { host, pgs, activity } = this.#options;
+    const { object: name, pg } = request;
+    const pool = host.map.pools.get(pg.pool);
+    if (pool?.type !== "erasure" || utf8Size(name) > MAX_OBJECT_NAME_SIZE)
+      return { message: { type: "fragment", found: undefined, isCorrupt: false } };
+    const blocked = checkBlocklist(host.map, from);
+    if (blocked !== undefined) return { message: { type: "failed", ...blocked } };
+    const key = { pool: pg.pool, hash: objectHashOf(pool, name), name };
+    const operation = activity.begin("read", () => `read of a fragment of ${name} for ${from}`);
+    let payload: readonly Uint8Array[] = [];
+    try {
+      const stored = await readFragment(host.store, key, request);
+      const isCorrupt = stored === "corrupt";
+      if (isCorrupt) pgs.get({ ...pg, seed: pgOfHash(pool, key.hash) })?.noteCorruptFragment();
+      const found = isCorrupt ? undefined : stored;
+      payload = found?.parts ?? [];
+      return { message: { type: "fragment", found, isCorrupt }, payload };
+    } finally {
+      operation.end(payloadBytes(payload));
     }
   }
 
@@ -408,7 +444,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
 function isPgUnavailable(pg: Pg | undefined): boolean {
   if (pg?.primary === undefined) return pg?.knowsInterval !== true;
   const { blocker, interval } = pg.primary;
-  return blocker !== undefined || !interval.hasMinSize || interval.ageMs >= MAX_PEERING_MS;
+  return blocker !== undefined || !interval.canActivate || interval.ageMs >= MAX_PEERING_MS;
 }
 
 function payloadBytes(payload: OsdResponse["payload"] = []): number {

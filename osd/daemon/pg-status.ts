@@ -23,7 +23,7 @@ export interface PrimaryPg {
 
 export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
   const { local, primary } = pg;
-  const { up, acting } = primary.interval.mapping;
+  const { up, acting, erasure } = primary.interval.mapping;
   const { counts, history } = local.info;
   const redundancy = countDegradedAndMisplaced(pg);
   return {
@@ -34,7 +34,8 @@ export function buildPgStat(pg: PrimaryPg): Omit<PgStat, "sequence"> {
     // A PG that is still being created needs no maps from before its current interval.
     lastClean: pg.isCreating ? primary.interval.since : history.lastIntervalClean,
     objects: Math.max(0, counts.objects),
-    bytes: Math.min(Math.max(0, counts.bytes), Number.MAX_SAFE_INTEGER),
+    // A member counts the bytes of its own fragments.
+    bytes: Math.min(Math.max(0, counts.bytes * (erasure?.k ?? 1)), Number.MAX_SAFE_INTEGER),
     ...redundancy,
     unfound: primary.unfoundCount,
     scrubErrors: countScrubErrors(local.damage.scrubErrors),
@@ -83,6 +84,7 @@ function listStates(
   if (blocker !== undefined) states.push(blocker.type);
   if (countScrubErrors(local.damage.scrubErrors) > 0) states.push("inconsistent");
   if (phase === "peering" || phase === "activating") return states;
+  if (phase === "active" && !primary.interval.hasMinSize) states.push("read_only");
   if (primary.isClean) states.push("clean");
   if (membersOf(acting).length < size) states.push("undersized");
   if (degraded > 0) states.push("degraded");
@@ -169,6 +171,9 @@ export function describePg(pg: PrimaryPg): object {
     state: formatPgState(stat.state),
     up: stat.up,
     acting: stat.acting,
+    positions: Array.from(primary.positions, ([osd, position]) => ({ osd, position })).filter(
+      ({ osd }) => stat.up.includes(osd) || stat.acting.includes(osd),
+    ),
     intervalSince: info.sameIntervalSince,
     lastStarted: info.history.lastIntervalStarted,
     lastClean: info.history.lastIntervalClean,

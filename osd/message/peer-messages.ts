@@ -4,21 +4,24 @@
  * PG requests carry the sender's incarnation and map epoch, and the first epoch of their interval.
  * Receivers reject messages from an old incarnation or interval (invariant O5).
  */
+import { fragmentHeader } from "../../cluster/erasure/fragment.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
 import { SNAPSHOT_OBJECT_PREFIX } from "../../cluster/map/pool-info.ts";
 import { objectVersion } from "../../cluster/message/object-version.ts";
-import { CLIENT_MESSAGES } from "../../cluster/message/osd-op.ts";
+import { CLIENT_MESSAGES, MAX_ATTRIBUTES } from "../../cluster/message/osd-op.ts";
 import { pgIdCodec } from "../../cluster/message/osd-report.ts";
 import {
   bool,
   bytes,
   f64,
   list,
+  map,
   oneOf,
   optional,
   record,
   str,
   type TypeOf,
+  u8,
   u32,
   u53,
 } from "../../cluster/wire/codec.ts";
@@ -110,6 +113,7 @@ const PEER_MESSAGES = {
       info: pgInfo,
       /** Set for a backfill target: the position at which backfill starts. */
       backfillFrom: optional(bytes),
+      fragmentPosition: optional(u8),
     }),
   },
   activated: { id: 0x0505, body: message({ missingCount: u32, damage: pgDamage }) },
@@ -173,6 +177,20 @@ const PEER_MESSAGES = {
     }),
   },
   pulled: { id: 0x0521, body: message({ chunk: optional(recoveryChunk) }) },
+  pullFragment: {
+    id: 0x052d,
+    body: message({ ...pgHeader, object: str, hash: u32, need: objectVersion }),
+  },
+  pulledFragment: {
+    id: 0x052e,
+    body: message({
+      found: optional(
+        record({ header: fragmentHeader, attributes: map(str, bytes, { max: MAX_ATTRIBUTES }) }),
+      ),
+      /** The sender has never stored a fragment of this version (invariant E4). */
+      isUnwritten: bool,
+    }),
+  },
   /** Carries a chunk of the object. `logPosition` is the number of the primary's log head. */
   push: { id: 0x0522, body: message({ ...pgHeader, logPosition: u53, chunk: recoveryChunk }) },
   /**
@@ -270,7 +288,8 @@ export const osdRegistry = createRegistry(
     const { type } = request;
     if (role === "osd") return Object.hasOwn(PEER_MESSAGES, type);
     if (role === "admin") return Object.hasOwn(CLIENT_MESSAGES, type);
-    if (type === "operate") return !request.object.startsWith(SNAPSHOT_OBJECT_PREFIX);
+    if (type === "operate" || type === "readFragment")
+      return !request.object.startsWith(SNAPSHOT_OBJECT_PREFIX);
     return type === "listObjects" || type === "waitForPg";
   },
 );

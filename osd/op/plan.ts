@@ -57,6 +57,8 @@ export interface PlanContext {
   readonly classes: ClassRegistry;
   /** The authenticated name of the client. */
   readonly client: PeerName;
+  /** The object's data, if the store has only a fragment of it. */
+  readonly decoded?: Uint8Array | undefined;
   readonly time: ClusterTime;
   /** Reports an unexpected exception in a class method. The operation fails with CLASS_FAILED. */
   readonly onMethodError: (method: string, error: unknown) => void;
@@ -181,7 +183,9 @@ async function readData(
   const available = Math.max(0, Math.min(length, draft.data.size - offset));
   const alreadyRead = data.reduce((sum, { byteLength }) => sum + byteLength, 0);
   checkLimit("read too large", alreadyRead + available, MAX_OPERATION_BYTES);
-  const parts = available === 0 ? [] : await context.store.readParts(object, offset, available);
+  const decoded = context.decoded && [context.decoded.subarray(offset, offset + available)];
+  const parts =
+    available === 0 ? [] : (decoded ?? (await context.store.readParts(object, offset, available)));
   if (parts === "corrupt") throw new ClusterError("STORE_CORRUPT", "object data is corrupt");
   data.push(...parts);
   return { type: "data", length: available };
@@ -240,6 +244,7 @@ export interface OperationPlanner {
     steps: readonly ObjectStep[],
     payload: Uint8Array,
     client: PeerName,
+    decoded?: Uint8Array,
   ): Promise<Plan>;
   isMutation(steps: readonly ObjectStep[]): boolean;
 }
@@ -251,11 +256,12 @@ export function createPlanner(
   log: Log,
 ): OperationPlanner {
   return {
-    plan: (object, steps, payload, client) =>
+    plan: (object, steps, payload, client, decoded) =>
       plan(object, steps, payload, {
         store,
         classes,
         client,
+        decoded,
         time: readTime(),
         onMethodError: (method, error) =>
           log.error(`class method ${method} failed`, { object: object.key.name, client, error }),

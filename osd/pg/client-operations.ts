@@ -11,9 +11,10 @@
  * A write is planned only against a version that the PG log or a majority of the members confirms
  * (invariant O10), unless it creates an object under a name that has never been used.
  */
+
 import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { isFenceable, type OsdId, type PeerName } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
@@ -23,17 +24,17 @@ import {
   type ObjectVersion,
   VERSION_ZERO,
 } from "../../cluster/message/object-version.ts";
-import type { Failure, Operate } from "../../cluster/message/osd-op.ts";
+import type { Failure } from "../../cluster/message/osd-op.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
-import type { Plan } from "../op/plan.ts";
 import type { ListedObject, ObjectHead, OpenObject, Position } from "../store/object-store.ts";
 import { type PositionRange, positionOf } from "../store/position.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
 import { findCorruptHeads } from "./backend/chunk.ts";
+import type { BackendPlan, ClientRequest } from "./backend/pg-backend.ts";
 import { openReadable } from "./recovery/push-builder.ts";
 import type { ActiveContext } from "./recovery/recovery.ts";
-import { mayHaveBeenDiscarded } from "./recovery/unfound.ts";
+import { isRolledBack, mayHaveBeenDiscarded } from "./recovery/unfound.ts";
 import { confirmVersion } from "./recovery/version-vote.ts";
 import type { RecordedResult } from "./state/duplicates.ts";
 import type { MissingObject } from "./state/missing-set.ts";
@@ -46,17 +47,11 @@ const LEASE_POLL_MS = 10;
  */
 const UNFOUND_GRACE_MS = 15_000;
 const UNFOUND_RETRY_MS = 250;
-
-export interface ClientRequest {
-  readonly client: PeerName;
-  readonly operation: Operate;
-  /** Hash of the object name. */
-  readonly hash: number;
-  readonly payload: Uint8Array;
-}
+/** Writes wait this long for a read-only interval to end, because an OSD may only be restarting. */
+const READ_ONLY_GRACE_MS = 5_000;
 
 type OsdResponse = OutboundMessage<OsdMessage>;
-type WritePlan = Extract<Plan, { readonly type: "change" }>;
+type WritePlan = Extract<BackendPlan, { readonly type: "change" }>;
 
 export class ClientOperations {
   readonly #context: ActiveContext;
@@ -67,8 +62,10 @@ export class ClientOperations {
 
   /** Throws IntervalEnded if the outcome is unknown; the client then retries. */
   async operate(request: ClientRequest): Promise<OsdResponse> {
-    const { host, locks, interval } = this.#context;
+    const { host, locks, interval, backend } = this.#context;
     const { operation } = request;
+    const unsupported = backend.checkSteps(operation.steps);
+    if (unsupported !== undefined) return { message: { type: "failed", ...unsupported } };
     const isMutation = host.planner.isMutation(operation.steps);
     const waiting = locks.acquire(operation.object, isMutation);
     if (waiting !== undefined) await waiting;
@@ -80,6 +77,7 @@ export class ClientOperations {
     };
     try {
       interval.throwIfEnded();
+      if (isMutation && !interval.hasMinSize) await refuseWrite(this.#context);
       return await running.execute(release);
     } finally {
       release();
@@ -127,6 +125,7 @@ export class ClientOperations {
       await recovery.recoverRange({ from, until });
       found = await host.store.list({ pool, from, until, limit });
     }
+    found = await this.#context.backend.withObjectSizes(found);
     const listed = withUnfound(found, local.missing.within({ from, until }), limit);
     await replication.untilAllCommitted();
     await waitForLease(this.#context);
@@ -137,6 +136,17 @@ export class ClientOperations {
       cursor: nextCursor(listed, limit) ?? (until === range.until ? undefined : until),
     };
   }
+}
+
+/** Throws instead of returning a failure, because an earlier attempt may have taken effect. */
+async function refuseWrite({ local, interval }: ActiveContext): Promise<never> {
+  const remainingMs = READ_ONLY_GRACE_MS - interval.ageMs;
+  if (remainingMs > 0) await interval.sleep(remainingMs);
+  const { acting, minSize } = interval.mapping;
+  throw new ClusterError(
+    "PG_READ_ONLY",
+    `PG ${local.name} is read-only: it has ${membersOf(acting).length} OSDs, and writes need ${minSize}`,
+  );
 }
 
 type ListEntry = Pick<ListedObject, "position" | "size"> & {
@@ -220,8 +230,7 @@ class RunningOperation {
   }
 
   async execute(release: () => void): Promise<OsdResponse> {
-    const { host, local, interval, recovery, replication, writeBlocker } = this.#context;
-    const { operation, client, payload } = this.#request;
+    const { host, local, interval, backend, recovery, replication, writeBlocker } = this.#context;
     const isMutation = this.#isMutation;
     const { object: name, hash } = this.#object;
     for (;;) {
@@ -239,7 +248,7 @@ class RunningOperation {
       try {
         const isCurrent = this.#verifyVersion(object);
         if (isCurrent !== true && !(await isCurrent)) continue;
-        const plan = await host.planner.plan(object, operation.steps, payload, client);
+        const plan = await backend.plan(object, this.#request);
         interval.throwIfEnded();
         if (plan.type === "corrupt") {
           await recovery.markCorrupt(this.#object, object.head?.version);
@@ -293,9 +302,13 @@ class RunningOperation {
    */
   async #waitForRecovery(): Promise<"unfound" | "lost" | undefined> {
     const { host, recovery, interval } = this.#context;
+    const retry = this.#isMutation ? this.#request : undefined;
     while (!this.#isRecovered()) {
       const { map } = host;
-      if ((await recovery.recover(this.#object)) === "unfound") {
+      if ((await recovery.recover(this.#object, "client", retry)) === "unfound") {
+        // An immutable object can be deleted without knowing its contents.
+        const isRemoval = this.#request.operation.steps[0]?.type === "remove";
+        if (isRemoval && interval.mapping.erasure !== undefined) return "lost";
         // The search has skipped any OSD that came up in the meantime.
         if (host.map === map && recovery.unqueriedOsds.size === 0) return "lost";
         if (interval.ageMs >= UNFOUND_GRACE_MS) return "unfound";
@@ -311,19 +324,23 @@ class RunningOperation {
     // The unfound version may have been written by this very request.
     if (this.#isMutation && this.#findRecordedResult() !== undefined) return this.#askToRetry();
     const { object } = this.#object;
+    // The rollback is waiting for this operation's lock.
+    if (this.#context.backend.findInterruptedCreate(object) === "abandoned")
+      return this.#askToRetry();
     if (isLost && (await this.#replacesWholeObject())) {
       return await (this.#replayDuplicate() ?? this.#replaceLostObject());
     }
+    const lack = this.#context.interval.mapping.erasure ? "too few fragments" : "no usable replica";
     const detail = isLost
-      ? `object ${object} has no usable replica; delete it, or run kelp pg give-up-unfound ${this.#context.local.name}`
-      : `object ${object} is unfound: no OSD that is up has its latest version`;
+      ? `object ${object} has ${lack}; delete it, or run kelp pg give-up-unfound ${this.#context.local.name}`
+      : `object ${object} is unfound: the OSDs that are up have ${lack} of its latest version`;
     return { message: { type: "failed", code: "UNFOUND", step: 0, detail } };
   }
 
   /** A full write keeps xattrs and omap entries, so it qualifies only if none are known to exist. */
   async #replacesWholeObject(): Promise<boolean> {
     const type = this.#request.operation.steps[0]?.type;
-    if (type !== "writeFull") return type === "remove";
+    if (type !== "writeFull" || this.#context.interval.mapping.erasure) return type === "remove";
     const { host, local } = this.#context;
     const { object: name, hash } = this.#object;
     const object = await openReadable(host.store, { pool: local.pg.pool, hash, name });
@@ -368,9 +385,9 @@ class RunningOperation {
   }
 
   #isRecovered(): boolean {
-    const { recovery } = this.#context;
+    const { backend, recovery } = this.#context;
     const { object } = this.#object;
-    return this.#isMutation ? !recovery.isDegraded(object) : recovery.isReadable(object);
+    return this.#isMutation ? !recovery.isDegraded(object) : backend.isReadable(object);
   }
 
   /** Whether the object is unfound, in which case its committed writes may have no readable copy. */
@@ -387,7 +404,8 @@ class RunningOperation {
   #findRecordedResult(): RecordedResult | undefined {
     const { local } = this.#context;
     const { client, operation } = this.#request;
-    return local.findResult({ client, sequence: operation.sequence });
+    const result = local.findResult({ client, sequence: operation.sequence });
+    return result && !isRolledBack(local, result.version) ? result : undefined;
   }
 
   /**
@@ -435,7 +453,7 @@ class RunningOperation {
       locks.isHeld(this.#object.object),
       "an object must stay locked until its write is logged",
     );
-    const { results, data, changedOmapKeys, payload } = plan;
+    const { results, data, changedOmapKeys, payload, changeFor } = plan;
     const { head } = object;
     if (this.#mayHaveMissedBlocklist()) return this.#askToRetry();
     const failure = this.#checkWritable(plan, head?.size ?? 0);
@@ -459,7 +477,7 @@ class RunningOperation {
       sizeDelta:
         (change.exists ? totalBytes(change) : 0) - (head === undefined ? 0 : totalBytes(head)),
     };
-    const committed = replication.submit({ object, entry, change, payload });
+    const committed = replication.submit({ object, entry, change, payload, changeFor });
     if (lost !== undefined) recovery.unfound.delete(operation.object);
     release();
     await committed;
@@ -506,7 +524,7 @@ class RunningOperation {
   }
 
   async #respondToRead(
-    plan: Exclude<Plan, WritePlan | { readonly type: "corrupt" }>,
+    plan: Exclude<BackendPlan, WritePlan | { readonly type: "corrupt" }>,
     version: ObjectVersion | undefined,
     observedWrites: Promise<void> | undefined,
   ): Promise<OsdResponse> {

@@ -5,6 +5,7 @@
  * Each new map is checked for an interval change, which cancels all work of the old interval
  * (invariant O5). This corresponds to Ceph's PG class.
  */
+
 import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
 import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";
@@ -24,9 +25,10 @@ import type { OsdMessage, OsdMessageOf, ScrubbedObject } from "../message/peer-m
 import { positionsOfPg } from "../store/position.ts";
 import { scan } from "./backend/chunk.ts";
 import { Interval, IntervalEnded } from "./backend/interval.ts";
-import { type PgContext, requestHeader } from "./backend/pg-context.ts";
+import { type PgContext, recordDamage, requestHeader } from "./backend/pg-context.ts";
 import type { PgHost } from "./backend/pg-host.ts";
 import { PgWriter } from "./backend/pg-writer.ts";
+import { withoutOtherPositions } from "./erasure/fragment-requests.ts";
 import {
   type QueryContext,
   readLogPage,
@@ -39,6 +41,7 @@ import { Replica } from "./replica.ts";
 import { buildScrubMap } from "./scrub/scrub.ts";
 import type { LocalPg } from "./state/local-pg.ts";
 import { addPastInterval, toPastInterval } from "./state/past-intervals.ts";
+import { isUnverified } from "./state/pg-damage.ts";
 import { NOTHING_BACKFILLED } from "./state/pg-info.ts";
 import { PgKeys } from "./state/pg-keys.ts";
 
@@ -281,7 +284,9 @@ export class Pg {
       }
       case "scan": {
         await this.#writer.flush();
-        return { message: { type: "scanned", ...(await scan(context, message)) } };
+        const { objects: stored, until } = await scan(context, message);
+        const objects = await withoutOtherPositions(store, this.local, stored);
+        return { message: { type: "scanned", objects, until } };
       }
       case "scrub":
         return { message: { type: "scrubbed", objects: await this.#buildScrubMapOnce(message) } };
@@ -300,6 +305,13 @@ export class Pg {
     if (from !== this.#mapping?.acting.primary) return;
     if (message.type === "replicate") this.replica?.replicate(message, payload);
     if (message.type === "repairing") this.replica?.recordDamage(message.needsScrub);
+  }
+
+  /** Requests a deep scrub, which repairs the fragment, after a client has found one corrupt. */
+  noteCorruptFragment(): void {
+    if (this.#interval === undefined || this.#mapping === undefined) return;
+    if (isMemberOf(this.#mapping, this.#host.self) && !isUnverified(this.local.damage))
+      recordDamage(this.#contextOf(this.#interval), true);
   }
 
   tick(nowMs: number): void {

@@ -5,6 +5,7 @@
  * clients, and then drives recovery, backfill and scrub. It is cancelled when the interval ends.
  * This corresponds to the Primary states of Ceph's PeeringState.
  */
+
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { ObjectLocks } from "../../cluster/base/object-locks.ts";
@@ -20,10 +21,12 @@ import type { PositionRange } from "../store/position.ts";
 import type { ObjectRef } from "../types/log-entry.ts";
 import { WriteBlocker } from "./backend/chunk.ts";
 import { type Interval, IntervalEnded } from "./backend/interval.ts";
+import type { ClientRequest } from "./backend/pg-backend.ts";
 import { requestHeader } from "./backend/pg-context.ts";
 import { PgPeer } from "./backend/pg-peer.ts";
 import { Replication } from "./backend/replication.ts";
-import { ClientOperations, type ClientRequest } from "./client-operations.ts";
+import { ClientOperations } from "./client-operations.ts";
+import { ErasureBackend } from "./erasure/erasure-backend.ts";
 import { chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
 import {
   type PeeringBlocker,
@@ -34,14 +37,15 @@ import {
 import { recountPg } from "./recount.ts";
 import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
 import { type ActiveContext, Recovery } from "./recovery/recovery.ts";
-import { markUnfoundLost } from "./recovery/unfound.ts";
+import { ReplicatedBackend } from "./recovery/replicated-backend.ts";
+import { markUnfoundLost, rollBackCreate } from "./recovery/unfound.ts";
 import { ScrubScheduler } from "./scrub/scrub-scheduler.ts";
 import type { LostLog } from "./state/pg-damage.ts";
 import { NOTHING_BACKFILLED, type PgInfo } from "./state/pg-info.ts";
 
 const RETRY_MS = 1_000;
 
-/** A "peered" PG has finished peering but is below min_size, so it serves no clients. */
+/** A "peered" PG has finished peering but has too few members to serve clients. */
 export type Phase = "peering" | "activating" | "active" | "peered";
 
 interface ActiveServices extends ActiveContext {
@@ -55,6 +59,8 @@ export class Primary {
   phase: Phase = "peering";
   /** Why peering cannot proceed. */
   blocker: PeeringBlocker | undefined;
+  /** The members' fragment positions. Empty for a replicated PG, and during peering. */
+  positions: ReadonlyMap<OsdId, number> = new Map();
   isClean = false;
   recoveryState: "recovery" | "backfill" | "backfill_wait" | undefined;
   readonly #context: PeeringContext;
@@ -111,8 +117,10 @@ export class Primary {
     return [...(this.#services?.recovery.unqueriedOsds ?? [])];
   }
 
+  /** Excludes interrupted creates, which no client relies on. */
   get unfoundCount(): number {
-    return this.#services?.recovery.unfound.size ?? 0;
+    return this.unfound.filter((name) => !this.#services?.backend.findInterruptedCreate(name))
+      .length;
   }
 
   /** The running OSDs whose lost logs block peering. Empty while it also waits for a down OSD. */
@@ -143,12 +151,13 @@ export class Primary {
       },
     );
     this.phase = "activating";
+    this.positions = peering.positions;
     const peers = await this.#activateAll(peering);
     const services = this.#createServices(peers);
     this.#services = services;
     await services.scrubScheduler.adoptErrors();
     await this.#untilLeasesEnd(peering);
-    if (this.interval.hasMinSize) {
+    if (this.interval.canActivate) {
       await this.#recordActivation(peers);
       this.phase = "active";
       this.#waiting.wakeAll();
@@ -219,9 +228,7 @@ export class Primary {
     if (peer === undefined) return;
     for (const object of message.corrupt) {
       if (peer.missing.has(object.object)) continue;
-      recovery.repair(object, peer).catch((error: unknown) => {
-        if (!(error instanceof IntervalEnded)) this.#context.host.fail(error);
-      });
+      this.#detach(recovery.repair(object, peer));
     }
   }
 
@@ -243,8 +250,17 @@ export class Primary {
     const replication = new Replication(host, local, interval, peers, repair);
     const mightHaveUnfound = () => this.#mightHaveUnfound();
     const common = { host, local, writer, interval, locks, replication, peers, mightHaveUnfound };
-    const recovery = new Recovery(common);
-    const context = { ...common, recovery, writeBlocker: new WriteBlocker(replication) };
+    const profile = interval.mapping.erasure;
+    const positionOf = (osd: OsdId) =>
+      assertDefined(this.positions.get(osd), "a member's position");
+    const rollBack = (object: ObjectRef): void => this.#detach(rollBackCreate(context, object));
+    const recovery = new Recovery(common, (owner) =>
+      profile === undefined
+        ? new ReplicatedBackend(common, owner)
+        : new ErasureBackend({ ...common, profile, positionOf, rollBack }, owner),
+    );
+    const { backend } = recovery;
+    const context = { ...common, backend, recovery, writeBlocker: new WriteBlocker(replication) };
     return {
       ...context,
       backfill: new Backfill(context),
@@ -264,7 +280,8 @@ export class Primary {
     );
   }
 
-  async #activateAll({ choice, infos }: PeeringResult): Promise<PgPeer[]> {
+  async #activateAll(peering: PeeringResult): Promise<PgPeer[]> {
+    const { choice, infos, duplicates } = peering;
     const { host, local, writer, interval } = this.#context;
     assert(
       !choice.backfillTargets.includes(host.self),
@@ -272,21 +289,29 @@ export class Primary {
     );
     this.#probedOsds = [...infos.keys()];
     const { since } = interval;
-    if (interval.hasMinSize) {
+    const fragmentPosition = this.positions.get(host.self);
+    if (fragmentPosition !== local.info.fragmentPosition)
+      await interval.waitFor(writer.updateInfo({ fragmentPosition }));
+    if (interval.canActivate) {
       await interval.waitFor(writer.write([local.updateInfo({ lastIntervalStarted: since })]));
     }
     const acting = choice.acting.filter((osd) => osd !== host.self);
+    const activateTarget = (osd: OsdId) =>
+      this.#activate(osd, this.#findBackfillStart(infos.get(osd)));
     const peers = await Promise.all([
       ...acting.map((osd) => this.#activate(osd, undefined)),
-      ...choice.backfillTargets.map((osd) =>
-        this.#activate(osd, this.#findBackfillStart(infos.get(osd))),
-      ),
+      ...choice.backfillTargets.filter((osd) => !duplicates.has(osd)).map(activateTarget),
     ]);
     await this.#untilUpThru();
     // Below min_size, a new PG is not reported as created, because it may exist on only one disk,
     // which could be lost.
-    if (interval.hasMinSize) await this.#untilCreated();
-    return peers;
+    if (interval.canActivate) await this.#untilCreated();
+    const reassigned = choice.backfillTargets.filter((osd) => duplicates.has(osd));
+    if (reassigned.length === 0) return peers;
+    // Backfill discards their logs, which peering may need until this interval has started (E3).
+    await this.#untilLeasesEnd(peering);
+    if (interval.canActivate) await this.#recordActivation(peers);
+    return [...peers, ...(await Promise.all(reassigned.map(activateTarget)))];
   }
 
   /**
@@ -321,7 +346,7 @@ export class Primary {
   async #activate(osd: OsdId, backfillFrom: Uint8Array | undefined): Promise<PgPeer> {
     const { host, local, interval } = this.#context;
     const peer = new PgPeer(osd, backfillFrom);
-    const header = requestHeader(this.#context);
+    const header = { ...requestHeader(this.#context), fragmentPosition: this.positions.get(osd) };
     for (;;) {
       const message = { type: "activate", ...header, info: local.info, backfillFrom } as const;
       const response = await host.call(interval, osd, message, "activated");
@@ -389,7 +414,7 @@ export class Primary {
     const { host, local, interval } = this.#context;
     for (;;) {
       // `kelp pg recreate` can arrive just after a surviving copy has activated the PG.
-      if (interval.hasMinSize && pgEntry(host.map.creating, local.pg) !== undefined)
+      if (interval.canActivate && pgEntry(host.map.creating, local.pg) !== undefined)
         host.reportCreated(local.pg);
       if (await this.#recoverOnce(services)) await this.#finishRecovery(services);
       if (this.#context.local.info.counts.isEstimate) await recountPg(services);
@@ -414,15 +439,17 @@ export class Primary {
     const { flags } = host.map;
     // A full OSD with missing objects must not block the pg_temp change that moves the PG off it.
     const isRecovered = (): boolean =>
-      !recovery.hasMissing || (recovery.isTooFull && recovery.unfound.size === 0);
+      this.interval.mapping.erasure === undefined
+        ? !recovery.hasMissing || (recovery.isTooFull && recovery.unfound.size === 0)
+        : !recovery.hasWork;
     if (recovery.hasMissing) {
       this.isClean = false;
       if (flags.has("norecover")) return false;
       this.recoveryState = "recovery";
       await recovery.run();
       this.recoveryState = undefined;
-      // Unfound objects do not block backfill. They do prevent a change of acting set, because a
-      // current member may hold the last copy of an older version.
+      // Unfound objects do not block backfill. In a replicated PG they prevent a change of acting
+      // set, because a current member may hold the last copy of an older version.
       if (recovery.hasWork) return false;
     }
     const targets = peers.filter((peer) => !peer.isComplete);
@@ -439,7 +466,25 @@ export class Primary {
     const release = await host.reserve(this.interval, local.pg, reservation);
     try {
       this.recoveryState = "backfill";
-      for (const target of targetsWithSpace) if (!(await backfill.run(target))) return false;
+      const fillsVacancy = ({ osd }: PgPeer): number => Number(this.#fillsVacancy(osd));
+      for (const target of targetsWithSpace.sort(
+        (left, right) => fillsVacancy(right) - fillsVacancy(left),
+      )) {
+        if (!(await backfill.run(target))) return false;
+        // Writes can resume now, whereas the remaining targets may take hours.
+        if (
+          !this.interval.hasMinSize &&
+          fillsVacancy(target) &&
+          peers.some((peer) => !peer.isComplete)
+        ) {
+          const acting = new Set([
+            host.self,
+            ...membersOf(this.interval.mapping.acting),
+            target.osd,
+          ]);
+          host.requestPgTemp(local.pg, [...acting]);
+        }
+      }
       return targetsWithSpace.length === targets.length && isRecovered();
     } finally {
       this.recoveryState = undefined;
@@ -447,11 +492,19 @@ export class Primary {
     }
   }
 
+  /** Whether a backfill target has a fragment position that the acting set lacks. */
+  #fillsVacancy(target: OsdId): boolean {
+    const position = this.positions.get(target);
+    return membersOf(this.interval.mapping.acting).every(
+      (osd) => this.positions.get(osd) !== position,
+    );
+  }
+
   async #finishRecovery({ peers, recovery }: ActiveServices): Promise<void> {
     const { host, local, writer, interval } = this.#context;
     const { acting, size } = interval.mapping;
     // Every member of the up set is now complete, so it can become the acting set.
-    const pgTemp = chooseFinalActing(interval.mapping);
+    const pgTemp = chooseFinalActing(interval.mapping, this.positions);
     if (pgTemp !== undefined) {
       host.requestPgTemp(local.pg, pgTemp);
       return;
@@ -475,10 +528,12 @@ export class Primary {
     const { host, local, interval } = this.#context;
     const header = requestHeader(this.#context);
     const update = { type: "history", ...header, history: local.info.history } as const;
-    for (const { osd } of peers) {
-      host.call(interval, osd, update, "done").catch((error: unknown) => {
-        if (!(error instanceof IntervalEnded)) host.fail(error);
-      });
-    }
+    for (const { osd } of peers) this.#detach(host.call(interval, osd, update, "done"));
+  }
+
+  #detach(work: Promise<unknown>): void {
+    work.catch((error: unknown) => {
+      if (!(error instanceof IntervalEnded)) this.#context.host.fail(error);
+    });
   }
 }

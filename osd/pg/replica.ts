@@ -80,7 +80,11 @@ export class Replica {
     return { type: "activated", missingCount: missing.size, damage };
   }
 
-  async #activate({ info, backfillFrom }: OsdMessageOf<"activate">): Promise<void> {
+  async #activate({
+    info,
+    backfillFrom,
+    fragmentPosition,
+  }: OsdMessageOf<"activate">): Promise<void> {
     assert(!this.#isActive, "a replica must activate only once per interval");
     const local = this.#local;
     await this.#writer.flush();
@@ -90,6 +94,8 @@ export class Replica {
       // retried requests after backfill (invariant O4).
       const { logTail: version, counts } = info;
       const records = local.reset({ version, lastBackfill: NOTHING_BACKFILLED, counts });
+      // The history shows later peering that other OSDs have superseded this copy (invariant E3).
+      records.push(local.updateInfo({ history: mergeHistory(local.info.history, info.history) }));
       await this.#writer.write(records);
       this.#interval.throwIfEnded();
     }
@@ -106,8 +112,8 @@ export class Replica {
       "an activated replica's log head must equal the primary's",
     );
     const { history, pastIntervals, counts } = info;
-    const { since, hasMinSize } = this.#interval;
-    const lastIntervalStarted = hasMinSize ? since : local.info.lastIntervalStarted;
+    const { since, canActivate } = this.#interval;
+    const lastIntervalStarted = canActivate ? since : local.info.lastIntervalStarted;
     const merged = mergeHistory(local.info.history, history);
     // A replica that needs no backfill is complete, even if the PG is only now being created on it.
     const complete = backfillFrom === undefined ? { lastBackfill: undefined } : {};
@@ -120,6 +126,7 @@ export class Replica {
       pastIntervals,
       counts,
       lastScrub,
+      fragmentPosition,
     };
     await this.#writer.write([local.updateInfo(changes)]);
     this.#interval.throwIfEnded();
@@ -235,7 +242,10 @@ export class Replica {
       await this.#writer.flush();
       return { type: "done" };
     }
-    const records = missing.map((object) => this.#local.markMissing(object, object.need));
+    const isUnwritten = !isUnverified(this.#local.damage);
+    const records = missing.map((object) =>
+      this.#local.markMissing(object, object.need, isUnwritten),
+    );
     records.push(this.#local.updateInfo({ lastBackfill: to }));
     await this.#writer.remove(removed, records);
     return { type: "done" };

@@ -1,4 +1,5 @@
 /** The stored records that later builds must decode, and a generator of samples for them. */
+
 import { createHash } from "node:crypto";
 import { volumeRecord } from "../../block/volume/record.ts";
 import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
@@ -38,7 +39,7 @@ import {
 import { uploadCodec } from "../../osd/class/bucket-index/listings.ts";
 import { intentCodec } from "../../osd/class/bucket-index/objects.ts";
 import { partCodec } from "../../osd/class/bucket-index/uploads.ts";
-import { infoCodec } from "../../osd/pg/state/local-pg.ts";
+import { pgInfo } from "../../osd/pg/state/pg-info.ts";
 import { entryCodec } from "../../osd/pg/state/pg-log.ts";
 
 /** Each seed tries one variant of every union. */
@@ -58,7 +59,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   fileSystemRecord,
   hostRecord,
   indexEntryCodec,
-  infoCodec,
+  infoCodec: pgInfo,
   intentCodec,
   jobReport,
   lockConfiguration,

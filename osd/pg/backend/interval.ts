@@ -5,9 +5,11 @@
  * ends. That work is sequential async code, which must check after each await that the interval is
  * still current.
  */
+
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Epoch } from "../../../cluster/base/ids.ts";
 import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
+import { minActiveSize } from "../state/past-intervals.ts";
 
 /** Cancels work whose interval has ended. It does not indicate a failure. */
 export class IntervalEnded extends Error {
@@ -36,12 +38,13 @@ export class Interval {
     return this.#clock.nowMs() - this.#startedAtMs;
   }
 
-  /**
-   * Below min_size the PG accepts no writes, and activation does not advance `lastIntervalStarted`.
-   */
+  /** If not, the PG serves no clients, and activation does not advance `lastIntervalStarted`. */
+  get canActivate(): boolean {
+    return membersOf(this.mapping.acting).length >= minActiveSize(this.mapping);
+  }
+
   get hasMinSize(): boolean {
-    const { acting, minSize } = this.mapping;
-    return membersOf(acting).length >= minSize;
+    return membersOf(this.mapping.acting).length >= this.mapping.minSize;
   }
 
   get hasEnded(): boolean {

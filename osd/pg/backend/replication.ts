@@ -1,5 +1,6 @@
 /**
- * The primary's side of primary-copy replication (Ceph's ReplicatedBackend).
+ * The primary's side of primary-copy replication. In an erasure-coded pool, only the log is
+ * replicated, and each peer receives its own fragment with the entry.
  *
  * A write goes to the local store and to all peers in parallel. It commits, and may be
  * acknowledged, only when it is durable on the primary, every replica and every backfill target
@@ -171,6 +172,13 @@ export interface PlannedWrite {
   readonly entry: LogEntry;
   readonly change: ObjectChange;
   readonly payload: readonly Uint8Array[];
+  /** Returns what a peer stores, if that differs from what the primary stores. */
+  readonly changeFor?:
+    | ((osd: OsdId) => {
+        readonly change: Omit<ObjectChange, "version">;
+        readonly payload: Uint8Array;
+      })
+    | undefined;
 }
 
 export class Replication {
@@ -225,7 +233,7 @@ export class Replication {
    * Applies the write to the projected state immediately, and resolves when it commits. Rejects
    * with IntervalEnded if the outcome is unknown.
    */
-  submit({ object, entry, change, payload }: PlannedWrite): Promise<void> {
+  submit({ object, entry, change, payload, changeFor }: PlannedWrite): Promise<void> {
     assert(!this.#interval.hasEnded, "a write must be submitted before its interval ends");
     const { clock, store } = this.#host;
     const nowMs = clock.nowMs();
@@ -245,8 +253,14 @@ export class Replication {
       if (entry.isRemoval) peer.missing.delete(entry.object);
       else if (peer.missing.has(entry.object)) peer.missing.addEntry(entry);
       const sendsData = peer.isBackfilled(entry) && !peer.missing.has(entry.object);
+      const own = changeFor?.(peer.osd);
       const write = sendsData
-        ? { entry, change, payload: bytes, trimTo }
+        ? {
+            entry,
+            change: own ? { ...change, ...own.change } : change,
+            payload: own?.payload ?? bytes,
+            trimTo,
+          }
         : { entry, change: undefined, payload: EMPTY_BYTES, trimTo };
       this.#streams.get(peer.osd)?.push(write, nowMs);
     }

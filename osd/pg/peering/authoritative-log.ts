@@ -69,7 +69,7 @@ function isBetter(
   return osd === self && bestOsd !== self;
 }
 
-function canRecoverFromLog({ lastUpdate }: PgInfo, { logTail }: PgInfo): boolean {
+export function canRecoverFromLog({ lastUpdate }: PgInfo, { logTail }: PgInfo): boolean {
   return compareVersions(lastUpdate, logTail) >= 0;
 }
 
@@ -129,9 +129,16 @@ export function chooseActing(
  * An undersized up set is padded with current acting members, as `chooseActing` would do. Otherwise
  * the PG would alternate between the two sets forever.
  */
-export function chooseFinalActing({ up, acting, size }: PgMapping): readonly OsdId[] | undefined {
+export function chooseFinalActing(
+  { up, acting, size }: PgMapping,
+  positions?: ReadonlyMap<OsdId, number>,
+): readonly OsdId[] | undefined {
   const [upOsds, current] = [membersOf(up), membersOf(acting)];
-  const padding = current.filter((osd) => !upOsds.includes(osd)).slice(0, size - upOsds.length);
+  const contentOf = (osd: OsdId): number => positions?.get(osd) ?? osd;
+  const covered = upOsds.map(contentOf);
+  const padding = current
+    .filter((osd) => !covered.includes(contentOf(osd)))
+    .slice(0, size - upOsds.length);
   if (upOsds.length >= size || padding.length === 0) {
     const isUpSet = current.every((osd, index) => osd === upOsds[index]);
     const isCurrent = isUpSet && current.length === upOsds.length && up.primary === acting.primary;
@@ -139,6 +146,9 @@ export function chooseFinalActing({ up, acting, size }: PgMapping): readonly Osd
   }
   const primary = up.primary ?? acting.primary;
   const all = new Set([...(primary === undefined ? [] : [primary]), ...upOsds, ...padding]);
-  const isCurrent = acting.primary === primary && current.length === all.size;
+  const isCurrent =
+    acting.primary === primary &&
+    current.length === all.size &&
+    (!positions?.size || current.every((osd) => all.has(osd)));
   return isCurrent ? undefined : [...all];
 }

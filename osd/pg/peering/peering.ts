@@ -8,6 +8,7 @@
  *
  * The decisions are pure functions in past-intervals.ts, authoritative-log.ts and merge-log.ts.
  */
+
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
@@ -35,6 +36,7 @@ import {
   isComplete,
   type PgInfos,
 } from "./authoritative-log.ts";
+import { assignPositions, type PositionAssignment } from "./fragment-positions.ts";
 import { withoutUnrelatedLogs } from "./unrelated-logs.ts";
 
 /** How often blocked peering is retried when no new map arrives. */
@@ -55,9 +57,9 @@ interface PeeringState extends PeeringContext {
   readonly lostLogs: Map<OsdId, LostLog>;
 }
 
-export interface PeeringResult {
+export interface PeeringResult extends PositionAssignment {
   readonly choice: ActingChoice;
-  readonly infos: ReadonlyMap<OsdId, PgInfo>;
+
   /** Local time by which the read leases of all earlier primaries have expired. */
   readonly leasesExpireAtMs: number;
 }
@@ -95,12 +97,18 @@ export async function runPeering(
       authoritativeOsd = await chooseSurvivor(context, collected.infos);
       if (authoritativeOsd === undefined) continue;
     }
-    onBlocked(undefined);
     const infos = mayHaveUnrelatedLogs(context)
       ? await keepMergeableLogs(context, collected.infos, authoritativeOsd)
       : collected.infos;
     if (infos === undefined) continue;
-    const choice = chooseActing(infos, authoritativeOsd, interval.mapping);
+    const assignment = assignPositions(infos, authoritativeOsd, interval.mapping);
+    const choice = chooseActing(assignment.infos, authoritativeOsd, interval.mapping);
+    const blocker = findFragmentShortage(context, choice);
+    onBlocked(blocker);
+    if (blocker !== undefined) {
+      await waitForMap(context);
+      continue;
+    }
     if (!isCurrentActing(choice, interval)) {
       host.requestPgTemp(local.pg, choice.acting);
       await interval.sleep(RETRY_MS);
@@ -117,8 +125,21 @@ export async function runPeering(
       if (log === undefined) continue;
       await mergeFetchedLog(context, log);
     }
-    return { choice, ...collected, infos };
+    return { choice, ...collected, ...assignment };
   }
+}
+
+/**
+ * With fewer than k positions, backfill would find every object unfound. It is worth trying, with the
+ * fragments of outdated copies, only once no former member can return.
+ */
+function findFragmentShortage(
+  context: PeeringState,
+  { acting }: ActingChoice,
+): PeeringBlocker | undefined {
+  if (acting.length >= (context.interval.mapping.erasure?.k ?? 0)) return undefined;
+  const { down } = findLostOsds(priorSetInput(context));
+  return down.size > 0 ? { type: "down", blockedBy: down } : undefined;
 }
 
 /** Selects the authoritative OSD after a loss. Returns undefined if peering must start over. */
@@ -150,7 +171,9 @@ async function keepMergeableLogs(
 ): Promise<PgInfos | undefined> {
   const related = await withoutUnrelatedLogs(context, infos, authoritativeOsd);
   if (related === undefined) return undefined;
-  const [primary] = chooseActing(related, authoritativeOsd, context.interval.mapping).acting;
+  const { mapping } = context.interval;
+  const candidates = assignPositions(related, authoritativeOsd, mapping).infos;
+  const [primary] = chooseActing(candidates, authoritativeOsd, mapping).acting;
   if (primary === authoritativeOsd) return related;
   return await withoutUnrelatedLogs(context, related, assertDefined(primary, "a primary"));
 }

@@ -205,9 +205,8 @@ export class Backfill {
 
   /** Returns false if the local object had to be repaired first or the target is down. */
   async #pushObject(peer: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
-    const { recovery } = this.#context;
-    if (await recovery.push(peer, object, "backfill")) return true;
-    await recovery.markCorrupt(object, version.number > 0 ? version : undefined);
+    const { backend, recovery } = this.#context;
+    if (await backend.backfill(peer, object, version)) return true;
     await recovery.recover(object, "backfill");
     return false;
   }

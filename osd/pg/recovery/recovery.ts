@@ -1,6 +1,6 @@
 /**
- * Log-based recovery. The primary pulls the objects in its own missing set, then pushes to each
- * peer the objects in that peer's missing set.
+ * Log-based recovery: decides which version of a missing object is needed and when to recover it.
+ * The PG's backend then copies or reconstructs it.
  *
  * Callers hold the object's lock, so the object cannot change during a transfer. Recovery that a
  * client is waiting for bypasses the background scheduler.
@@ -10,19 +10,23 @@ import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { ObjectLocks } from "../../../cluster/base/object-locks.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
-import type { RecoveryCursor } from "../../message/peer-messages.ts";
 import type { PositionRange } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import type { WriteBlocker } from "../backend/chunk.ts";
+import type {
+  ClientRequest,
+  PgBackend,
+  RecoveryCause,
+  RecoveryOutcome,
+} from "../backend/pg-backend.ts";
 import { type PgContext, recordDamage, requestHeader } from "../backend/pg-context.ts";
-import type { BackgroundWork } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
 import { removalChange } from "../backend/pg-writer.ts";
 import type { Replication } from "../backend/replication.ts";
-import { isUndecided, type MissingObject } from "../state/missing-set.ts";
+import { isUndecided } from "../state/missing-set.ts";
 import { findLostOsds } from "../state/past-intervals.ts";
-import { buildRecoveryChunk, chunkBytes, openReadable } from "./push-builder.ts";
-import { PushReceiver } from "./push-receiver.ts";
+import { chunkBytes, type RecoveryChunkWithPayload } from "./push-builder.ts";
+import { PushReceiver, type PushResult } from "./push-receiver.ts";
 import { decideVersion, isVoteFor, listHolders, type Vote } from "./version-vote.ts";
 
 export interface RecoveryContext extends PgContext {
@@ -35,53 +39,44 @@ export interface RecoveryContext extends PgContext {
 
 /** The state of an activated primary, shared by client operations, backfill and scrub. */
 export interface ActiveContext extends RecoveryContext {
+  readonly backend: PgBackend;
   readonly recovery: Recovery;
   readonly writeBlocker: WriteBlocker;
 }
 
 /** Delay before retrying a failed push or pull. */
-const RETRY_MS = 100;
-
-/** The background work that needs an object recovered, or "client" if a client is waiting. */
-type RecoveryCause = BackgroundWork | "client";
-export type RecoveryOutcome = "recovered" | "unfound";
+export const RETRY_MS = 100;
 
 export class Recovery {
   /** Missing objects for which no readable copy was found. */
   readonly unfound = new Set<string>();
+  readonly backend: PgBackend;
   readonly #context: RecoveryContext;
   readonly #receiver: PushReceiver;
   readonly #running = new Map<string, Promise<RecoveryOutcome>>();
 
-  constructor(context: RecoveryContext) {
+  constructor(context: RecoveryContext, createBackend: (recovery: Recovery) => PgBackend) {
+    this.backend = createBackend(this);
     this.#context = context;
     this.#receiver = new PushReceiver(context.host.store, context.local, context.writer);
     context.interval.onEnd(() => this.#receiver.clear());
   }
 
-  /**
-   * Whether any member is missing the object. A write waits until all members have the object; a
-   * read needs only min_size copies.
-   */
+  /** Whether any member is missing the object. A write waits until all members have it. */
   isDegraded(object: string): boolean {
     const { local, peers } = this.#context;
     return local.missing.has(object) || peers.some(({ missing }) => missing.has(object));
   }
 
-  isReadable(object: string): boolean {
-    const { local, peers, interval } = this.#context;
-    if (local.missing.has(object)) return false;
-    let holders = 1;
-    for (const { isComplete, missing } of peers)
-      if (isComplete && !missing.has(object)) holders += 1;
-    return holders >= interval.mapping.minSize;
-  }
-
   /** Recovers the object on every member. The caller holds its lock. */
-  async recover(object: ObjectRef, kind: RecoveryCause = "client"): Promise<RecoveryOutcome> {
+  async recover(
+    object: ObjectRef,
+    kind: RecoveryCause = "client",
+    retry?: ClientRequest,
+  ): Promise<RecoveryOutcome> {
     const { object: name } = object;
     await this.#context.replication.untilObjectCommitted(name);
-    const outcome = await this.#pullAndPush(object, kind);
+    const outcome = await this.#restore(object, kind, retry);
     if (outcome === "recovered") this.unfound.delete(name);
     return outcome;
   }
@@ -164,17 +159,11 @@ export class Recovery {
 
   /** Removes an object that should not exist from the given members. */
   async #removeFrom(osds: readonly OsdId[], object: ObjectRef): Promise<void> {
-    const { host, local, peers, interval } = this.#context;
     const change = { ...removalChange(VERSION_ZERO), resetsObject: true };
     const chunk = { ...object, change, next: undefined, isPartial: false };
-    const header = requestHeader(this.#context);
-    for (const { osd, missing } of peers.filter((peer) => osds.includes(peer.osd))) {
-      const push = { type: "push", ...header, logPosition: local.log.head.number, chunk } as const;
-      const response = await host.call(interval, osd, push, "pushed");
-      interval.throwIfEnded();
-      if (response?.message.result === "complete") missing.delete(object.object);
-    }
-    if (osds.includes(host.self)) await this.#receiver.receive({ chunk, payload: EMPTY_BYTES });
+    // The primary is last, so that the object stays missing if the interval ends first.
+    for (const osd of osds.toReversed())
+      await this.deliver(osd, { chunk, payload: EMPTY_BYTES }, "client");
   }
 
   /**
@@ -196,24 +185,8 @@ export class Recovery {
     else peer.missing.set({ object, hash, need, have: undefined, omapKeys: [] });
     const { missing } = peer ?? local;
     while (missing.has(object) && !this.unfound.has(object)) {
-      await this.#pullAndPush({ object, hash }, "client");
+      await this.#restore({ object, hash }, "client");
     }
-  }
-
-  /**
-   * Pulls a version older than the one that the log requires. The object stays in the missing set
-   * until a write supersedes it.
-   */
-  async pullVersion(
-    { object, hash, need }: MissingObject,
-    { osd, version }: { readonly osd: OsdId; readonly version: ObjectVersion },
-  ): Promise<boolean> {
-    const { local, writer, interval } = this.#context;
-    // The local version is about to be replaced, so it can no longer be the base of a partial pull.
-    await writer.write([local.markMissing({ object, hash }, need)]);
-    interval.throwIfEnded();
-    const older = { object, hash, need: version, have: undefined, omapKeys: [] };
-    return await this.#pullFrom(osd, older, "client");
   }
 
   /** Recovers the objects that the primary is missing in a range, on behalf of a client. */
@@ -266,48 +239,31 @@ export class Recovery {
     return [...this.#recoverableObjects()].some(({ object }) => !this.unfound.has(object));
   }
 
-  /** Pushes the local object to a peer. The caller holds its lock or has blocked writes to it. */
-  async push(peer: PgPeer, object: ObjectRef, kind: RecoveryCause): Promise<boolean> {
-    const { host, local, interval } = this.#context;
-    const { store } = host;
-    const missing = peer.missing.get(object.object);
-    let delta = missing?.have !== undefined ? { omapKeys: missing.omapKeys } : undefined;
-    const key = { pool: local.pg.pool, hash: object.hash, name: object.object };
-    const opened = await openReadable(store, key);
-    if (opened === undefined) return false;
-    try {
-      if (missing !== undefined && !isVoteFor(opened.head?.version, missing.need)) return false;
-      let cursor: RecoveryCursor | undefined;
-      for (;;) {
-        const next = await buildRecoveryChunk(store, opened, cursor, delta);
-        interval.throwIfEnded();
-        if (next === "corrupt") return false;
-        const { chunk, payload } = next;
-        const bytes = chunkBytes(next);
-        if (kind !== "client") host.charge(kind, bytes);
-        const header = requestHeader(this.#context);
-        const push = {
-          type: "push",
-          ...header,
-          logPosition: local.log.head.number,
-          chunk,
-        } as const;
-        const response = await host.call(interval, peer.osd, push, "pushed", payload);
-        if (response === undefined) return false;
-        const { result } = response.message;
-        host.recordRecovery(result === "complete" ? 1 : 0, bytes);
-        if (result === "complete") break;
-        cursor = result === "unexpected" ? undefined : chunk.next;
-        if (result === "more") continue;
-        // The peer rejects a full push until it has received the write that produced this version.
-        if (delta === undefined) await interval.sleep(RETRY_MS);
-        delta = undefined;
-      }
-    } finally {
-      opened.close();
-    }
-    peer.missing.delete(object.object);
-    return true;
+  /**
+   * Applies a chunk on a member, which may be the primary. Returns undefined if the member is down.
+   * `need` lets the primary accept another version than the one that it is missing.
+   */
+  async deliver(
+    osd: OsdId,
+    next: RecoveryChunkWithPayload,
+    kind: RecoveryCause,
+    need?: ObjectVersion,
+  ): Promise<PushResult | undefined> {
+    const { host, local, interval, peers } = this.#context;
+    const { chunk, payload } = next;
+    const bytes = chunkBytes(next);
+    interval.throwIfEnded();
+    if (kind !== "client") host.charge(kind, bytes);
+    const header = requestHeader(this.#context);
+    const push = { type: "push", ...header, logPosition: local.log.head.number, chunk } as const;
+    const result =
+      osd === host.self
+        ? await this.#receiver.receive(next, need)
+        : (await host.call(interval, osd, push, "pushed", payload))?.message.result;
+    interval.throwIfEnded();
+    if (result !== undefined) host.recordRecovery(Number(result === "complete"), bytes);
+    if (result === "complete") peers.find((peer) => peer.osd === osd)?.missing.delete(chunk.object);
+    return result;
   }
 
   async #recoverLocked(object: ObjectRef, kind: RecoveryCause): Promise<void> {
@@ -321,22 +277,30 @@ export class Recovery {
     }
   }
 
-  /**
-   * Pulls the object if necessary and pushes it to the peers missing it. Concurrent calls share one
-   * run.
-   */
-  #pullAndPush(object: ObjectRef, kind: RecoveryCause): Promise<RecoveryOutcome> {
+  /** Restores the object on the members that are missing it. Concurrent calls share one run. */
+  #restore(
+    object: ObjectRef,
+    kind: RecoveryCause,
+    retry?: ClientRequest,
+  ): Promise<RecoveryOutcome> {
     const { object: name } = object;
     const known = this.#running.get(name);
     if (known !== undefined) return known;
-    const running = this.#runPullAndPush(object, kind).finally(() => this.#running.delete(name));
+    const running = this.#runRestore(object, kind, retry).finally(() => this.#running.delete(name));
     this.#running.set(name, running);
     return running;
   }
 
-  async #runPullAndPush(object: ObjectRef, kind: RecoveryCause): Promise<RecoveryOutcome> {
-    const { local, interval, peers } = this.#context;
+  async #runRestore(
+    object: ObjectRef,
+    kind: RecoveryCause,
+    retry: ClientRequest | undefined,
+  ): Promise<RecoveryOutcome> {
+    const { interval, peers } = this.#context;
     const { object: name } = object;
+    const hasSpace = (osd: OsdId): boolean => kind !== "recovery" || !this.#isFull(osd);
+    const listTargets = () =>
+      peers.filter(({ osd, missing }) => missing.has(name) && hasSpace(osd));
     const needsVote = (): boolean =>
       listHolders(this.#context, object).some(({ missing }) => isUndecided(missing.get(name)));
     for (;;) {
@@ -346,80 +310,33 @@ export class Recovery {
         await interval.sleep(RETRY_MS);
         continue;
       }
-      const missing = local.missing.get(name);
-      if (!isDecided || (missing !== undefined && !(await this.#pull(missing, kind)))) {
-        this.unfound.add(name);
-        return "unfound";
-      }
-      interval.throwIfEnded();
-      const hasSpace = (osd: OsdId): boolean => kind !== "recovery" || !this.#isFull(osd);
-      const targets = peers.filter(({ osd, missing }) => missing.has(name) && hasSpace(osd));
-      const pushed = await Promise.all(targets.map((peer) => this.push(peer, object, kind)));
-      interval.throwIfEnded();
-      if (pushed.every((isPushed) => isPushed)) return "recovered";
-      // Either the local copy is corrupt, or a peer is down and the interval is about to end.
-      await this.markCorrupt(object);
+      const outcome = isDecided
+        ? await this.backend.restore(object, { cause: kind, listTargets, retry })
+        : "unfound";
+      if (outcome === "unfound") this.unfound.add(name);
+      if (outcome !== undefined) return outcome;
       await interval.sleep(RETRY_MS);
     }
   }
 
-  /** Pulls the needed version from the first OSD that has it. */
-  async #pull(missing: MissingObject, kind: RecoveryCause): Promise<boolean> {
-    const { peers, replication, mightHaveUnfound } = this.#context;
-    const holders = peers
-      .filter((peer) => peer.isBackfilled(missing) && !peer.missing.has(missing.object))
-      .map(({ osd }) => osd);
-    // A holder may not have received an uncommitted version yet.
-    const isCommitted = !replication.hasUncommittedWrite(missing.object);
-    const damaged: OsdId[] = [];
-    for (const osd of new Set([...holders, ...mightHaveUnfound()])) {
-      if (await this.#pullFrom(osd, missing, kind)) {
-        for (const holder of damaged) this.reportDamage(holder, missing, true);
-        await this.markMissingOn(damaged, missing, missing.need);
-        return true;
-      }
-      if (isCommitted && holders.includes(osd)) damaged.push(osd);
-    }
-    return false;
-  }
-
-  async #pullFrom(
-    osd: OsdId,
-    { object, hash, need, have, omapKeys }: MissingObject,
-    kind: RecoveryCause,
-  ): Promise<boolean> {
-    const { host, interval } = this.#context;
-    const header = { ...requestHeader(this.#context), object, hash, need };
-    let isPartial = have !== undefined;
-    let cursor: RecoveryCursor | undefined;
-    for (;;) {
-      const known = isPartial ? { have, omapKeys } : { omapKeys: [] };
-      const pull = { type: "pull", ...header, ...known, cursor } as const;
-      const response = await host.call(interval, osd, pull, "pulled");
-      const chunk = response?.message.chunk;
-      if (response === undefined || chunk === undefined) return false;
-      const { payload } = response;
-      const bytes = chunkBytes({ chunk, payload });
-      if (kind !== "client") host.charge(kind, bytes);
-      interval.throwIfEnded();
-      const result = await this.#receiver.receive({ chunk, payload }, need);
-      interval.throwIfEnded();
-      host.recordRecovery(result === "complete" ? 1 : 0, bytes);
-      if (result === "complete") return true;
-      if (result === "unexpected") isPartial = false;
-      cursor = result === "unexpected" ? undefined : chunk.next;
-    }
-  }
-
-  /** Yields missing objects, except those that would have to be written to a full OSD. */
+  /**
+   * Yields missing objects, except those that would have to be written to a full OSD. Those that
+   * the most members lack come first.
+   */
   *#recoverableObjects(): Generator<ObjectRef> {
     const { host, local, peers } = this.#context;
-    for (const { osd, missing } of [{ osd: host.self, missing: local.missing }, ...peers]) {
-      for (const object of [...missing]) {
-        const primaryHasObject = !local.missing.has(object.object);
-        const hasSpace = !this.#isFull(osd) && (primaryHasObject || !this.#isFull(host.self));
-        if (hasSpace && missing.has(object.object)) yield object;
-      }
+    const members = [{ osd: host.self, missing: local.missing }, ...peers];
+    const countLacking = ({ object }: ObjectRef): number =>
+      members.filter(({ missing }) => missing.has(object)).length;
+    const queue = members
+      .flatMap(({ osd, missing }) =>
+        Array.from(missing, (object) => ({ osd, missing, object, lacking: countLacking(object) })),
+      )
+      .sort((left, right) => right.lacking - left.lacking);
+    for (const { osd, missing, object } of queue) {
+      const primaryHasObject = !local.missing.has(object.object);
+      const hasSpace = !this.#isFull(osd) && (primaryHasObject || !this.#isFull(host.self));
+      if (hasSpace && missing.has(object.object)) yield object;
     }
   }
 

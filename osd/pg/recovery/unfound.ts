@@ -1,23 +1,25 @@
 /**
- * Reverts or deletes unfound objects at an operator's request (Ceph's mark_unfound_lost).
+ * Reverts or deletes unfound objects at an operator's request (Ceph's mark_unfound_lost), and rolls
+ * back interrupted creates in erasure-coded pools.
  *
- * Reverting restores the newest readable version. Both actions are logged as ordinary writes, so
+ * Reverting restores the newest readable version. These actions are logged as ordinary writes, so
  * all members agree, and an OSD that later returns with the lost version discards it.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
-import type { OsdId } from "../../../cluster/base/ids.ts";
-import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
-import type { RecoveryCursor } from "../../message/peer-messages.ts";
+import {
+  compareVersions,
+  formatVersion,
+  type ObjectVersion,
+} from "../../../cluster/message/object-version.ts";
 import type { OpenObject } from "../../store/object-store.ts";
 import type { ObjectRef, RequestId } from "../../types/log-entry.ts";
 import { rangeOfObject } from "../backend/chunk.ts";
 import { removalChange } from "../backend/pg-writer.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import type { MissingObject } from "../state/missing-set.ts";
-import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
+import { openReadable } from "./push-builder.ts";
 import type { ActiveContext } from "./recovery.ts";
-import { queryVersion } from "./version-vote.ts";
 
 export interface LostCounts {
   readonly reverted: number;
@@ -45,6 +47,38 @@ export async function markUnfoundLost(
     }
   }
   return counts;
+}
+
+/** Removes an object if its create is still abandoned once the object is locked (invariant E4). */
+export async function rollBackCreate(context: ActiveContext, object: ObjectRef): Promise<void> {
+  const { host, local, locks, backend, recovery, writeBlocker } = context;
+  const { object: name } = object;
+  await locks.acquire(name, true);
+  try {
+    await writeBlocker.withWritesBlocked(rangeOfObject(object), async () => {
+      const missing = local.missing.get(name);
+      if (missing === undefined || backend.findInterruptedCreate(name) !== "abandoned") return;
+      const { need } = missing;
+      const create = local.log.contains(need)
+        ? local.log.after({ number: need.number - 1 })[0]
+        : undefined;
+      const sizeDelta = create?.object === name ? -create.sizeDelta : 0;
+      recovery.unfound.delete(name);
+      await logLostObject(context, missing, false, { request: rollbackRequestId(need), sizeDelta });
+      host.log.info(`PG ${local.name}: rolled back the unacknowledged create of ${name}`);
+    });
+  } finally {
+    locks.release(name);
+  }
+}
+
+/** Whether the create with this version was rolled back, so that its retry must execute again. */
+export function isRolledBack(local: LocalPg, version: ObjectVersion): boolean {
+  return local.findResult(rollbackRequestId(version)) !== undefined;
+}
+
+function rollbackRequestId(version: ObjectVersion): RequestId {
+  return { client: `rollback ${formatVersion(version)}`, sequence: 0, oldestInFlight: 0 };
 }
 
 /**
@@ -80,66 +114,11 @@ async function markLost(
     "an object must be locked while it is marked lost",
   );
   if ((await recovery.recover(missing)) === "recovered") return undefined;
-  const isReverted = shouldRevert && (await restoreOlderVersion(context, missing));
+  const isReverted = shouldRevert && (await context.backend.restoreOlderVersion(missing));
   await logLostObject(context, missing, isReverted);
   recovery.unfound.delete(missing.object);
   await recovery.recover(missing);
   return isReverted ? "reverted" : "deleted";
-}
-
-interface SurvivingVersion {
-  readonly osd: OsdId;
-  readonly version: ObjectVersion;
-}
-
-/** Puts the newest readable version on the primary. Returns false if there is none. */
-async function restoreOlderVersion(
-  context: ActiveContext,
-  missing: MissingObject,
-): Promise<boolean> {
-  const { host, interval, recovery } = context;
-  for (const candidate of await findSurvivingVersions(context, missing)) {
-    const isLocal = candidate.osd === host.self;
-    const isRestored = await (isLocal
-      ? isReadableLocally(context, missing)
-      : recovery.pullVersion(missing, candidate));
-    interval.throwIfEnded();
-    if (isRestored) return true;
-  }
-  return false;
-}
-
-async function isReadableLocally(
-  { host: { store }, local }: ActiveContext,
-  { object, hash }: ObjectRef,
-): Promise<boolean> {
-  const opened = await openReadable(store, { pool: local.pg.pool, hash, name: object });
-  if (opened === undefined) return false;
-  try {
-    let cursor: RecoveryCursor | undefined;
-    do {
-      const next = await buildRecoveryChunk(store, opened, cursor, undefined);
-      if (next === "corrupt") return false;
-      cursor = next.chunk.next;
-    } while (cursor !== undefined);
-    return true;
-  } finally {
-    opened.close();
-  }
-}
-
-/** Returns the versions of the object that any OSD still stores, newest first. */
-async function findSurvivingVersions(
-  context: ActiveContext,
-  object: ObjectRef,
-): Promise<SurvivingVersion[]> {
-  const { host, peers, mightHaveUnfound } = context;
-  const found: SurvivingVersion[] = [];
-  for (const osd of new Set([host.self, ...peers.map((peer) => peer.osd), ...mightHaveUnfound()])) {
-    const version = await queryVersion(context, osd, object);
-    if (version !== undefined && version.number > 0) found.push({ osd, version });
-  }
-  return found.sort((left, right) => compareVersions(right.version, left.version));
 }
 
 /** Logs and replicates the write that reverts or deletes the object. */
@@ -147,6 +126,7 @@ async function logLostObject(
   { host, local, interval, replication, peers }: ActiveContext,
   { object: name, hash, need }: MissingObject,
   isReverted: boolean,
+  { request, sizeDelta } = { request: giveUpRequestId(name), sizeDelta: 0 },
 ): Promise<void> {
   const key = { pool: local.pg.pool, hash, name };
   const object: OpenObject =
@@ -172,11 +152,11 @@ async function logLostObject(
       object: name,
       hash,
       isRemoval: !change.exists,
-      request: giveUpRequestId(name),
+      request,
       results: [],
       omapKeys: undefined,
       objectCountDelta: change.exists ? 0 : -1,
-      sizeDelta: 0,
+      sizeDelta,
     };
     for (const peer of isReverted ? peers : []) {
       peer.missing.set({ object: name, hash, need: version, have: undefined, omapKeys: [] });

@@ -4,7 +4,9 @@
  *
  * As in a log entry's `prior`, VERSION_ZERO means that the object does not exist.
  */
+
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { PgMapping } from "../../../cluster/map/pg-interval.ts";
 import {
   isSameVersion,
   type ObjectVersion,
@@ -101,14 +103,23 @@ export async function decideVersion(context: VoteContext, object: ObjectRef): Pr
   interval.throwIfEnded();
   const isDisputed = entries.some(isUndecided) || votes.some((vote) => vote?.number !== 0);
   return {
-    version: logged ?? (isDisputed ? countVotes(votes, interval.mapping.size) : VERSION_ZERO),
+    version: logged ?? (isDisputed ? countVotes(votes, interval.mapping) : VERSION_ZERO),
     votes: new Map(voters.map(({ osd }, index) => [osd, votes[index]])),
   };
 }
 
-/** An existing version wins if it is unopposed. Absence always needs a majority of the pool size. */
-function countVotes(votes: readonly Vote[], poolSize: number): ObjectVersion | undefined {
+/**
+ * An existing version wins if it is unopposed, or if it is the only one and has k fragments. Absence
+ * always needs a majority of the pool size.
+ */
+function countVotes(
+  votes: readonly Vote[],
+  { size: poolSize, erasure }: PgMapping,
+): ObjectVersion | undefined {
   const cast = votes.filter((vote) => vote !== undefined);
+  const existing = cast.filter(({ number }) => number > 0);
+  const isDecodable = erasure !== undefined && existing.length >= erasure.k;
+  if (isDecodable && existing.every((vote) => isVoteFor(existing[0], vote))) return existing[0];
   return cast.find((version) => {
     const count = cast.filter((vote) => isSameVersion(vote, version)).length;
     if (count === cast.length && version.number > 0) return true;

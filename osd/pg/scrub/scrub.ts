@@ -6,10 +6,14 @@
  * inconsistent. A shallow scrub compares versions, sizes and attributes. A deep scrub also compares
  * data and omap entries.
  */
+
 import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, successorOf, utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { isIntact } from "../../../cluster/erasure/fragment.ts";
+import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
+import { fragmentSignature } from "../../../cluster/erasure/reed-solomon.ts";
 import {
   compareVersions,
   formatVersion,
@@ -18,14 +22,23 @@ import {
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
 import { xxh64, xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
+import { decode, u64 } from "../../../cluster/wire/codec.ts";
 import { MAX_SCAN_OBJECTS, type ScrubbedObject } from "../../message/peer-messages.ts";
 import { OPERATION_COST_BYTES } from "../../scheduler/background.ts";
-import type { ListedObject, ObjectStore, OpenObject, Position } from "../../store/object-store.ts";
+import type {
+  ListedObject,
+  ObjectHead,
+  ObjectStore,
+  OpenObject,
+  Position,
+} from "../../store/object-store.ts";
 import { type PositionRange, positionsOfPg } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import { countChunkObjects, MAX_CHUNK_OBJECTS, positionAfter } from "../backend/chunk.ts";
+import type { ObjectCopies } from "../backend/pg-backend.ts";
 import { requestHeader } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
+import { parseFragmentHead } from "../backend/stored-fragment.ts";
 import type { ActiveContext } from "../recovery/recovery.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import { type InconsistentObject, MAX_LISTED_INCONSISTENT } from "../state/pg-damage.ts";
@@ -93,7 +106,7 @@ export class Scrub {
     chunk: PositionRange,
     options: ScrubOptions,
   ): Promise<InconsistentObject[] | undefined> {
-    const { host, local, interval, recovery, writeBlocker } = this.#context;
+    const { host, local, interval, backend, recovery, writeBlocker } = this.#context;
     const { isDeep } = options;
     await host.admit("scrub", 0, interval.signal);
     interval.throwIfEnded();
@@ -105,8 +118,14 @@ export class Scrub {
       const names = new Map([...maps.values()].flatMap((map) => [...map]));
       const inconsistent: InconsistentObject[] = [];
       for (const [name, { hash }] of names) {
-        const copies = new Map(Array.from(maps, ([osd, map]) => [osd, map.get(name)] as const));
-        const verdict = compareCopies(copies, local.log.expectedVersionOf(name));
+        const copies = backend.toComparable(
+          new Map(Array.from(maps, ([osd, map]) => [osd, map.get(name)] as const)),
+        );
+        const verdict = compareCopies(
+          copies,
+          local.log.expectedVersionOf(name),
+          interval.mapping.erasure,
+        );
         if (verdict.type === "consistent") continue;
         // Recovery is responsible for a missing object. Its outdated copies must not win a vote.
         const isMissing = recovery.isDegraded(name);
@@ -173,7 +192,7 @@ export class Scrub {
 /** Builds the local scrub map of a chunk. Objects beyond one page are left for the next scrub. */
 export async function buildScrubMap(
   { store }: Pick<PgHost, "store">,
-  { pg: { pool } }: LocalPg,
+  { pg: { pool }, info }: LocalPg,
   { from, until }: PositionRange,
   isDeep: boolean,
 ): Promise<ScrubbedObject[]> {
@@ -183,7 +202,7 @@ export async function buildScrubMap(
   for (const each of listed) {
     bytes += each.position.byteLength;
     if (bytes > MAX_NAME_BYTES) break;
-    objects.push(await scrubObject(store, each, isDeep));
+    objects.push(await scrubObject(store, each, isDeep, info.fragmentPosition));
   }
   return objects;
 }
@@ -208,6 +227,7 @@ export async function scrubObject(
   store: ObjectStore,
   { key, version: listed }: Pick<ListedObject, "key" | "version">,
   isDeep: boolean,
+  fragmentPosition?: number,
 ): Promise<ScrubbedObject> {
   const { name, hash } = key;
   const corrupt = {
@@ -226,6 +246,12 @@ export async function scrubObject(
       const { head } = object;
       if (head === undefined) return corrupt;
       const { version, size } = head;
+      if (fragmentPosition !== undefined) {
+        const data = isDeep ? await store.readStored(object, 0, size) : undefined;
+        const digests =
+          data === "corrupt" ? undefined : digestFragment(head, fragmentPosition, data);
+        return { ...corrupt, version, size, ...digests, isCorrupt: digests === undefined };
+      }
       const dataDigest = isDeep ? await computeDataDigest(store, object, size) : undefined;
       if (dataDigest === "corrupt") return { ...corrupt, version, size };
       const metadataDigest = await computeMetadataDigest(store, object, isDeep);
@@ -237,6 +263,36 @@ export async function scrubObject(
     if (isClusterError(error, "STORE_CORRUPT")) return corrupt;
     throw error;
   }
+}
+
+/**
+ * The metadata digest is the same for all fragments of an object, and the data digest is the
+ * fragment's signature. Returns undefined if the fragment is wrong (invariant E5).
+ */
+function digestFragment(
+  head: ObjectHead,
+  position: number,
+  data: Uint8Array | undefined,
+): Pick<ScrubbedObject, "metadataDigest" | "dataDigest"> | undefined {
+  const { header, attributes } = parseFragmentHead(head) ?? {};
+  if (header?.position !== position || (data !== undefined && !isIntact({ header, data })))
+    return undefined;
+  return {
+    metadataDigest: [header.objectChecksum, BigInt(header.size)].reduce(
+      combineDigests,
+      digestAttributes(attributes),
+    ),
+    dataDigest: data && decode(u64, fragmentSignature(data)),
+  };
+}
+
+/** Independent of the attributes' order. */
+function digestAttributes(attributes: ObjectHead["attributes"] | undefined): bigint {
+  let digest = 0n;
+  for (const [name, value] of attributes ?? []) {
+    digest = BigInt.asUintN(64, digest + xxh64OfChunks([utf8(name), Uint8Array.of(0), value]));
+  }
+  return digest;
 }
 
 async function computeDataDigest(
@@ -253,16 +309,13 @@ async function computeDataDigest(
   return digest;
 }
 
-/** Digest of the attributes, in any order, and for a deep scrub also of the omap. */
+/** Digest of the attributes, and for a deep scrub also of the omap. */
 async function computeMetadataDigest(
   store: ObjectStore,
   object: OpenObject,
   isDeep: boolean,
 ): Promise<bigint> {
-  let digest = 0n;
-  for (const [name, value] of object.head?.attributes ?? []) {
-    digest = BigInt.asUintN(64, digest + xxh64OfChunks([utf8(name), Uint8Array.of(0), value]));
-  }
+  let digest = digestAttributes(object.head?.attributes);
   if (!isDeep) return digest;
   let from: Uint8Array = EMPTY_BYTES;
   for (;;) {
@@ -283,9 +336,6 @@ function combineDigests(digest: bigint, next: bigint): bigint {
   return BigInt.asUintN(64, digest * 0x9e37_79b9_7f4a_7c15n + next);
 }
 
-/** Each member's copy of one object; undefined if the member does not have it. */
-export type ObjectCopies = ReadonlyMap<OsdId, ScrubbedObject | undefined>;
-
 export type ScrubVerdict =
   | { readonly type: "consistent" }
   /**
@@ -299,7 +349,11 @@ export type ScrubVerdict =
  * `logged` version. The others are correct if they form a majority of the members, or if they exist
  * and all agree (invariant O11).
  */
-export function compareCopies(copies: ObjectCopies, logged?: ObjectVersion): ScrubVerdict {
+export function compareCopies(
+  copies: ObjectCopies,
+  logged?: ObjectVersion,
+  erasure?: ErasureProfile,
+): ScrubVerdict {
   const groups = new Map<string, OsdId[]>();
   for (const [osd, copy] of copies) {
     const contradictsLog =
@@ -309,6 +363,12 @@ export function compareCopies(copies: ObjectCopies, logged?: ObjectVersion): Scr
   }
   const [largest = []] = [...groups.values()].sort((left, right) => right.length - left.length);
   if (largest.length === copies.size) return { type: "consistent" };
+  // With at least as much parity as data, a minority of the members can hold the whole object.
+  const [existing = [], rival] = [...groups].flatMap(([key, osds]) =>
+    key === fingerprint(undefined) ? [] : [osds],
+  );
+  if (erasure !== undefined && existing.length >= erasure.k && rival === undefined)
+    return { type: "repairable", authoritative: existing };
   const isUnopposed = groups.size === 1 && !groups.has(fingerprint(undefined));
   const isDecided = logged?.number === 0 || isUnopposed || largest.length * 2 > copies.size;
   return isDecided ? { type: "repairable", authoritative: largest } : { type: "inconsistent" };

@@ -27,8 +27,6 @@ import { EMPTY_PG_INFO, type PgCounts, type PgInfo, pgInfo } from "./pg-info.ts"
 import { PgKeys } from "./pg-keys.ts";
 import { entryCodec, PgLog } from "./pg-log.ts";
 
-export const infoCodec = versioned(1, pgInfo);
-export const missingCodec = versioned(1, missingObject);
 export const duplicateCodec = versioned(1, duplicate);
 
 /** Minimum number of entries trimmed at once, because each trim also rewrites the info. */
@@ -106,7 +104,7 @@ export class LocalPg {
   }
 
   infoWrite(): Write {
-    return { type: "put", key: this.#keys.info, value: encode(infoCodec, this.info) };
+    return { type: "put", key: this.#keys.info, value: encode(pgInfo, this.info) };
   }
 
   updateDamage(changes: Partial<PgDamage>): Write {
@@ -282,9 +280,9 @@ export class LocalPg {
   }
 
   /** Marks an object as needing a full copy of version `need`. */
-  markMissing(object: ObjectRef, need: ObjectVersion): Write {
-    this.missing.set({ ...object, need, have: undefined, omapKeys: [] });
-    return this.#writeMissing(object.object);
+  markMissing({ object, hash }: ObjectRef, need: ObjectVersion, isUnwritten?: boolean): Write {
+    this.missing.set({ object, hash, need, have: undefined, omapKeys: [], isUnwritten });
+    return this.#writeMissing(object);
   }
 
   /** Marks an object as missing until a vote has decided its version. */
@@ -310,7 +308,7 @@ export class LocalPg {
     const key = this.#keys.missing(object);
     const missing = this.missing.get(object);
     if (missing === undefined) return { type: "delete", key };
-    return { type: "put", key, value: encode(missingCodec, missing) };
+    return { type: "put", key, value: encode(missingObject, missing) };
   }
 }
 

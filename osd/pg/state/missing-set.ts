@@ -3,33 +3,33 @@
  * entries and attributes have changed, the keys are tracked so that recovery copies only those
  * (invariant O7).
  */
+
 import { compareBytes } from "../../../cluster/base/bytes.ts";
 import { objectVersion } from "../../../cluster/message/object-version.ts";
-import {
-  bytes,
-  list,
-  optional,
-  record,
-  str,
-  type TypeOf,
-  u32,
-} from "../../../cluster/wire/codec.ts";
+import { bool, bytes, list, optional, str, type TypeOf, u32 } from "../../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../../cluster/wire/versioned.ts";
 import { isWithin, type PositionRange, positionOf } from "../../store/position.ts";
 import { type LogEntry, MAX_LOGGED_OMAP_KEYS } from "../../types/log-entry.ts";
 
-export const missingObject = record({
-  object: str,
-  hash: u32,
-  /** The version to recover, or VERSION_ZERO until a vote has decided it (version-vote.ts). */
-  need: objectVersion,
-  /**
-   * The locally stored version, which differs from `need` only in attributes and in the omap keys
-   * listed in `omapKeys`. Undefined if a full copy is needed.
-   * While `need` is undecided, this is the OSD's vote instead.
-   */
-  have: optional(objectVersion),
-  omapKeys: list(bytes, { max: MAX_LOGGED_OMAP_KEYS }),
-});
+export const missingObject = extendedRecord(
+  {
+    object: str,
+    hash: u32,
+    /** The version to recover, or VERSION_ZERO until a vote has decided it (version-vote.ts). */
+    need: objectVersion,
+    /**
+     * The locally stored version, which differs from `need` only in attributes and in the omap keys
+     * listed in `omapKeys`. Undefined if a full copy is needed.
+     * While `need` is undecided, this is the OSD's vote instead.
+     */
+    have: optional(objectVersion),
+    omapKeys: list(bytes, { max: MAX_LOGGED_OMAP_KEYS }),
+  },
+  {
+    /** This OSD missed the object's creation, as opposed to having lost its copy (invariant E4). */
+    isUnwritten: optional(bool),
+  },
+);
 export type MissingObject = TypeOf<typeof missingObject>;
 
 export function isUndecided(missing: MissingObject | undefined): boolean {
@@ -82,6 +82,7 @@ export class MissingSet {
       need: version,
       have: isPartial ? have : undefined,
       omapKeys: isPartial ? changed : [],
+      ...(prior.number === 0 && { isUnwritten: true }),
     });
   }
 }

@@ -12,7 +12,15 @@ import type { LostLog } from "./pg-damage.ts";
 import { MAX_PAST_INTERVALS, type PastInterval, type PgHistory } from "./pg-info.ts";
 
 /** Beyond this many intervals, those older than `lastIntervalStarted` are dropped. */
-const PRUNE_THRESHOLD = 256;
+export const PRUNE_THRESHOLD = 256;
+
+/**
+ * The fewest members with which a PG serves clients. An erasure-coded PG with k members only reads,
+ * but it holds leases and fixes the log, so later peering must not overlook that interval either.
+ */
+export function minActiveSize({ erasure, minSize }: PgMapping): number {
+  return erasure?.k ?? minSize;
+}
 
 /**
  * Describes an interval that has ended, or returns undefined if it cannot have accepted writes
@@ -20,14 +28,15 @@ const PRUNE_THRESHOLD = 256;
  */
 export function toPastInterval(
   lastMap: OsdMap,
-  { acting, minSize }: PgMapping,
+  mapping: PgMapping,
   since: Epoch,
 ): PastInterval | undefined {
+  const { acting } = mapping;
   const { primary } = acting;
   if (primary === undefined) return undefined;
   const members = membersOf(acting);
   const upThru = lastMap.osds.get(primary)?.upThru ?? 0;
-  if (members.length < minSize || upThru < since) return undefined;
+  if (members.length < minActiveSize(mapping) || upThru < since) return undefined;
   return { first: since, last: lastMap.epoch, acting: members, primary };
 }
 
@@ -162,7 +171,7 @@ export function findLostOsds(input: PriorSetInput): LostOsds {
  * was created (epoch `born`) after the interval began has none of its data and counts as down
  * (invariant C6). So does an OSD that has lost its log since then (invariant O12).
  */
-function classifyMember(
+export function classifyMember(
   { map, lostLogs }: PriorSetInput,
   osd: OsdId,
   { first, last }: PastInterval,

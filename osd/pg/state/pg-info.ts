@@ -1,4 +1,5 @@
 /** Summary of a PG's state on one OSD, exchanged during peering (Ceph's pg_info_t). */
+
 import { epoch } from "../../../cluster/base/ids.ts";
 import { epochCodec, osdIdCodec } from "../../../cluster/map/osd-info.ts";
 import { objectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
@@ -10,9 +11,11 @@ import {
   optional,
   record,
   type TypeOf,
+  u8,
   u32,
   u53,
 } from "../../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../../cluster/wire/versioned.ts";
 
 export const MAX_ACTING = 64;
 export const MAX_PAST_INTERVALS = 1_024;
@@ -61,35 +64,41 @@ export const pgCounts: Codec<PgCounts> = {
 
 export const scrubTimes = record({ shallowMs: u53, deepMs: u53 });
 
-export const pgInfo = record({
-  /** Version of the newest log entry. */
-  lastUpdate: objectVersion,
-  /** The log contains every entry after this version. */
-  logTail: objectVersion,
-  /**
-   * Objects before this position are consistent with the log; later ones are untrusted. Undefined
-   * means that the PG is complete (invariant O6).
-   */
-  lastBackfill: optional(bytes),
-  /**
-   * First epoch of the last interval in which this OSD activated with at least min_size members.
-   */
-  lastIntervalStarted: epochCodec,
-  history: pgHistory,
-  /** First epoch of the current interval. */
-  sameIntervalSince: epochCodec,
-  /** Intervals since the PG was last clean, oldest first (invariant C7). */
-  pastIntervals: list(pastInterval, { max: MAX_PAST_INTERVALS }),
-  /** Totals of the PG at `lastUpdate`, including objects that this OSD is missing. */
-  counts: pgCounts,
-  /** Times of the last scrubs by the primary's wall clock; 0 for never. Shown by `pg info`. */
-  lastScrub: scrubTimes,
-  /**
-   * The pg_num that defines the PG's range on this OSD, even after the pool is deleted. It is 0 in
-   * infos that predate splitting, until the PG's next interval.
-   */
-  pgNum: u32,
-});
+export const pgInfo = extendedRecord(
+  {
+    /** Version of the newest log entry. */
+    lastUpdate: objectVersion,
+    /** The log contains every entry after this version. */
+    logTail: objectVersion,
+    /**
+     * Objects before this position are consistent with the log; later ones are untrusted. Undefined
+     * means that the PG is complete (invariant O6).
+     */
+    lastBackfill: optional(bytes),
+    /**
+     * First epoch of the last interval in which this OSD activated with at least min_size members.
+     */
+    lastIntervalStarted: epochCodec,
+    history: pgHistory,
+    /** First epoch of the current interval. */
+    sameIntervalSince: epochCodec,
+    /** Intervals since the PG was last clean, oldest first (invariant C7). */
+    pastIntervals: list(pastInterval, { max: MAX_PAST_INTERVALS }),
+    /** Totals of the PG at `lastUpdate`, including objects that this OSD is missing. */
+    counts: pgCounts,
+    /** Times of the last scrubs by the primary's wall clock; 0 for never. Shown by `pg info`. */
+    lastScrub: scrubTimes,
+    /**
+     * The pg_num that defines the PG's range on this OSD, even after the pool is deleted. It is 0 in
+     * infos that predate splitting, until the PG's next interval.
+     */
+    pgNum: u32,
+  },
+  {
+    /** Which fragments of an erasure-coded PG this copy stores. Set on activation (invariant E3). */
+    fragmentPosition: optional(u8),
+  },
+);
 export type PgInfo = TypeOf<typeof pgInfo>;
 
 /** The minimum `lastBackfill`, which sorts before every position. */

@@ -13,10 +13,10 @@ import { decode } from "../../../cluster/wire/codec.ts";
 import type { ObjectStore } from "../../store/object-store.ts";
 import type { LogEntry } from "../../types/log-entry.ts";
 import { type Duplicate, DuplicateTable } from "./duplicates.ts";
-import { addToCounts, duplicateCodec, infoCodec, LocalPg, missingCodec } from "./local-pg.ts";
-import { MissingSet } from "./missing-set.ts";
+import { addToCounts, duplicateCodec, LocalPg } from "./local-pg.ts";
+import { MissingSet, missingObject } from "./missing-set.ts";
 import { NO_DAMAGE, pgDamage } from "./pg-damage.ts";
-import { EMPTY_PG_INFO, NOTHING_BACKFILLED, type PgInfo } from "./pg-info.ts";
+import { EMPTY_PG_INFO, NOTHING_BACKFILLED, type PgInfo, pgInfo } from "./pg-info.ts";
 import { ALL_PG_KEYS, PG_KEY_KINDS, parsePgKey } from "./pg-keys.ts";
 import { entryCodec, PgLog } from "./pg-log.ts";
 
@@ -78,9 +78,9 @@ class PgLoader {
     // Copy the value: it may be a view of a larger buffer, and log entries are long-lived.
     const bytes = value && Uint8Array.from(value);
     if (bytes === undefined) this.#hasCorruptRecord = true;
-    else if (kind === PG_KEY_KINDS.info) this.#info = decode(infoCodec, bytes);
+    else if (kind === PG_KEY_KINDS.info) this.#info = decode(pgInfo, bytes);
     else if (kind === PG_KEY_KINDS.entry) this.#entries.push(decode(entryCodec, bytes));
-    else if (kind === PG_KEY_KINDS.missing) this.#missing.set(decode(missingCodec, bytes));
+    else if (kind === PG_KEY_KINDS.missing) this.#missing.set(decode(missingObject, bytes));
     else if (kind === PG_KEY_KINDS.duplicate) this.#duplicates.push(decode(duplicateCodec, bytes));
     else if (kind === PG_KEY_KINDS.damage) this.#damage = decode(pgDamage, bytes);
   }

@@ -112,8 +112,8 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     name: "peering/min-size-interval-forgotten",
     invariant: "An interval with exactly min_size members may have accepted writes.",
     file: "osd/pg/state/past-intervals.ts",
-    find: "members.length < minSize",
-    replace: "members.length <= minSize",
+    find: "members.length < minActiveSize",
+    replace: "members.length <= minActiveSize",
     killedBy: {
       test: "test/osd/pg/state/past-intervals.test.ts",
       title: "if up_thru was recorded for its primary",

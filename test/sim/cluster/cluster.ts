@@ -138,14 +138,14 @@ class Cluster implements Workload {
     ]);
   }
 
-  #drawOsdFaults(hasMinSizeOne: boolean): readonly OsdFault[] {
+  #drawOsdFaults(canActivateOne: boolean): readonly OsdFault[] {
     const simulation = this.#simulation;
     const kinds: OsdFault[] = [];
     if (simulation.hasFault("partition")) kinds.push("osdPartition", "isolation", "gray");
     if (simulation.hasFault("crash"))
       kinds.push("outage", "flapping", "staggeredCrash", "tornWrite");
     if (simulation.hasFault("full-disk")) kinds.push("full");
-    if (hasMinSizeOne) return kinds;
+    if (canActivateOne) return kinds;
     if (simulation.choose("replacement", 0, 1) === 1) kinds.push("replacement");
     if (simulation.choose("rot", 0, 1) === 1) kinds.push("rot", "lostRecord");
     return kinds;

@@ -21,8 +21,7 @@ import { type Codec, decode } from "../../../cluster/wire/codec.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { blobKey } from "../../../osd/blob/kv-blob-store.ts";
 import type { OsdMessage, OsdMessageOf } from "../../../osd/message/peer-messages.ts";
-import { infoCodec } from "../../../osd/pg/state/local-pg.ts";
-import type { PgInfo } from "../../../osd/pg/state/pg-info.ts";
+import { type PgInfo, pgInfo } from "../../../osd/pg/state/pg-info.ts";
 import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
 import { entryCodec } from "../../../osd/pg/state/pg-log.ts";
 import { decodeHead, type StoredHead } from "../../../osd/store/head-record.ts";
@@ -297,7 +296,7 @@ class DurableState {
   }
 
   info(pg: PgId): PgInfo | undefined {
-    return decodeValue(infoCodec, this.#read(callerKey(new PgKeys(pg).info)));
+    return decodeValue(pgInfo, this.#read(callerKey(new PgKeys(pg).info)));
   }
 
   logEntry(pg: PgId, number: number): LogEntry | undefined {

@@ -1,0 +1,73 @@
+/**
+ * How a primary stores an object on its PG's members: as replicas or as erasure-coded fragments
+ * (Ceph's PGBackend). The log, peering, backfill, scrub and splitting are the same for both.
+ */
+
+import type { OsdId, PeerName } from "../../../cluster/base/ids.ts";
+import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
+import type { Failure, ObjectStep, Operate } from "../../../cluster/message/osd-op.ts";
+import type { ScrubbedObject } from "../../message/peer-messages.ts";
+import type { Plan } from "../../op/plan.ts";
+import type { ListedObject, OpenObject } from "../../store/object-store.ts";
+import type { ObjectRef } from "../../types/log-entry.ts";
+import type { MissingObject } from "../state/missing-set.ts";
+import type { BackgroundWork } from "./pg-host.ts";
+import type { PgPeer } from "./pg-peer.ts";
+import type { PlannedWrite } from "./replication.ts";
+
+export interface ClientRequest {
+  readonly client: PeerName;
+  readonly operation: Operate;
+  /** Hash of the object name. */
+  readonly hash: number;
+  readonly payload: Uint8Array;
+}
+
+/** `change` and `payload` are what the primary stores, and by default also what its peers store. */
+export type BackendPlan = Plan & Pick<PlannedWrite, "changeFor">;
+
+/** The background work that needs an object recovered, or "client" if a client is waiting. */
+export type RecoveryCause = BackgroundWork | "client";
+export type RecoveryOutcome = "recovered" | "unfound";
+
+export interface RestoreOptions {
+  readonly cause: RecoveryCause;
+  /** The peers to push to. The list grows if a source turns out to be damaged. */
+  readonly listTargets: () => readonly PgPeer[];
+  /** A retry of the request that wrote the object, which carries its data once more. */
+  readonly retry: ClientRequest | undefined;
+}
+
+/**
+ * The state of an unfound object whose creation was never acknowledged. It is "retained" while an
+ * OSD that may have further fragments is down, and then "abandoned" (invariant E4).
+ */
+export type InterruptedCreate = "retained" | "abandoned";
+
+/** Each member's copy of one object; undefined if the member does not have it. */
+export type ObjectCopies = ReadonlyMap<OsdId, ScrubbedObject | undefined>;
+
+export interface PgBackend {
+  /** Returns a failure if the pool does not support the operation. */
+  checkSteps(steps: readonly ObjectStep[]): Failure | undefined;
+  plan(object: OpenObject, request: ClientRequest): Promise<BackendPlan>;
+  /** Whether enough members have the object to serve a read without recovering it first. */
+  isReadable(object: string): boolean;
+  /** Replaces the stored sizes in a listing with those that clients see. */
+  withObjectSizes(listed: readonly ListedObject[]): Promise<readonly ListedObject[]>;
+
+  /**
+   * Restores an object whose version has been decided, on the primary and on the targets. An
+   * unfound object is in the primary's missing set afterwards. Returns undefined to start over.
+   */
+  restore(object: ObjectRef, options: RestoreOptions): Promise<RecoveryOutcome | undefined>;
+  /** Pushes an object to a backfill target. Returns false if it needs recovery first. */
+  backfill(target: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean>;
+  /** Puts the newest readable version on the primary. Returns false if there is none. */
+  restoreOlderVersion(missing: MissingObject): Promise<boolean>;
+  /** Returns undefined if the unfound object may have been acknowledged. */
+  findInterruptedCreate(object: string): InterruptedCreate | undefined;
+
+  /** Converts a scrub's summaries so that those of correct copies are equal. */
+  toComparable(copies: ObjectCopies): ObjectCopies;
+}

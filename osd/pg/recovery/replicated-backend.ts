@@ -1,0 +1,222 @@
+/**
+ * Stores a whole replica on every member (Ceph's ReplicatedBackend). To recover an object, the
+ * primary pulls it if necessary, and then pushes it to its peers.
+ */
+
+import type { OsdId } from "../../../cluster/base/ids.ts";
+import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
+import type { RecoveryCursor } from "../../message/peer-messages.ts";
+import type { ListedObject, OpenObject } from "../../store/object-store.ts";
+import type { ObjectRef } from "../../types/log-entry.ts";
+import type {
+  BackendPlan,
+  ClientRequest,
+  ObjectCopies,
+  PgBackend,
+  RecoveryCause,
+  RecoveryOutcome,
+  RestoreOptions,
+} from "../backend/pg-backend.ts";
+import { requestHeader } from "../backend/pg-context.ts";
+import type { PgPeer } from "../backend/pg-peer.ts";
+import type { MissingObject } from "../state/missing-set.ts";
+import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
+import { RETRY_MS, type Recovery, type RecoveryContext } from "./recovery.ts";
+import { isVoteFor, queryVersion } from "./version-vote.ts";
+
+export class ReplicatedBackend implements PgBackend {
+  readonly #context: RecoveryContext;
+  readonly #recovery: Recovery;
+
+  constructor(context: RecoveryContext, recovery: Recovery) {
+    this.#context = context;
+    this.#recovery = recovery;
+  }
+
+  checkSteps(): undefined {}
+
+  plan(object: OpenObject, { operation, payload, client }: ClientRequest): Promise<BackendPlan> {
+    return this.#context.host.planner.plan(object, operation.steps, payload, client);
+  }
+
+  isReadable(object: string): boolean {
+    const { local, peers, interval } = this.#context;
+    if (local.missing.has(object)) return false;
+    let holders = 1;
+    for (const { isComplete, missing } of peers)
+      if (isComplete && !missing.has(object)) holders += 1;
+    return holders >= interval.mapping.minSize;
+  }
+
+  withObjectSizes(listed: readonly ListedObject[]): Promise<readonly ListedObject[]> {
+    return Promise.resolve(listed);
+  }
+
+  async restore(
+    object: ObjectRef,
+    { cause, listTargets }: RestoreOptions,
+  ): Promise<RecoveryOutcome | undefined> {
+    const { local, interval } = this.#context;
+    const missing = local.missing.get(object.object);
+    if (missing !== undefined && !(await this.#pull(missing, cause))) return "unfound";
+    interval.throwIfEnded();
+    const pushed = await Promise.all(listTargets().map((peer) => this.#push(peer, object, cause)));
+    interval.throwIfEnded();
+    if (pushed.every((isPushed) => isPushed)) return "recovered";
+    // Either the local copy is corrupt, or a peer is down and the interval is about to end.
+    await this.#recovery.markCorrupt(object);
+    return undefined;
+  }
+
+  async backfill(target: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
+    if (await this.#push(target, object, "backfill")) return true;
+    await this.#recovery.markCorrupt(object, version.number > 0 ? version : undefined);
+    return false;
+  }
+
+  async restoreOlderVersion(missing: MissingObject): Promise<boolean> {
+    const context = this.#context;
+    for (const candidate of await findSurvivingVersions(context, missing)) {
+      const isLocal = candidate.osd === context.host.self;
+      const isRestored = await (isLocal
+        ? isReadableLocally(context, missing)
+        : this.#pullVersion(missing, candidate));
+      context.interval.throwIfEnded();
+      if (isRestored) return true;
+    }
+    return false;
+  }
+
+  /** A replica that has logged a write also has all of its data. */
+  findInterruptedCreate(): undefined {}
+
+  toComparable(copies: ObjectCopies): ObjectCopies {
+    return copies;
+  }
+
+  /**
+   * Pulls a version older than the one that the log requires. The object stays in the missing set
+   * until a write supersedes it.
+   */
+  async #pullVersion(
+    { object, hash, need }: MissingObject,
+    { osd, version }: SurvivingVersion,
+  ): Promise<boolean> {
+    const { local, writer, interval } = this.#context;
+    // The local version is about to be replaced, so it can no longer be the base of a partial pull.
+    await writer.write([local.markMissing({ object, hash }, need)]);
+    interval.throwIfEnded();
+    const older = { object, hash, need: version, have: undefined, omapKeys: [] };
+    return await this.#pullFrom(osd, older, "client");
+  }
+
+  /** Pushes the local object to a peer. The caller holds its lock or has blocked writes to it. */
+  async #push(peer: PgPeer, object: ObjectRef, kind: RecoveryCause): Promise<boolean> {
+    const { host, local, interval } = this.#context;
+    const { store } = host;
+    const missing = peer.missing.get(object.object);
+    let delta = missing?.have !== undefined ? { omapKeys: missing.omapKeys } : undefined;
+    const key = { pool: local.pg.pool, hash: object.hash, name: object.object };
+    const opened = await openReadable(store, key);
+    if (opened === undefined) return false;
+    try {
+      if (missing !== undefined && !isVoteFor(opened.head?.version, missing.need)) return false;
+      let cursor: RecoveryCursor | undefined;
+      for (;;) {
+        const next = await buildRecoveryChunk(store, opened, cursor, delta);
+        interval.throwIfEnded();
+        if (next === "corrupt") return false;
+        const result = await this.#recovery.deliver(peer.osd, next, kind);
+        if (result === undefined || result === "complete") return result === "complete";
+        cursor = result === "unexpected" ? undefined : next.chunk.next;
+        if (result === "more") continue;
+        // The peer rejects a full push until it has received the write that produced this version.
+        if (delta === undefined) await interval.sleep(RETRY_MS);
+        delta = undefined;
+      }
+    } finally {
+      opened.close();
+    }
+  }
+
+  /** Pulls the needed version from the first OSD that has it. */
+  async #pull(missing: MissingObject, kind: RecoveryCause): Promise<boolean> {
+    const { peers, replication, mightHaveUnfound } = this.#context;
+    const holders = peers
+      .filter((peer) => peer.isBackfilled(missing) && !peer.missing.has(missing.object))
+      .map(({ osd }) => osd);
+    // A holder may not have received an uncommitted version yet.
+    const isCommitted = !replication.hasUncommittedWrite(missing.object);
+    const damaged: OsdId[] = [];
+    for (const osd of new Set([...holders, ...mightHaveUnfound()])) {
+      if (await this.#pullFrom(osd, missing, kind)) {
+        for (const holder of damaged) this.#recovery.reportDamage(holder, missing, true);
+        await this.#recovery.markMissingOn(damaged, missing, missing.need);
+        return true;
+      }
+      if (isCommitted && holders.includes(osd)) damaged.push(osd);
+    }
+    return false;
+  }
+
+  async #pullFrom(
+    osd: OsdId,
+    { object, hash, need, have, omapKeys }: MissingObject,
+    kind: RecoveryCause,
+  ): Promise<boolean> {
+    const { host, interval } = this.#context;
+    const header = { ...requestHeader(this.#context), object, hash, need };
+    let isPartial = have !== undefined;
+    let cursor: RecoveryCursor | undefined;
+    for (;;) {
+      const known = isPartial ? { have, omapKeys } : { omapKeys: [] };
+      const pull = { type: "pull", ...header, ...known, cursor } as const;
+      const response = await host.call(interval, osd, pull, "pulled");
+      const chunk = response?.message.chunk;
+      if (response === undefined || chunk === undefined) return false;
+      const { payload } = response;
+      const result = await this.#recovery.deliver(host.self, { chunk, payload }, kind, need);
+      if (result === "complete") return true;
+      if (result === "unexpected") isPartial = false;
+      cursor = result === "unexpected" ? undefined : chunk.next;
+    }
+  }
+}
+
+interface SurvivingVersion {
+  readonly osd: OsdId;
+  readonly version: ObjectVersion;
+}
+
+async function isReadableLocally(
+  { host: { store }, local }: RecoveryContext,
+  { object, hash }: ObjectRef,
+): Promise<boolean> {
+  const opened = await openReadable(store, { pool: local.pg.pool, hash, name: object });
+  if (opened === undefined) return false;
+  try {
+    let cursor: RecoveryCursor | undefined;
+    do {
+      const next = await buildRecoveryChunk(store, opened, cursor, undefined);
+      if (next === "corrupt") return false;
+      cursor = next.chunk.next;
+    } while (cursor !== undefined);
+    return true;
+  } finally {
+    opened.close();
+  }
+}
+
+/** Returns the versions of the object that any OSD still stores, newest first. */
+async function findSurvivingVersions(
+  context: RecoveryContext,
+  object: ObjectRef,
+): Promise<SurvivingVersion[]> {
+  const { host, peers, mightHaveUnfound } = context;
+  const found: SurvivingVersion[] = [];
+  for (const osd of new Set([host.self, ...peers.map((peer) => peer.osd), ...mightHaveUnfound()])) {
+    const version = await queryVersion(context, osd, object);
+    if (version !== undefined && version.number > 0) found.push({ osd, version });
+  }
+  return found.sort((left, right) => compareVersions(right.version, left.version));
+}
