@@ -13,7 +13,7 @@ import type { PoolId } from "../cluster/base/ids.ts";
 import { isInLostPg } from "../cluster/map/lost-pgs.ts";
 import { formatPgId, type PgId } from "../cluster/map/pg-id.ts";
 import { objectHashOf, pgOfHash } from "../cluster/map/pool.ts";
-import { FS_APPLICATION, type PoolInfo } from "../cluster/map/pool-info.ts";
+import { erasureProfileOf, FS_APPLICATION, type PoolInfo } from "../cluster/map/pool-info.ts";
 import type { ClusterClient } from "./cluster-client.ts";
 import { type CheckContext, isUnavailable } from "./damage.ts";
 import { listPage } from "./list-page.ts";
@@ -44,7 +44,7 @@ export interface PgStatus {
 export interface CheckClientOptions {
   readonly client: Pick<
     ClusterClient,
-    "map" | "operate" | "listPg" | "describePg" | "waitForEpoch"
+    "map" | "operate" | "listPg" | "describePg" | "waitForEpoch" | "locateFragments"
   >;
   readonly clock: Clock;
   /** Makes all calls reject with the signal's reason. */
@@ -111,6 +111,15 @@ export class CheckClient implements Methods {
         }
       },
     });
+
+  readonly countFragments: Methods["countFragments"] = async (address) => {
+    const { client } = this.#options;
+    const profile = client.map && erasureProfileOf(client.map, address.pool);
+    if (profile === undefined) return undefined;
+    const locations = await this.#untilAborted(() => this.#pace(client.locateFragments(address)));
+    const stored = locations.filter(({ state }) => state === "stored");
+    return { found: new Set(stored.map(({ position }) => position)).size, ...profile };
+  };
 
   readonly waitForEpoch: Methods["waitForEpoch"] = (epoch) =>
     this.#untilAborted(() => this.#options.client.waitForEpoch(epoch));

@@ -3,9 +3,10 @@
  * placement, and sends each operation directly to the primary of its PG. This file supplies the
  * clock and the connections; objecter.ts decides what to send and resend.
  */
+
 import { assertDefined } from "../cluster/base/assert.ts";
 import type { Clock, Timer } from "../cluster/base/clock.ts";
-import { ClusterError, isClusterError, type PgUnavailableError } from "../cluster/base/error.ts";
+import { ClusterError, isClusterError, PgUnavailableError } from "../cluster/base/error.ts";
 import type { Epoch, PeerName, PoolId } from "../cluster/base/ids.ts";
 import type { Log } from "../cluster/base/log.ts";
 import { Waiters } from "../cluster/base/waiters.ts";
@@ -14,6 +15,7 @@ import { RECOVERY_AUTHOR } from "../cluster/coordination/recoveries.ts";
 import { isInLostPg } from "../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
 import type { PgId } from "../cluster/map/pg-id.ts";
+import { erasureProfileOf } from "../cluster/map/pool-info.ts";
 import type { Mark } from "../cluster/message/object-mark.ts";
 import type { ClientMessage, ObjectStep, PgCommand } from "../cluster/message/osd-op.ts";
 import {
@@ -23,6 +25,7 @@ import {
 } from "../cluster/net/transport.ts";
 import { afterMicrotasks } from "../cluster/runtime/after-microtasks.ts";
 import type { ZooKeeperClient } from "../cluster/zookeeper/client/client.ts";
+import { type FragmentLocation, FragmentReader, type ImmutableRange } from "./fragment-reader.ts";
 import { type ListCursor, type ListedPage, listPage } from "./list-page.ts";
 import { OBJECTER_TICK_MS, Objecter, type SendRequest } from "./objecter.ts";
 import { measureOperation, validateOperation } from "./operation-size.ts";
@@ -39,6 +42,7 @@ const SEQUENCES_PER_MS = 1_000;
 /** How often a wait for a map epoch checks for its timeout and for a closed client. */
 const EPOCH_POLL_MS = 500;
 const PG_POLL_TIMEOUT_MS = 5_000;
+const LOCATE_TIMEOUT_MS = 5_000;
 
 export interface ClusterClientOptions {
   /** The ZooKeeper session through which the cluster map is watched. */
@@ -76,6 +80,10 @@ export interface OperateOptions {
   readonly failFast?: boolean;
 }
 
+export type ReadResult =
+  | { readonly type: "done"; readonly chunks: readonly Uint8Array[] }
+  | Extract<OperationResult, { readonly type: "failed" }>;
+
 export interface ListOptions {
   /** The cursor returned with the previous page. */
   readonly cursor?: ListCursor;
@@ -95,6 +103,7 @@ export class ClusterClient {
   readonly #routes: OsdRoutes;
   readonly #objecter: Objecter;
   readonly #pgRequests: PgRequester;
+  readonly #fragments: FragmentReader;
   readonly #firstMap: Promise<OsdMap>;
   #firstMapResolvers: { resolve(map: OsdMap): void; reject(error: unknown): void } | undefined;
   readonly #mapChanged = new Waiters();
@@ -126,6 +135,11 @@ export class ClusterClient {
       routes: this.#routes,
       clock,
       map: () => this.#requireMap(),
+    });
+    this.#fragments = new FragmentReader({
+      transport: this.#transport,
+      routes: this.#routes,
+      clock,
     });
     this.#subscription = new MapSubscription({
       client,
@@ -224,6 +238,46 @@ export class ClusterClient {
       else this.#operateWithSignal(signal, request);
       this.#schedule();
     });
+  }
+
+  isErasureCoded(pool: PoolId): boolean {
+    return this.map !== undefined && erasureProfileOf(this.map, pool) !== undefined;
+  }
+
+  /**
+   * Reads an object whose write has been acknowledged and whose name is never reused. In an
+   * erasure-coded pool the read bypasses the primary, so it can succeed after a deletion. It rejects
+   * with UNAVAILABLE instead of waiting for a PG that has too few fragments.
+   */
+  async readImmutable(
+    address: ObjectAddress,
+    range: ImmutableRange,
+    options: Pick<OperateOptions, "timeoutMs" | "signal"> = {},
+  ): Promise<ReadResult> {
+    const steps = [{ type: "read", offset: range.offset, length: range.length }] as const;
+    if (!this.isErasureCoded(address.pool))
+      return toReadResult(await this.operate(address, steps, options));
+    const deadlineMs = this.#clock.nowMs() + (options.timeoutMs ?? OPERATION_TIMEOUT_MS);
+    const query = { deadlineMs, signal: options.signal, ...address };
+    const chunks = await this.#fragments.read(this.#requireMap(), query, range);
+    if (chunks !== undefined) return { type: "done", chunks };
+    const timeoutMs = deadlineMs - this.#clock.nowMs();
+    const reading = this.operate(address, steps, { ...options, timeoutMs, failFast: true });
+    return await reading.then(toReadResult, (cause: unknown) => {
+      if (!(cause instanceof PgUnavailableError)) throw cause;
+      const problem = `too few fragments of ${JSON.stringify(address.object)} are reachable`;
+      throw new ClusterError("UNAVAILABLE", `${problem}: ${cause.message}`, { cause });
+    });
+  }
+
+  /** Asks each OSD of the up and acting sets for its fragment header. Empty for a replicated pool. */
+  async locateFragments(
+    address: ObjectAddress,
+    { timeoutMs = LOCATE_TIMEOUT_MS }: Pick<OperateOptions, "timeoutMs"> = {},
+  ): Promise<FragmentLocation[]> {
+    await this.ready();
+    const deadlineMs = this.#clock.nowMs() + timeoutMs;
+    return await this.#fragments.locate(this.#requireMap(), { deadlineMs, ...address });
   }
 
   /** Lists a pool's objects in unspecified order. A page can be short without being the last. */
@@ -413,4 +467,8 @@ export class ClusterClient {
     if (this.#closeReason !== undefined) throw this.#closeReason;
     return assertDefined(this.map, "the cluster map (call ready() first)");
   }
+}
+
+export function toReadResult(result: OperationResult): ReadResult {
+  return result.type === "done" ? { type: "done", chunks: [result.data] } : result;
 }

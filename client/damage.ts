@@ -2,6 +2,7 @@
 
 import { type ClusterError, isClusterError } from "../cluster/base/error.ts";
 import type { PoolId } from "../cluster/base/ids.ts";
+import type { ErasureProfile } from "../cluster/erasure/profile.ts";
 import type { OmapEntry } from "../cluster/message/osd-op.ts";
 import type { ClusterClient, ListOptions, ObjectAddress } from "./cluster-client.ts";
 import type { ListCursor } from "./list-page.ts";
@@ -32,9 +33,10 @@ export interface Finding {
   /**
    * - `damaged`: an active PG reports the data as missing, or as corrupt on every replica.
    * - `unavailable`: a PG did not respond, so nothing is known. A repair never acts on this.
+   * - `degraded`: the data is readable, but some of its erasure-coded fragments are not.
    * - `dependent`: the data is stored in the PG that `CheckContext.isSelected` selects.
    */
-  readonly state: "damaged" | "unavailable" | "dependent";
+  readonly state: "damaged" | "unavailable" | "degraded" | "dependent";
   /** For example "index shard 3 is missing". */
   readonly message: string;
   /** What a repair would do, for example "reset the journal". Absent if it would do nothing. */
@@ -51,12 +53,18 @@ export interface ObjectBackup {
   readonly entries: readonly OmapEntry[];
 }
 
+export interface FragmentCount extends ErasureProfile {
+  readonly found: number;
+}
+
 export interface CheckContext {
   /**
    * Rejects with UNAVAILABLE if a PG does not respond, or if a down OSD may have the object. Any
    * operation on an object that is corrupt on every replica fails with UNFOUND.
    */
   readonly client: Pick<ClusterClient, "operate" | "waitForEpoch"> & {
+    /** Counts the fragment positions that the PG's OSDs hold. Undefined for a replicated pool. */
+    readonly countFragments: (address: ObjectAddress) => Promise<FragmentCount | undefined>;
     /** Corrupt and unfound objects are listed with size 0. */
     readonly list: (
       pool: PoolId,

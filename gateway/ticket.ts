@@ -6,7 +6,7 @@
 /**
  * The memory with which an upload or download can always proceed, and the unit of loans. It equals
  * the OSDs' extent size, so plaintext writes stay extent-aligned. It must be a multiple of the
- * encryption block size.
+ * encryption block size, and equal STRIPE_UNIT_BYTES.
  */
 export const MIN_TRANSFER_BYTES = 256 << 10;
 /** An object of up to this size is transferred without reserving memory. */

@@ -266,7 +266,7 @@ export class CheckPass {
 }
 
 export function createCounts(): FindingCounts {
-  return { damaged: 0, unavailable: 0, dependent: 0, repairable: 0 };
+  return { damaged: 0, unavailable: 0, degraded: 0, dependent: 0, repairable: 0 };
 }
 
 /** A damaged catalog hides its subjects, which may need a repair. */

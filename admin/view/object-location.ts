@@ -58,7 +58,7 @@ export async function locateObject(
   return {
     size,
     versionId: bucket.versioning === "off" ? undefined : formatVersionId(version),
-    stripeCount: segments.reduce((sum, segment) => sum + stripeCount(segment.size), 0),
+    stripeCount: segments.reduce((sum, segment) => sum + stripeCount(segment), 0),
     pieces,
   };
 }

@@ -3,6 +3,7 @@
  * notifications. The OSD is a real process. The gateways run in this process, so that the operations
  * of a request can be told apart from those of the background jobs.
  */
+
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import { call } from "../../client/class/class-method.ts";
@@ -22,6 +23,7 @@ import { storedQuota } from "../../gateway/store/bucket-quota.ts";
 import { NEW_SHARD } from "../../gateway/store/buckets.ts";
 import { collectGarbage } from "../../gateway/store/collector.ts";
 import { JobAlerts } from "../../gateway/store/job-alerts.ts";
+import type { DataClient } from "../../gateway/store/operation.ts";
 import { operateOrThrow, removeObject } from "../../gateway/store/operation.ts";
 import type { GatewayPools } from "../../gateway/store/pools.ts";
 import { ShardDirectory, shardNamePrefix } from "../../gateway/store/shard-directory.ts";
@@ -148,7 +150,9 @@ class Site {
       onOperation();
       return operation;
     };
-    const client: Pick<ClusterClient, "operate" | "list" | "mayHaveReverted"> = {
+    const client: Pick<ClusterClient, "list" | "mayHaveReverted"> & DataClient = {
+      isErasureCoded: (pool) => this.#client.isErasureCoded(pool),
+      readImmutable: (...args) => counted(this.#client.readImmutable(...args)),
       operate: (...args) => counted(this.#client.operate(...args)),
       list: (...args) => counted(this.#client.list(...args)),
       mayHaveReverted: (pool) => this.#client.mayHaveReverted(pool),

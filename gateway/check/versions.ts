@@ -116,11 +116,22 @@ export class VersionCheck {
 
   async #checkStripe(address: ObjectAddress, size: number): Promise<Problem | undefined> {
     const [stat] = (await operateIfExists(this.#scan.client, address, [{ type: "stat" }])) ?? [];
-    if (stat?.type === "stat" && stat.size >= size) return undefined;
+    if (stat?.type === "stat" && stat.size >= size) return await this.#checkFragments(address);
     return {
       state: "damaged",
       message: `stripe ${address.object} is ${stat ? "truncated" : "missing"}`,
     };
+  }
+
+  async #checkFragments(address: ObjectAddress): Promise<Problem | undefined> {
+    const { client, context } = this.#scan;
+    const count = await context.client.countFragments(address);
+    if (count === undefined || count.found >= count.k + count.m) return undefined;
+    const { found, k, m } = count;
+    // Former members may hold further fragments, so only the primary can tell that too few remain.
+    if (found < k) await operateIfExists(client, address, [{ type: "read", offset: 0, length: 1 }]);
+    const message = `stripe ${address.object} has ${found} of its ${k + m} fragments in place`;
+    return { state: "degraded", message };
   }
 
   async #checkMasterKey({ keyName, keyVersion }: Envelope): Promise<Problem | undefined> {

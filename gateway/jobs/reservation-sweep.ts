@@ -11,6 +11,7 @@ import type { Segment } from "../../client/class/bucket-index/index-values.ts";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { decodeUtf8 } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, type TypeOf } from "../../cluster/wire/codec.ts";
@@ -26,10 +27,10 @@ import {
 } from "../store/operation.ts";
 import { RESERVATIONS_OBJECT, reservationRecord, reservedStripeId } from "../store/reservations.ts";
 import {
+  type DataPool,
   readStripeOwner,
   removeStripes,
   type StripeOwner,
-  type StripePool,
 } from "../store/stripes.ts";
 
 export const RESERVATION_SWEEP_INTERVAL_MS = 10 * 60_000;
@@ -39,7 +40,7 @@ const CONCURRENCY = 8;
 
 export interface ReservationSweepOptions extends IndexPool {
   readonly client: Pick<ClusterClient, "operate" | "mayHaveReverted">;
-  readonly stripes: StripePool;
+  readonly stripes: DataPool;
   readonly buckets: Buckets;
   /** Receives the error of each reservation that fails. Without it, the first error ends the pass. */
   readonly alerts?: JobAlerts;
@@ -73,11 +74,19 @@ async function sweepIfExpired(options: ReservationSweepOptions, { key, value }: 
   const ageMs = earliestMs - reservedAtMs;
   if (ageMs < expiryMs) return;
   const ids = numbers.map((number) => reservedStripeId(decodeUtf8(key), number, dataPool));
-  for (const found of await findStripes(options.stripes, ids)) {
+  const errors: unknown[] = [];
+  // An unfound stripe or a read-only PG must not keep the other stripes from being collected.
+  const postpone = (error: unknown): undefined => {
+    if (!isClusterError(error, "REMOTE_FAILED") && !isClusterError(error, "PG_READ_ONLY"))
+      throw error;
+    errors.push(error);
+  };
+  for (const found of await findStripes(options.stripes, ids, postpone)) {
     // A reverted shard lacks versions that a repair may restore (invariant C15).
     if (client.mayHaveReverted(pool)) return;
-    await abandonUnreferenced(options, found, reservedAtMs);
+    await abandonUnreferenced(options, found, reservedAtMs).catch(postpone);
   }
+  if (errors.length > 0) throw errors[0];
   if (ageMs < expiryMs + RETENTION_MS) return;
   // The entry has changed if its gateway has resumed and recorded a failed write.
   await operateIfMatches(client, address, [
@@ -87,10 +96,14 @@ async function sweepIfExpired(options: ReservationSweepOptions, { key, value }: 
 }
 
 /** Groups the existing stripes by key, so that the versions of each key are read only once. */
-async function findStripes(pool: StripePool, ids: readonly string[]): Promise<KeyStripes[]> {
+async function findStripes(
+  pool: DataPool,
+  ids: readonly string[],
+  onError: (error: unknown) => undefined,
+): Promise<KeyStripes[]> {
   const byKey = new Map<string, KeyStripes>();
   await forEachConcurrently(ids, new Semaphore(CONCURRENCY), async (id) => {
-    const stripe = await readStripeOwner(pool, id);
+    const stripe = await readStripeOwner(pool, id).catch(onError);
     if (stripe === undefined) return;
     const { owner, size } = stripe;
     const name = `${owner.bucket.id}/${owner.key}`;

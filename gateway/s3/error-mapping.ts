@@ -1,7 +1,7 @@
 /** Translates protocol-neutral errors into S3 errors. http/respond.ts writes the response. */
 
 import { S3Error, type S3ErrorCode } from "../../client/s3/protocol/s3-error.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { type ClusterErrorCode, isClusterError } from "../../cluster/base/error.ts";
 import { ServiceError, type ServiceErrorCode } from "../service-error.ts";
 
 /** `keepsMessage` is set where the service's message is more useful than the default. */
@@ -52,8 +52,15 @@ export function toS3Error(error: unknown): S3Error | undefined {
   return new S3Error(code, keepsMessage ? message : undefined, { cause: error, details });
 }
 
+const OUTAGE_MESSAGES: Partial<Record<ClusterErrorCode, string>> = {
+  PG_READ_ONLY: "Too many OSDs are down to store data safely. An operator can run kelp health.",
+  UNAVAILABLE: "Too many OSDs are down to read this object. An operator can run kelp health.",
+};
+
 /** Returns the error to report for a cause that `toS3Error` does not know. */
 export function unexpectedError(cause: unknown): S3Error {
+  const outage = isClusterError(cause) && OUTAGE_MESSAGES[cause.code];
+  if (outage) return new S3Error("ServiceUnavailable", outage, { cause });
   const isBusy =
     isClusterError(cause) && ["TIMEOUT", "OVERLOADED", "INTERRUPTED"].includes(cause.code);
   return new S3Error(isBusy ? "SlowDown" : "InternalError", undefined, { cause });

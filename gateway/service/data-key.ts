@@ -11,12 +11,14 @@
  * key, the part number and the stripe ID. Every upload attempt has a new stripe ID, so no key
  * encrypts two plaintexts. The nonce is the block's index and a flag that marks the last block.
  *
- * A stripe holds STRIPE_BYTES of plaintext plus the tags, so all sizes in the index are plaintext
+ * A stripe holds whole blocks with their tags, and all sizes in the index are plaintext
  * sizes. Inline data is a single block, even if it is empty. An empty part has no blocks, and is
  * authenticated only by the tags of its segment and of the manifest.
  */
+
 import { createCipheriv, createSecretKey, type KeyObject, timingSafeEqual } from "node:crypto";
 import type { Segment } from "../../client/class/bucket-index/index-values.ts";
+import type { ImmutableRange } from "../../client/fragment-reader.ts";
 import { GCM, NONCE_SIZE, openGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { ServiceError } from "../service-error.ts";
@@ -32,6 +34,17 @@ const INLINE_SEGMENT: SegmentId = { stripes: "", part: 0 };
 /** The stored size of `size` bytes that start at a block boundary. */
 export function encryptedSize(size: number): number {
   return size + Math.ceil(size / BLOCK_BYTES) * TAG_SIZE;
+}
+
+/** Widens a range to whole blocks. */
+export function toEncryptedRange({ stripeSize, offset, length }: StripeRange): ImmutableRange {
+  const start = offset - (offset % BLOCK_BYTES);
+  const end = Math.min(Math.ceil((offset + length) / BLOCK_BYTES) * BLOCK_BYTES, stripeSize);
+  return {
+    offset: encryptedSize(start),
+    length: encryptedSize(end - start),
+    size: encryptedSize(stripeSize),
+  };
 }
 
 export function decryptionFailed(subject: string): ServiceError {
@@ -56,7 +69,7 @@ export class DataKey implements StripeFormat {
     chunks: readonly Uint8Array[],
   ): Uint8Array[] {
     const key = this.#segmentKey(segment);
-    const blocks = splitIntoBlocks(chunks);
+    const blocks = splitIntoBlocks(chunks, BLOCK_BYTES);
     return blocks.flatMap((pieces, index) => {
       const nonce = nonceOf(offset / BLOCK_BYTES + index, isEnd && index === blocks.length - 1);
       const cipher = createCipheriv(GCM, key, nonce, { authTagLength: TAG_SIZE });
@@ -79,26 +92,20 @@ export class DataKey implements StripeFormat {
     return plaintext;
   }
 
-  /** Widens a range to whole blocks. */
-  toStoredRange({ segment, segmentOffset, offset, length }: StripeRange) {
-    const skipped = offset % BLOCK_BYTES;
-    const wholeBlocks = Math.ceil((skipped + length) / BLOCK_BYTES) * BLOCK_BYTES;
-    const remaining = segment.size - (segmentOffset - skipped);
-    return {
-      offset: encryptedSize(offset - skipped),
-      length: encryptedSize(Math.min(wholeBlocks, remaining)),
-    };
+  toStoredRange(range: StripeRange): ImmutableRange {
+    return toEncryptedRange(range);
   }
 
   /** Yields the bytes of each block only after its tag has been verified. */
-  *decode({ segment, segmentOffset, length, object }: StripeRange, stored: Uint8Array) {
+  *decode({ segment, segmentOffset, length, object }: StripeRange, stored: readonly Uint8Array[]) {
     const key = this.#segmentKey(segment);
     const end = segmentOffset + length;
-    let index = Math.floor(segmentOffset / BLOCK_BYTES);
-    for (let at = 0; at < stored.byteLength; at += BLOCK_BYTES + TAG_SIZE, index++) {
+    const firstIndex = Math.floor(segmentOffset / BLOCK_BYTES);
+    for (const [at, pieces] of splitIntoBlocks(stored, BLOCK_BYTES + TAG_SIZE).entries()) {
+      const index = firstIndex + at;
       const start = index * BLOCK_BYTES;
       const nonce = nonceOf(index, start + BLOCK_BYTES >= segment.size);
-      const block = openGcm({ key, nonce }, stored.subarray(at, at + BLOCK_BYTES + TAG_SIZE));
+      const block = openGcm({ key, nonce }, concatBytes(...pieces));
       if (block === undefined) throw decryptionFailed(`Block ${index} in stripe ${object}`);
       yield block.subarray(Math.max(0, segmentOffset - start), end - start);
     }
@@ -129,16 +136,16 @@ function nonceOf(index: number, isLast: boolean): Uint8Array {
 }
 
 /** Groups chunks by block without copying them. Empty input is one empty block. */
-function splitIntoBlocks(chunks: readonly Uint8Array[]): Uint8Array[][] {
+function splitIntoBlocks(chunks: readonly Uint8Array[], blockBytes: number): Uint8Array[][] {
   let block: Uint8Array[] = [];
   const blocks = [block];
-  let space = BLOCK_BYTES;
+  let space = blockBytes;
   for (const chunk of chunks) {
     for (let at = 0; at < chunk.byteLength; ) {
       if (space === 0) {
         block = [];
         blocks.push(block);
-        space = BLOCK_BYTES;
+        space = blockBytes;
       }
       const piece = chunk.subarray(at, at + space);
       block.push(piece);

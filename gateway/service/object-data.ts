@@ -12,6 +12,7 @@ import { indexClass, MAX_INLINE_BYTES } from "../../client/class/bucket-index/in
 import { omapKey, positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import {
   type ObjectData,
+  type Segment,
   STRIPE_BYTES,
   stripeCount,
 } from "../../client/class/bucket-index/index-values.ts";
@@ -26,6 +27,7 @@ import type { Bucket } from "../store/buckets.ts";
 import { toServiceError } from "../store/operation.ts";
 import type { Quotas, ReserveQuota } from "../store/quotas.ts";
 import type { Reservations } from "../store/reservations.ts";
+import { APPENDED_STRIPES, type StripeLayout, WholeStripes } from "../store/stripe-layout.ts";
 import {
   createOwnedStripe,
   readStripes,
@@ -122,9 +124,8 @@ async function discardStripes(write: PendingWrite): Promise<void> {
   }
 }
 
-interface WrittenStripes {
+interface WrittenStripes extends Pick<Segment, "size" | "runs"> {
   readonly id: string;
-  readonly size: number;
 }
 
 /** A whole body in memory, as plaintext. */
@@ -199,8 +200,8 @@ async function commitStripe<T>(
   }
 }
 
-function toObjectData({ id, size }: WrittenStripes): ObjectData {
-  return { type: "striped", segments: [{ stripes: id, size, part: 0 }] };
+function toObjectData({ id, size, runs }: WrittenStripes): ObjectData {
+  return { type: "striped", segments: [{ stripes: id, size, part: 0, runs }] };
 }
 
 interface StripedBody {
@@ -232,9 +233,12 @@ async function writeStripes(
 ): Promise<WrittenStripes> {
   const { newId, stripes, clock } = options;
   const id = stripesIdInPool(newId(), pool);
-  const declaredCount = stripeCount(size ?? Infinity);
-  const countFor = (started: number) =>
-    Math.max(started, Math.min(declaredCount, INTENT_GROWTH * started));
+  const isErasureCoded = stripes.client.isErasureCoded(pool ?? stripes.pool);
+  const layout = isErasureCoded ? new WholeStripes() : APPENDED_STRIPES;
+  const countFor = (started: number) => {
+    const declaredCount = stripeCount({ size: size ?? Infinity, runs: layout.runs });
+    return Math.max(started, Math.min(declaredCount, INTENT_GROWTH * started));
+  };
   let count = countFor(1);
   const recordIntent = async (isRenewal: boolean): Promise<void> => {
     await bucket.index.callByKey(indexClass.intend, key, { stripes: { id, count }, isRenewal });
@@ -245,13 +249,7 @@ async function writeStripes(
   const writes: Promise<void>[] = [];
   intents.push({ id, writes });
   for (let prefetched = first; ; ) {
-    const offset = storedBytes % STRIPE_BYTES;
-    const unread = Math.max(1, (size ?? Infinity) - storedBytes);
-    const wanted = Math.ceil(unread / MIN_TRANSFER_BYTES) * MIN_TRANSFER_BYTES;
-    const loan = ticket.borrow(Math.min(wanted, STRIPE_BYTES - offset));
-    // Without a loan, the chunk uses the reserved memory, which the previous one must leave first.
-    while (loan === 0 && writes.length > 0) await writes.shift();
-    const chunkSize = loan || MIN_TRANSFER_BYTES;
+    const { loan, chunkSize } = await borrowChunk(ticket, layout, writes, { storedBytes, size });
     const data = [...prefetched, ...(await source.next(chunkSize - sizeOf(prefetched)))];
     // Encryption marks the last block, so it must know whether more data follows.
     prefetched = dataKey === undefined ? [] : await source.next(1);
@@ -261,10 +259,10 @@ async function writeStripes(
     while (writes.length > maxInFlight) await writes.shift();
     if (data.length === 0) {
       ticket.release(loan);
-      return { id, size: storedBytes };
+      return { id, size: storedBytes, runs: layout.runs };
     }
     await ticket.pace(sizeOf(data));
-    const index = Math.floor(storedBytes / STRIPE_BYTES);
+    const { index, offset } = layout.place(storedBytes, chunkSize);
     if (index >= count || clock.nowMs() - renewedAtMs > INTENT_RENEW_MS) {
       count = countFor(index + 1);
       await recordIntent(true);
@@ -280,6 +278,30 @@ async function writeStripes(
     write.catch(() => {});
     writes.push(write);
   }
+}
+
+/** Chooses the size of the next chunk. It waits only for the upload's own writes, never for a loan. */
+async function borrowChunk(
+  ticket: Ticket,
+  layout: StripeLayout,
+  writes: Promise<void>[],
+  { storedBytes, size = Infinity }: { storedBytes: number; size: number | undefined },
+) {
+  const maxBytes = layout.maxChunkBytes(storedBytes);
+  const unread = Math.max(1, size - storedBytes);
+  const wanted = Math.min(Math.ceil(unread / MIN_TRANSFER_BYTES) * MIN_TRANSFER_BYTES, maxBytes);
+  // The cost of a small stripe is permanent, so pipelining is given up first.
+  while (layout instanceof WholeStripes && ticket.spareBytes < wanted && writes.length > 0)
+    await writes.shift();
+  const offered = ticket.borrow(wanted);
+  // Without a loan, the chunk uses the reserved memory, which the previous one must leave first.
+  while (offered === 0 && writes.length > 0) await writes.shift();
+  const available = offered || MIN_TRANSFER_BYTES;
+  // If `wanted` is less than `maxBytes`, the body ends within it.
+  const chunkSize = available === wanted ? maxBytes : layout.roundDown(available);
+  const loan = Math.min(offered, chunkSize);
+  ticket.release(offered - loan);
+  return { loan, chunkSize };
 }
 
 export interface Hasher {

@@ -364,11 +364,11 @@ export class ObjectService {
     return withQuota(pending, 0, async (write) => {
       const dataKey = await this.#openUpload(write.bucket, target);
       const striped = { size: body.size, dataKey, part: number };
-      const { id: stripes, size } = await storeStripes(write, body.source, striped);
+      const { id: stripes, size, runs } = await storeStripes(write, body.source, striped);
       const newPart = await describe();
       const { etag, checksum } = newPart;
       const tag = dataKey?.sign("part", [{ stripes, size, part: number }]);
-      const part = { size, etag, checksum: encode(partMetadata, { checksum, tag }), stripes };
+      const part = { size, etag, checksum: encode(partMetadata, { checksum, tag }), stripes, runs };
       await write.reserve(size);
       const { modifiedAtMs } = await this.commit(guard, (current) => {
         checkUploadEncrypted(current, target);

@@ -34,7 +34,7 @@ import { firstShardName, removeDirectory } from "./shard-directory.ts";
 import { ignoreMissingShard, readHeader, ShardLocator } from "./shard-locator.ts";
 import { mergeIfEmpty } from "./shard-merger.ts";
 import { recoverSplit } from "./splitter.ts";
-import { removeStripes, type StripePool } from "./stripes.ts";
+import { type DataPool, tryRemoveStripes } from "./stripes.ts";
 import { forgetUsage } from "./usage-ledger.ts";
 
 /** Age at which an intent expires. Active uploads renew theirs sooner (service/object-data.ts). */
@@ -54,7 +54,7 @@ export interface CollectorOptions extends MarkListing {
   readonly client: Pick<ClusterClient, "operate" | "list" | "mayHaveReverted">;
   /** The index pool. */
   readonly pool: PoolId;
-  readonly stripes: StripePool;
+  readonly stripes: DataPool;
   readonly clock: Clock;
   /** Age at which an intent is abandoned; 20 minutes by default. Any value is safe (invariant G4). */
   readonly intentExpiryMs?: number;
@@ -334,15 +334,16 @@ async function executeDeletes(
 ): Promise<void> {
   // A reverted shard can list stripes that a surviving shard references (invariant C15).
   if (client.mayHaveReverted(pool)) return;
-  await removeStripes(
+  const postponed = await tryRemoveStripes(
     data,
     deletes.flatMap(({ stripes }) => stripes),
     slots,
   );
-  for (const { bytes } of deletes) onDeleted?.(bytes);
+  const executed = omitPinned(deletes, postponed);
+  for (const { bytes } of executed) onDeleted?.(bytes);
   const address = { pool, object };
   // Remove the deferred deletes only after their stripes, so that a crash leaks nothing.
-  const omapKeys = deletes.map(({ omapKey }) => omapKey);
+  const omapKeys = executed.map(({ omapKey }) => omapKey);
   if (omapKeys.length > 0)
     await callIndex(client, address, indexClass.deleted, { bucket, deletes: omapKeys });
 }

@@ -19,6 +19,7 @@ import type { Failure, ObjectStep, OmapEntry, StepResult } from "../../cluster/m
 import { ServiceError, type ServiceErrorCode } from "../service-error.ts";
 
 export type OsdClient = Pick<ClusterClient, "operate">;
+export type DataClient = Pick<ClusterClient, "operate" | "readImmutable" | "isErasureCoded">;
 
 /**
  * How long a client request waits for one cluster operation. It is longer than a failover, and
@@ -32,8 +33,11 @@ const PAGE_SIZE = 1_000;
  * Adds the request timeout. An operation that times out may still commit, so callers must not undo
  * the writes that it depends on.
  */
-export function withRequestTimeout(client: OsdClient): OsdClient {
+export function withRequestTimeout(client: DataClient): DataClient {
   return {
+    isErasureCoded: (pool) => client.isErasureCoded(pool),
+    readImmutable: (address, range, options) =>
+      client.readImmutable(address, range, { timeoutMs: CLUSTER_TIMEOUT_MS, ...options }),
     operate: (address, steps, options) =>
       client.operate(
         address,

@@ -8,14 +8,15 @@
  */
 
 import {
+  findStripe,
   type Segment,
-  STRIPE_BYTES,
   type Stripes,
 } from "../../client/class/bucket-index/index-values.ts";
-import { type ByteRange, splitRange } from "../../client/striping.ts";
+import type { ImmutableRange } from "../../client/fragment-reader.ts";
+import type { ByteRange } from "../../client/striping.ts";
 import { concatBytes, sizeOf } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { decode, encode, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
@@ -24,6 +25,7 @@ import { ServiceError } from "../service-error.ts";
 import { MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
 import {
   attributesOf,
+  type DataClient,
   failureToError,
   isNotFound,
   type OsdClient,
@@ -32,10 +34,14 @@ import {
   removeObject,
 } from "./operation.ts";
 
-export interface StripePool {
+export interface DataPool {
   readonly client: OsdClient;
   /** The default data pool. */
   readonly pool: PoolId;
+}
+
+export interface StripePool extends DataPool {
+  readonly client: DataClient;
   /** Called when a read finds a stripe missing or truncated. May reject with another cause. */
   readonly onDamage?: (problem: string) => Promise<void>;
 }
@@ -59,6 +65,8 @@ export interface StripeRange extends ByteRange {
   /** Undefined for the default data pool. */
   readonly pool: PoolId | undefined;
   readonly object: string;
+  /** The plaintext size of the whole stripe. */
+  readonly stripeSize: number;
   readonly segment: Segment;
   /** Where the range starts within its segment. */
   readonly segmentOffset: number;
@@ -66,13 +74,13 @@ export interface StripeRange extends ByteRange {
 
 /** How the bytes of an object are stored in its stripes. */
 export interface StripeFormat {
-  toStoredRange(range: StripeRange): ByteRange;
-  decode(range: StripeRange, stored: Uint8Array): Iterable<Uint8Array>;
+  toStoredRange(range: StripeRange): ImmutableRange;
+  decode(range: StripeRange, stored: readonly Uint8Array[]): Iterable<Uint8Array>;
 }
 
 const PLAINTEXT: StripeFormat = {
-  toStoredRange: (range) => range,
-  decode: (_, stored) => [stored],
+  toStoredRange: ({ offset, length, stripeSize }) => ({ offset, length, size: stripeSize }),
+  decode: (_, stored) => stored,
 };
 
 const OWNER_XATTR = "owner";
@@ -85,7 +93,7 @@ export type StripeOwner = TypeOf<typeof stripeOwner>;
 
 /** Creates the only stripe of an object under an unused ID, atomically with its owner record. */
 export async function createOwnedStripe(
-  { client, pool }: StripePool,
+  { client, pool }: DataPool,
   { id, owner }: { readonly id: string; readonly owner: StripeOwner },
   data: readonly Uint8Array[],
 ): Promise<void> {
@@ -99,7 +107,7 @@ export async function createOwnedStripe(
 }
 
 /** Returns undefined if the stripe or its pool does not exist. */
-export async function readStripeOwner({ client, pool }: StripePool, id: string) {
+export async function readStripeOwner({ client, pool }: DataPool, id: string) {
   const address = stripeAddress(pool, id, 0);
   const steps = [{ type: "stat" }, { type: "getAttributes" }] as const;
   const results = await operateIfExists(client, address, steps).catch((error: unknown) => {
@@ -118,9 +126,12 @@ interface StripeOffset {
   readonly offset: number;
 }
 
-/** The chunks of one stripe must be written in offset order. */
+/**
+ * The chunks of one stripe must be written once each, in offset order. In an erasure-coded pool, a
+ * stripe has only one chunk.
+ */
 export async function writeStripe(
-  { client, pool }: StripePool,
+  { client, pool }: DataPool,
   { id, index, offset }: StripeOffset,
   data: readonly Uint8Array[],
 ): Promise<void> {
@@ -129,7 +140,7 @@ export async function writeStripe(
   // A later chunk must not create the stripe, or the lost chunks before it would read as zeros.
   const steps =
     offset === 0
-      ? ([{ type: "writeFull", length }] as const)
+      ? ([{ type: "writeFull", length, isNewName: true }] as const)
       : ([{ type: "assertExists" }, { type: "write", offset, length }] as const);
   const result = await client.operate(address, steps, { data });
   if (isNotFound(result)) {
@@ -141,23 +152,35 @@ export async function writeStripe(
   if (result.type === "failed") throw failureToError(result.failure, address);
 }
 
-/** Each deletion in flight holds one of the `slots`. */
-export async function removeStripes(
-  { client, pool }: StripePool,
+/**
+ * Each deletion in flight holds one of the `slots`. Returns the IDs that must be deleted again later,
+ * because one of their stripes is in a read-only PG.
+ */
+export async function tryRemoveStripes(
+  { client, pool }: DataPool,
   groups: readonly Stripes[],
   slots = new Semaphore(1),
-): Promise<void> {
-  function* listAddresses() {
+): Promise<ReadonlySet<string>> {
+  const postponed = new Set<string>();
+  function* listStripes() {
     for (const { id, count } of groups) {
-      for (let index = 0; index < count; index++) yield stripeAddress(pool, id, index);
+      for (let index = 0; index < count && !postponed.has(id); index++) yield { id, index };
     }
   }
-  await forEachConcurrently(listAddresses(), slots, (address) =>
-    removeObject(client, address).catch((error: unknown) => {
+  await forEachConcurrently(listStripes(), slots, ({ id, index }) =>
+    removeObject(client, stripeAddress(pool, id, index)).catch((error: unknown) => {
+      if (isClusterError(error, "PG_READ_ONLY")) postponed.add(id);
       // The stripes were deleted together with the pool of their storage class.
-      if (!isClusterError(error, "POOL_MISSING")) throw error;
+      else if (!isClusterError(error, "POOL_MISSING")) throw error;
     }),
   );
+  return postponed;
+}
+
+export async function removeStripes(pool: DataPool, groups: readonly Stripes[]): Promise<void> {
+  const [id] = await tryRemoveStripes(pool, groups);
+  if (id !== undefined)
+    throw new ClusterError("PG_READ_ONLY", `cannot delete the stripes of ${id}`);
 }
 
 interface ChunkRead {
@@ -234,17 +257,20 @@ export function* mapToStripes(
   let start = 0;
   for (const segment of segments) {
     const { stripes, size } = segment;
-    const from = Math.max(offset, start) - start;
     const until = Math.min(end, start + size) - start;
-    for (const part of splitRange({ offset: from, length: until - from }, STRIPE_BYTES)) {
+    for (let from = Math.max(offset, start) - start; from < until; ) {
+      const stripe = findStripe(segment, from);
+      const next = Math.min(stripe.start + stripe.bytes, until);
       yield {
         pool: poolOfStripes(stripes),
-        object: stripeName(stripes, part.index),
-        offset: part.offset,
-        length: part.length,
+        object: stripeName(stripes, stripe.index),
+        stripeSize: Math.min(stripe.bytes, size - stripe.start),
+        offset: from - stripe.start,
+        length: next - from,
         segment,
-        segmentOffset: part.index * STRIPE_BYTES + part.offset,
+        segmentOffset: from,
       };
+      from = next;
     }
     start += size;
     if (start >= end) return;
@@ -257,10 +283,10 @@ async function readStripeRange(
   format: StripeFormat,
 ): Promise<Iterable<Uint8Array>> {
   const { pool = defaultPool, object } = range;
-  const { offset, length } = format.toStoredRange(range);
-  const result = await client.operate({ pool, object }, [{ type: "read", offset, length }]);
+  const stored = format.toStoredRange(range);
+  const result = await client.readImmutable({ pool, object }, stored);
   if (result.type === "done") {
-    if (result.data.byteLength === length) return format.decode(range, result.data);
+    if (sizeOf(result.chunks) === stored.length) return format.decode(range, result.chunks);
   } else if (!isNotFound(result)) throw failureToError(result.failure, { pool, object });
   const problem = `${object} is ${result.type === "done" ? "shorter than expected" : "missing"}`;
   await onDamage?.(`stripe ${problem}`);

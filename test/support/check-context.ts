@@ -11,6 +11,7 @@ export function createCheckContext(
     client: {
       operate: (...parameters) => client.operate(...parameters),
       list: (...parameters) => client.list(...parameters),
+      countFragments: async () => undefined,
       waitForEpoch: async () => {},
     },
     isLost: () => false,

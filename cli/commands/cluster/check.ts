@@ -96,8 +96,15 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
   });
 }
 
-function* formatSummary({ damaged, isComplete, lostPgs }: CheckSummary): Generator<string> {
+function* formatSummary({
+  damaged,
+  degraded,
+  isComplete,
+  lostPgs,
+}: CheckSummary): Generator<string> {
   if (damaged === 0 && isComplete) yield "No damage found.";
+  if (degraded > 0)
+    yield `Fragments are missing from ${formatQuantity(degraded, "readable object")}. Recovery rebuilds them once enough OSDs are up; if kelp health shows no problem, run a deep scrub.`;
   if (lostPgs.length === 0) return;
   yield `${formatQuantity(lostPgs.length, "PG")} had been declared lost. A check cannot detect every object that reverted to an older version, or losses in the pools of other applications.`;
 }

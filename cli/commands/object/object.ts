@@ -11,8 +11,13 @@ import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/
 import { type OsdId, osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { erasureProfileOf } from "../../../cluster/map/pool-info.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
-import { type ObjectStep, OPERATION_FAILURES } from "../../../cluster/message/osd-op.ts";
+import {
+  MAX_OPERATION_BYTES,
+  type ObjectStep,
+  OPERATION_FAILURES,
+} from "../../../cluster/message/osd-op.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, type ControllerFlags, withOsds } from "../../connect/controller.ts";
 import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
@@ -89,11 +94,11 @@ export class ObjectClient {
 async function withObjects<T>(
   flags: ControllerFlags,
   poolName: string,
-  body: (objects: ObjectClient) => Promise<T>,
+  body: (objects: ObjectClient, map: OsdMap) => Promise<T>,
 ): Promise<T> {
   return await withOsds(flags, async ({ client, map, timeoutMs }) => {
     const pool = requirePool(map, poolName);
-    return await body(new ObjectClient(client, pool, timeoutMs));
+    return await body(new ObjectClient(client, pool, timeoutMs), map);
   });
 }
 
@@ -133,7 +138,8 @@ function registerTransfers(object: Command): void {
     .addHelpText(
       "after",
       "\nReplaces the object's data. Objects up to 16 MiB are written atomically. Readers\n" +
-        "of a larger object can see partial data until the write completes.",
+        "of a larger object can see partial data until the write completes.\n" +
+        "In an erasure-coded pool, the object must be new and at most 16 MiB.",
     )
     .action(put);
   addObjectCommand(object, "get", "read an object to a file or standard output")
@@ -148,7 +154,14 @@ async function put(
   flags: ControllerFlags,
 ): Promise<void> {
   await withSource(path, ({ size, chunks }) =>
-    withObjects(flags, pool, async (objects) => {
+    withObjects(flags, pool, async (objects, map) => {
+      if (size > MAX_OPERATION_BYTES && erasureProfileOf(map, objects.pool) !== undefined) {
+        const limit = `erasure-coded pool ${pool} holds objects of up to ${formatBytes(MAX_OPERATION_BYTES)}`;
+        throw new OperationError(
+          "REJECTED",
+          `the input has ${size} bytes, but ${limit}; use kelp s3 cp`,
+        );
+      }
       const at = { pool: objects.pool, object: name };
       let writtenBytes = 0;
       const write = (show: ProgressCallback): Promise<OperationResult> =>

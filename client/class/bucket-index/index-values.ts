@@ -2,22 +2,27 @@
 import {
   bool,
   bytes,
+  type Codec,
   list,
   oneOf,
   optional,
   record,
   str,
   type TypeOf,
+  u8,
   u16,
   u32,
   u53,
   union,
 } from "../../../cluster/wire/codec.ts";
-import { extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
+import { extended, extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
 import { boundedString } from "../class-method.ts";
 
-/** Data that is not inline is split into stripes (objects in the data pool) of this size. */
+/** Data that is not inline is split into stripes (objects in the data pool) of up to this size. */
 export const STRIPE_BYTES = 4 << 20;
+export const STRIPE_UNIT_BYTES = 256 << 10;
+/** Maximum runs per segment. A manifest of MAX_PARTS segments must fit in one omap value. */
+export const MAX_STRIPE_RUNS = 12;
 export const MAX_PARTS = 10_000;
 
 /**
@@ -27,18 +32,41 @@ export const MAX_PARTS = 10_000;
 export const stripes = record({ id: str, count: u32 });
 export type Stripes = TypeOf<typeof stripes>;
 
-export function stripeCount(size: number): number {
-  return Math.ceil(size / STRIPE_BYTES);
-}
+/** From stripe `first` until the next run, each stripe holds `units` times STRIPE_UNIT_BYTES. */
+const stripeRun = record({ first: u16, units: u8 });
+export type StripeRun = TypeOf<typeof stripeRun>;
+/** Stripes before the first run hold STRIPE_BYTES. The last stripe can be short (invariant G28). */
+const stripeRuns = optional(list(stripeRun, { max: MAX_STRIPE_RUNS }));
 
+const segmentFields = { stripes: str, size: u53, part: u16 } as const;
 /** One element of an object's manifest. `part` is the multipart part number, or 0. */
-const segment = record({ stripes: str, size: u53, part: u16 });
+const segment = record({ ...segmentFields, runs: stripeRuns });
 export type Segment = TypeOf<typeof segment>;
 
-export const objectData = union({
-  inline: { id: 0, body: record({ bytes }) },
-  striped: { id: 1, body: record({ segments: list(segment, { max: MAX_PARTS }) }) },
-});
+/** Returns the stripe that contains an offset of a segment, with its start and its full size. */
+export function findStripe({ runs = [] }: Pick<Segment, "runs">, offset: number) {
+  let [index, start, bytes] = [0, 0, STRIPE_BYTES];
+  for (const { first, units } of runs) {
+    const runStart = start + (first - index) * bytes;
+    if (runStart > offset) break;
+    [index, start, bytes] = [first, runStart, units * STRIPE_UNIT_BYTES];
+  }
+  const skipped = Math.floor((offset - start) / bytes);
+  return { index: index + skipped, start: start + skipped * bytes, bytes };
+}
+
+export function stripeCount(stored: Pick<Segment, "size" | "runs">): number {
+  return stored.size === 0 ? 0 : findStripe(stored, stored.size - 1).index + 1;
+}
+
+function objectDataOf(segmentCodec: Codec<Segment>) {
+  return union({
+    inline: { id: 0, body: record({ bytes }) },
+    striped: { id: 1, body: record({ segments: list(segmentCodec, { max: MAX_PARTS }) }) },
+  });
+}
+
+export const objectData = objectDataOf(segment);
 export type ObjectData = TypeOf<typeof objectData>;
 
 /** The gateway-supplied fields of a version that appear in listings. */
@@ -123,7 +151,11 @@ export type VersionDetails = TypeOf<typeof versionDetails>;
 /** A delete marker has neither details nor data. */
 export const storedDetails = record({ details: versionDetails, data: objectData });
 export type StoredDetails = TypeOf<typeof storedDetails>;
-export const detailsCodec = versioned(1, storedDetails);
+export const detailsCodec = extended(
+  versioned(1, record({ details: versionDetails, data: objectDataOf(record(segmentFields)) })),
+  storedDetails,
+  ({ data }) => data.type === "striped" && data.segments.some(({ runs }) => runs !== undefined),
+);
 
 export const uploadFields = {
   owner: str,
@@ -139,18 +171,24 @@ export function usageOfUpload({ metadata, acl, tags }: VersionDetails) {
   return { objects: 1, bytes: metadata.byteLength + acl.byteLength + tags.byteLength };
 }
 
-export const newPart = record({
+const partFields = {
   size: u53,
   etag: str,
   /** Opaque to the OSD. */
   checksum: bytes,
   stripes: str,
-});
+} as const;
+export const newPart = record({ ...partFields, runs: stripeRuns });
 const uploadedFields = { part: newPart, modifiedAtMs: u53 } as const;
 export const uploadedPart = record(uploadedFields);
 export type UploadedPart = TypeOf<typeof uploadedPart>;
 /** `isCounted` is false for parts from older releases, which did not count them in the shard. */
 export const storedPart = record({ ...uploadedFields, isCounted: bool });
+export const storedPartV2 = record({
+  part: record(partFields),
+  modifiedAtMs: u53,
+  isCounted: bool,
+});
 export type StoredPart = TypeOf<typeof storedPart>;
 
 /** The record of an uncommitted upload: its number of stripes, and when it was last renewed. */

@@ -260,10 +260,10 @@ export class KeyVersions {
 /** Queues the stripes of a removed version, or of removed parts, for garbage collection. */
 export function deferSegments(
   omap: KeyOmap,
-  segments: readonly Pick<Segment, "stripes" | "size">[],
+  segments: readonly Pick<Segment, "stripes" | "size" | "runs">[],
 ): void {
   if (segments.length === 0) return;
-  const stripes = segments.map(({ stripes: id, size }) => ({ id, count: stripeCount(size) }));
+  const stripes = segments.map((each) => ({ id: each.stripes, count: stripeCount(each) }));
   deferDelete(omap, stripes, { bytes: segments.reduce((sum, { size }) => sum + size, 0) });
 }
 

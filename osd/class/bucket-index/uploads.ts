@@ -18,11 +18,12 @@ import {
   type Segment,
   type StoredPart,
   storedPart,
+  storedPartV2,
   usageOfUpload,
 } from "../../../client/class/bucket-index/index-values.ts";
 import { decodeUtf8, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
+import { extended, versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { recordEvent } from "./events.ts";
 import { deferSegments, KeyVersions } from "./key-versions.ts";
@@ -39,7 +40,11 @@ import {
   type Shard,
 } from "./shard.ts";
 
-export const partCodec = versioned(2, storedPart);
+export const partCodec = extended(
+  versioned(2, storedPartV2),
+  storedPart,
+  ({ part }) => part.runs !== undefined,
+);
 /** A part's omap key ends in the upload ID, which has a fixed length, and a u16 part number. */
 const PART_NUMBER_SIZE = 2;
 
@@ -109,7 +114,7 @@ export const uploadMethods = {
       const part = unlisted.get(number);
       if (part?.stripes !== stripes) return failWith(context, "NO_PART", String(number));
       unlisted.delete(number);
-      return { stripes, size: part.size, part: number };
+      return { stripes, size: part.size, part: number, runs: part.runs };
     });
     deferSegments(omap, [...unlisted.values()]);
     const size = segments.reduce((sum, segment) => sum + segment.size, 0);

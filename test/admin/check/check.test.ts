@@ -48,6 +48,7 @@ async function setUp() {
     describePg: async ({ seed }: PgId) => JSON.stringify({ ...CLEAN, ...statuses.get(seed) }),
     listPg: async () => ({ objects: [], cursor: undefined }),
     commandPg: vi.fn(async () => ""),
+    locateFragments: vi.fn<CheckAccess["client"]["locateFragments"]>(),
     waitForEpoch: async () => {},
   };
   const recreated: string[] = [];

@@ -5,6 +5,7 @@ import type { Finding } from "../../../client/damage.ts";
 const SUMMARY = {
   damaged: 0,
   unavailable: 0,
+  degraded: 0,
   dependent: 0,
   repairable: 0,
   isComplete: true,

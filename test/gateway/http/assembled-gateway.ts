@@ -23,6 +23,7 @@ import {
 import { Buckets } from "../../../gateway/store/buckets.ts";
 import type { CollectorOptions } from "../../../gateway/store/collector.ts";
 import { KeyStore } from "../../../gateway/store/key-store.ts";
+import type { DataClient } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
 import { Reservations } from "../../../gateway/store/reservations.ts";
@@ -48,7 +49,7 @@ export const REQUEST_IDS = {
 };
 export const DAY_MS = 86_400_000;
 
-export interface AssemblyOptions<Client extends CollectorOptions["client"]> {
+export interface AssemblyOptions<Client extends CollectorOptions["client"] & DataClient> {
   readonly client: Client;
   readonly clock: Clock;
   readonly log: Log;
@@ -73,7 +74,7 @@ export const RESERVED_IDS = 8;
 export type AssembledGateway<Client> = SwiftGateway &
   ObjectServiceOptions & { readonly client: Client; readonly notifier: Notifier };
 
-export function assembleGateway<Client extends CollectorOptions["client"]>({
+export function assembleGateway<Client extends CollectorOptions["client"] & DataClient>({
   client,
   clock,
   log,

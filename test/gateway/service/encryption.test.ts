@@ -90,7 +90,7 @@ test("a block is valid only in its own segment, and marks the end of that segmen
     const [range] = mapToStripes([claimed], { offset: 0, length: claimed.size });
     assert(range !== undefined, "the segment must not be empty");
     const { length } = key.toStoredRange(range);
-    return Buffer.concat([...key.decode(range, stored.subarray(0, length))]);
+    return Buffer.concat([...key.decode(range, [stored.subarray(0, length)])]);
   };
   expect(readAs(segment).equals(DATA)).toBe(true);
   for (const change of [{ stripes: "b" }, { part: 2 }, { size: 2 * BLOCK_BYTES }]) {

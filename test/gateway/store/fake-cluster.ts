@@ -3,7 +3,12 @@
  * operations on each object, so it has the same races as a real cluster.
  */
 
-import type { ClusterClient, ObjectAddress } from "../../../client/cluster-client.ts";
+import {
+  type ClusterClient,
+  type ObjectAddress,
+  toReadResult,
+} from "../../../client/cluster-client.ts";
+import { assert } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
@@ -24,6 +29,24 @@ export const DATA_POOL: PoolId = poolId(2);
 
 type Client = Pick<ClusterClient, "operate" | "list">;
 type Result = Awaited<ReturnType<Client["operate"]>>;
+
+const ERASURE_STEPS = new Set([
+  "read",
+  "stat",
+  "getAttributes",
+  "assertExists",
+  "assertVersion",
+  "remove",
+]);
+const ERASURE_CREATE_STEPS = new Set(["writeFull", "create", "assertAbsent", "setAttributes"]);
+
+/** An erasure-coded object can only be created whole, read and removed. */
+function findErasureFailure(steps: readonly ObjectStep[], exists: boolean) {
+  const isCreate = steps.some(({ type }) => type === "writeFull");
+  const allowed = isCreate ? ERASURE_CREATE_STEPS : ERASURE_STEPS;
+  if (!steps.every(({ type }) => allowed.has(type))) return "INVALID";
+  return isCreate && exists ? "EXISTS" : undefined;
+}
 
 /** A clock that advances only when the test says so. */
 export class FakeClock implements Clock {
@@ -77,6 +100,9 @@ export class FakeCluster {
   isFull = false;
   /** The names that belong to lost PGs which have not been checked. */
   readonly lost = new Set<string>();
+  readonly erasurePools = new Set<PoolId>();
+  /** Selects the objects of erasure-coded pools that are in read-only PGs. */
+  isReadOnly = (_object: string) => false;
   readonly #clock: Pick<Clock, "wallMs">;
   readonly #objects = new Map<string, FakeObject>();
   readonly #running = new Map<string, Promise<unknown>>();
@@ -112,9 +138,15 @@ export class FakeCluster {
     payload: Uint8Array,
   ): Promise<Result> {
     const name = `${pool}/${object}`;
-    const result = (this.#running.get(name) ?? Promise.resolve()).then(() =>
-      this.#execute(name, steps, payload),
-    );
+    const isErasureCoded = this.erasurePools.has(pool);
+    const isMutation = steps.some(({ type }) => type === "writeFull" || type === "remove");
+    if (isErasureCoded && isMutation && this.isReadOnly(object))
+      return Promise.reject(new ClusterError("PG_READ_ONLY", "the PG is read-only"));
+    const result = (this.#running.get(name) ?? Promise.resolve()).then<Result>(() => {
+      const code = isErasureCoded && findErasureFailure(steps, this.#objects.has(name));
+      if (code) return { type: "failed", failure: { code, step: 0, detail: "" } };
+      return this.#execute(name, steps, payload);
+    });
     const running = result.finally(() => {
       if (this.#running.get(name) === running) this.#running.delete(name);
     });
@@ -157,6 +189,17 @@ export class FakeClient implements Client {
 
   readonly mayHaveReverted = (_: PoolId, object?: string): boolean =>
     object === undefined ? this.#cluster.lost.size > 0 : this.#cluster.lost.has(object);
+
+  readonly isErasureCoded = (pool: PoolId): boolean => this.#cluster.erasurePools.has(pool);
+
+  /** In an erasure-coded pool, checks the caller's size and returns the data in unaligned pieces. */
+  readonly readImmutable: ClusterClient["readImmutable"] = async (at, { offset, length, size }) => {
+    const result = await this.operate(at, [{ type: "read", offset, length }]);
+    if (result.type === "failed" || !this.isErasureCoded(at.pool)) return toReadResult(result);
+    assert([0, size].includes(this.#cluster.sizeOf(at.pool, at.object)), `wrong size ${size}`);
+    const cut = Math.ceil(length / 3);
+    return { type: "done", chunks: [result.data.subarray(0, cut), result.data.subarray(cut)] };
+  };
 
   /**
    * Executes `count` more operations and blocks all later ones. Resolves when the first operation

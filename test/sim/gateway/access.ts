@@ -229,6 +229,8 @@ class AccessWorkload implements Workload {
     const client = new FakeClient(this.#cluster);
     return {
       mayHaveReverted: () => false,
+      isErasureCoded: client.isErasureCoded,
+      readImmutable: client.readImmutable,
       list: (...query) => client.list(...query),
       operate: async (at, steps, options) => {
         // Any request may add a hint to the shard directory.

@@ -7,6 +7,7 @@ import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { randomChance } from "../../../cluster/base/prng.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
+import type { DataClient } from "../../../gateway/store/operation.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import {
   DATA_POOL,
@@ -35,7 +36,7 @@ const LONG_DELAY_MS_MEAN = 1_500;
 const LONG_DELAY_CHANCE = 0.02;
 
 export interface ObjectPools {
-  readonly client: Pick<ClusterClient, "operate" | "list" | "mayHaveReverted">;
+  readonly client: Pick<ClusterClient, "list" | "mayHaveReverted"> & DataClient;
   readonly pools: { readonly index: PoolId; readonly data: PoolId };
 }
 
@@ -117,6 +118,8 @@ export class MemoryCluster implements Backend {
       client: {
         mayHaveReverted: () => false,
         operate: (...args) => withLatency(() => client.operate(...args)),
+        isErasureCoded: client.isErasureCoded,
+        readImmutable: (...args) => withLatency(() => client.readImmutable(...args)),
         list: (...args) => withLatency(() => client.list(...args)),
       },
       pools: { index: INDEX_POOL, data: DATA_POOL },
