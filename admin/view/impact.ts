@@ -5,8 +5,9 @@ import {
   formatPercent,
   formatQuantity,
 } from "../../cluster/base/format.ts";
+import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
-import type { Impact } from "../../cluster/message/command.ts";
+import type { ErasurePreview, Impact } from "../../cluster/message/command.ts";
 
 const MAX_NAMED_PGS = 8;
 
@@ -19,7 +20,8 @@ export interface ImpactLine {
 /** Describes the consequences of the change. The change itself is in `impact.text`. */
 export function describeImpact(impact: Impact): ImpactLine[] {
   const { fullest, undersizedCount, unreportedCount, mayRebalance } = impact;
-  const lines = [line("Data to move", describeMovement(impact))];
+  const lines = impact.erasure ? describeErasure(impact.erasure) : [];
+  lines.push(line("Data to move", describeMovement(impact)));
   if (unreportedCount > 0) {
     const text = `${formatQuantity(unreportedCount, "PG")} counted as empty: no size reported yet`;
     lines.push(line("Unknown", text, true));
@@ -36,6 +38,44 @@ export function describeImpact(impact: Impact): ImpactLine[] {
   lines.push(line("Availability", describeAvailability(impact), impact.belowMinSizeCount > 0));
   if (mayRebalance) lines.push(line("Balancer", "on; it may move more data afterwards"));
   return lines;
+}
+
+/** Describes an erasure-coded pool's usable space, and the failures that it survives. */
+export function describeErasure(preview: ErasurePreview): ImpactLine[] {
+  const { profile, usableBytes, placedCount, readHosts, writeHosts, alternative } = preview;
+  const { failureDomain, fragmentsPerDomain = 1 } = preview;
+  const efficiency = ({ k, m }: ErasureProfile) =>
+    `${Math.round((100 * k) / (k + m))}% of raw space`;
+  const free = usableBytes === undefined ? "" : `, ${formatBytes(usableBytes)} free`;
+  const limit = `at most ${formatQuantity(fragmentsPerDomain, "fragment")} per ${failureDomain}`;
+  const spareCount = placedCount - profile.k;
+  const lines = [
+    line("Usable space", efficiency(profile) + free),
+    line("Placement", failureDomain === undefined ? "custom rule" : limit),
+    line("Reads survive", describeFailures(spareCount, readHosts), readHosts === 0),
+    line("Writes survive", describeFailures(spareCount - 1, writeHosts), writeHosts === 0),
+  ];
+  if (writeHosts === 0) {
+    const effect =
+      readHosts === 0
+        ? "data is unavailable, and lost if the host's disks are"
+        : "the pool is read-only";
+    const advice = alternative
+      ? `${formatProfile(alternative)} would stay writable (${efficiency(alternative)})`
+      : "add hosts or disks for a profile that stays writable";
+    lines.push(line("One host down", `${effect}; ${advice}`, true));
+  }
+  if (!preview.hasSpareOsd)
+    lines.push(
+      line("Recovery", "a failed disk may have to be replaced before it can be rebuilt", true),
+    );
+  return lines;
+}
+
+function describeFailures(disks: number, hosts: number): string {
+  if (disks <= 0) return "no failure";
+  const others = hosts === 0 ? ", but not of a host" : ` or ${formatQuantity(hosts, "host")}`;
+  return `the failure of ${formatQuantity(disks, "disk")}${others}`;
 }
 
 function line(label: string, text: string, isWarning = false): ImpactLine {

@@ -1,8 +1,11 @@
 /** A pool as `kelp pool ls` and the admin API show it. */
 import type { PoolId } from "../../cluster/base/ids.ts";
+import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
+import { layoutSettingsOf } from "../../cluster/map/erasure-layout.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import {
+  erasureProfileOf,
   type PoolInfo,
   type PoolScaling,
   type PoolSettings,
@@ -12,8 +15,10 @@ import {
 export interface PoolEntry
   extends Omit<PoolInfo, "hashpspool" | "objectHash">,
     Omit<PoolSettings, "rule">,
+    Partial<ReturnType<typeof layoutSettingsOf>>,
     PoolScaling {
   readonly pool: PoolId;
+  readonly erasure?: ErasureProfile | undefined;
   /** Rule name, or undefined if no rule matches the pool. */
   readonly rule: string | undefined;
 }
@@ -27,6 +32,14 @@ export function listPools(map: OsdMap): PoolEntry[] {
     const ruleId = placementOf(map).ruleIdOf(id);
     const rule =
       ruleId === undefined ? undefined : (map.crush.ruleNames.get(ruleId) ?? `${ruleId}`);
-    return { pool: id, ...settings, ...info, ...scalingOf(map, id), rule };
+    return {
+      pool: id,
+      ...settings,
+      ...info,
+      ...scalingOf(map, id),
+      ...layoutSettingsOf(map, id),
+      rule,
+      erasure: erasureProfileOf(map, id),
+    };
   });
 }

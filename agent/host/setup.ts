@@ -31,6 +31,7 @@ import { type JoinToken, SECRET_SIZE } from "../../cluster/coordination/join-tok
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { HOSTS_PATH, PATHS, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { listServerHosts, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
@@ -107,6 +108,7 @@ export interface SetupOptions {
 
 export interface FirstHostOptions extends SetupOptions {
   readonly address: string;
+  readonly erasure?: ErasureProfile | undefined;
   readonly coordinator?: string | undefined;
   /** "off", or the path of the external coordinator's CA certificate. */
   readonly coordinatorTls?: string | undefined;
@@ -208,7 +210,7 @@ async function admitFirstHost(
   { directory, applicant }: SetupPlan,
   layout: JoinedLayout,
   keyring: Keyring,
-  { coordinatorTls, withSession }: FirstHostOptions,
+  { coordinatorTls, erasure: profile, withSession }: FirstHostOptions,
 ): Promise<Grant> {
   const { coordinator, externalTls } = layout.member;
   await writeConfigFiles(directory, layout);
@@ -225,7 +227,8 @@ async function admitFirstHost(
     if (externalTls === undefined) await start();
     return await withSession({ coordinator, keyring }, async (client) => {
       const settings = [{ ...POOL_SIZE_SETTING, text: "1" }, ...(externalTls ? [] : SNAPSHOTS)];
-      await bootstrapCluster(client, { id: layout.cluster, keyring, settings });
+      const erasure = profile && formatProfile(profile);
+      await bootstrapCluster(client, { id: layout.cluster, keyring, erasure, settings });
       await ensurePath(client, HOSTS_PATH);
       if (externalTls !== undefined) await start();
       const { id: cluster } = assertDefined(await readCluster(client), "the new cluster");

@@ -11,6 +11,7 @@
  */
 import { isIP } from "node:net";
 import { basename, dirname, isAbsolute, join } from "node:path";
+import { parseProfile } from "../../cluster/erasure/profile.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
@@ -72,6 +73,8 @@ export interface Layout {
   readonly member?: HostMembership | undefined;
   /** The kind of store that new OSDs get, if not the default. */
   readonly blobStore?: BlobStoreKind | undefined;
+  /** The profile, such as "4+2", with which `kelp up` creates the S3 data pool. */
+  readonly erasure?: string | undefined;
   /** Memory budget in bytes for all daemons together. */
   readonly memory?: number | undefined;
   /** The daemons that have not been restarted since a rotation changed their key files. */
@@ -166,6 +169,7 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
     ports:
       typeof layout.ports === "object" &&
       Object.values(layout.ports).every((port) => isCount(port) && port <= MAX_PORT),
+    erasure: isOptional(layout.erasure, (text) => parseProfile(text) !== undefined),
     blobStore: isOptional(layout.blobStore, (kind) => BLOB_STORE_KINDS.includes(kind)),
     memory: isOptional(layout.memory, isCount),
     outdated: isOptional(layout.outdated, (names) => names.every(isText)),

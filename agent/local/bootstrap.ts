@@ -38,7 +38,7 @@ export interface InitialSetting {
  * minimum bandwidth under client load. With fewer than three hosts the pool size is reduced,
  * because PGs could otherwise never become clean.
  */
-function localSettings(hostCount: number): readonly InitialSetting[] {
+function localSettings(hostCount: number): InitialSetting[] {
   const size = { who: "controller", name: "pool-default-size", text: `${hostCount}` } as const;
   return [
     { who: "controller", name: "down-out-interval", text: "20s" },
@@ -53,6 +53,8 @@ export interface BootstrapOptions {
   readonly keyring: Keyring;
   /** The number of simulated hosts. If undefined, the local defaults are not applied. */
   readonly hostCount?: number;
+  /** The profile of the S3 data pool, such as "4+2". By default, the pool is replicated. */
+  readonly erasure?: string | undefined;
   /** Applied in addition to the local defaults. */
   readonly settings?: readonly InitialSetting[];
 }
@@ -60,10 +62,11 @@ export interface BootstrapOptions {
 /** Idempotent. Resolves with the default user's access key. */
 export async function bootstrapCluster(
   client: ZooKeeperClient,
-  { id, keyring, hostCount, settings = [] }: BootstrapOptions,
+  { id, keyring, hostCount, erasure, settings = [] }: BootstrapOptions,
 ): Promise<KeyHolder> {
   // Store the settings first, or a waiting gateway could create its pools with the wrong size.
   const defaults = hostCount === undefined ? [] : localSettings(hostCount);
+  if (erasure) defaults.push({ who: "controller", name: "gateway-data-erasure", text: erasure });
   const prepare = () => applySettings(client, [...defaults, ...settings]);
   const { type } = await initCluster(client, { id, wallMs: Date.now(), prepare });
   const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });

@@ -150,7 +150,8 @@ export class LocalCluster {
     for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
     const access = { client: this.#zookeeper, keyring };
     await access.client.connected();
-    const options = { keyring, hostCount: hostCount(layout), settings: SNAPSHOTS };
+    const { erasure } = layout;
+    const options = { keyring, hostCount: hostCount(layout), erasure, settings: SNAPSHOTS };
     const key = await bootstrapCluster(access.client, { id: layout.cluster, ...options });
     if (layout.tls) await saveCredential(directory, "ca", await keyring.exportAuthorities());
     await withDirectoryErrors(directory, () => reconcileCredentials(access, directory, layout));

@@ -1,6 +1,8 @@
 /** Turns the options of `kelp up` into a layout that holds a whole cluster. */
 import { formatQuantity } from "../../cluster/base/format.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
 import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
 import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
 import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
 import { listListeners, portOf, S3_PORT } from "../layout/daemons.ts";
@@ -27,16 +29,29 @@ export interface LayoutOptions {
   readonly port?: number | undefined;
   readonly memory?: number | undefined;
   readonly blobStore?: BlobStoreKind | undefined;
+  /** True selects a profile that suits the number of OSDs. */
+  readonly erasure?: ErasureProfile | true | undefined;
   readonly tls?: boolean | undefined;
 }
 
 export function newLayout(cluster: string, options: LayoutOptions): Layout {
-  const { monitors = 3, osds = 4, hosts = 4, gateways = 1, nbd = true, nfs = true } = options;
+  const profile = options.erasure === true ? defaultProfile(options.osds) : options.erasure;
+  const erasure = profile && formatProfile(profile);
+  const size = profile ? profile.k + profile.m : 3;
+  // One more OSD than a PG needs lets the cluster recover from the loss of one.
+  const { osds = size + 1, hosts = size + 1 } = options;
+  if (erasure && osds < size)
+    throw usageError(`--erasure ${erasure} needs at least ${size} OSDs, got --osds ${osds}`);
+  const { monitors = 3, gateways = 1, nbd = true, nfs = true } = options;
   const daemons = numberedDaemons("mon", monitors);
   for (let id = 0; id < osds; id++) daemons.push({ name: `osd.${id}`, host: `h${id % hosts}` });
   const base = { format: LAYOUT_FORMAT, cluster, address: LOOPBACK, tls: false } as const;
-  const layout = { ...base, daemons, ports: {}, blobStore: options.blobStore };
+  const layout = { ...base, daemons, ports: {}, blobStore: options.blobStore, erasure };
   return updateLayout(layout, { ...options, gateways, nbd, nfs });
+}
+
+function defaultProfile(osds = Number.POSITIVE_INFINITY): ErasureProfile {
+  return { k: osds >= 6 ? 4 : 2, m: osds >= 4 ? 2 : 1 };
 }
 
 /** Returns the reason that the options conflict with an existing cluster, or undefined. */
@@ -51,6 +66,11 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
   }
   if ((options.blobStore ?? blobStore) !== blobStore) {
     return `its OSDs use --blob-store ${blobStore}, and that cannot be changed`;
+  }
+  const { erasure } = options;
+  if (erasure && (erasure === true ? !layout.erasure : formatProfile(erasure) !== layout.erasure)) {
+    const current = layout.erasure ? `uses erasure coding ${layout.erasure}` : "is replicated";
+    return `its S3 data pool ${current}; use kelp bucket convert to move data to another pool`;
   }
   // A new cluster has at most one host per OSD, and the options that created it must be accepted.
   const hosts = hostCount(layout);

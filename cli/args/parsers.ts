@@ -4,6 +4,11 @@ import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import * as units from "../../cluster/base/units.ts";
+import {
+  type ErasureProfile,
+  PROFILE_SYNTAX,
+  parseProfile,
+} from "../../cluster/erasure/profile.ts";
 import { MAX_OSD_COUNT } from "../../cluster/map/osd-info.ts";
 import { type PgId, parsePgId } from "../../cluster/map/pg-id.ts";
 import { MAX_OSDS_PER_COMMAND } from "../../cluster/message/command.ts";
@@ -77,4 +82,10 @@ export function parseLogLevel(text: string): LogLevel {
   const level = LOG_LEVELS.find((known) => known === text);
   if (level !== undefined) return level;
   throw usageError(`invalid log level "${text}"; expected one of ${LOG_LEVELS.join(", ")}`);
+}
+
+export function parseErasure(text: string): ErasureProfile {
+  const profile = parseProfile(text);
+  if (profile === undefined) throw new InvalidArgumentError(`Expected ${PROFILE_SYNTAX}.`);
+  return profile;
 }

@@ -1,5 +1,5 @@
 /** Prints the result of `--dry-run`. */
-import { describeImpact } from "../../admin/view/impact.ts";
+import { describeImpact, type ImpactLine } from "../../admin/view/impact.ts";
 import type { Impact } from "../../cluster/message/command.ts";
 import { type OutputFlags, print } from "./output.ts";
 import { type Cell, formatTable, type TableOptions, withStandardWidth } from "./table.ts";
@@ -22,11 +22,14 @@ function formatDryRun(report: DryRunReport, options: TableOptions): string[] {
       ? []
       : [{ label: "Warning", text: confirmation, isWarning: true }]),
   ];
+  return [...formatImpactLines(lines, options), "Dry run: nothing was changed.\n"];
+}
+
+export function formatImpactLines(lines: readonly ImpactLine[], options: TableOptions): string[] {
   const rows = lines.map(({ label, text, isWarning }): Cell[] => [
     label,
     isWarning ? { text, style: "warning" } : text,
   ]);
   const columns = [{ title: "" }, { title: "" }];
-  const table = formatTable(columns, rows, { ...withStandardWidth(options), omitHeader: true });
-  return [...table, "Dry run: nothing was changed.\n"];
+  return [...formatTable(columns, rows, { ...withStandardWidth(options), omitHeader: true })];
 }

@@ -1,6 +1,6 @@
 /** Changes to the upmaps of an OSD map, and cleanup of obsolete upmaps. */
 
-import type { OsdId, PoolId } from "../base/ids.ts";
+import type { OsdId } from "../base/ids.ts";
 import { formatPgId, type PgId } from "../map/pg-id.ts";
 import { pgEntries, updatePgTable } from "../map/pg-table.ts";
 import {
@@ -10,7 +10,7 @@ import {
   type PlacementMap,
   type UpmapPair,
 } from "../map/placement.ts";
-import { analyzeRule, type RuleConstraints, satisfiesRule } from "../map/rule-constraints.ts";
+import { type RuleConstraints, satisfiesRule } from "../map/rule-constraints.ts";
 
 /** A PG and its new upmap items. */
 export type ItemsEntry = readonly [PgId, readonly UpmapPair[]];
@@ -52,7 +52,7 @@ export function overrideChanges(
 /** Finds upmaps that have no effect or violate the CRUSH rule (Ceph's clean_pg_upmaps). */
 export function cleanUpmaps(placement: Placement): UpmapChanges {
   const { map } = placement;
-  const byPool = new Map([...map.pools.keys()].map((id) => [id, poolConstraints(placement, id)]));
+  const byPool = new Map([...map.pools.keys()].map((id) => [id, placement.constraintsOf(id)]));
   const isValidMapping = (pg: PgId, list: readonly OsdOrNone[]): boolean => {
     const constraints = byPool.get(pg.pool);
     return (
@@ -78,14 +78,6 @@ export function cleanUpmaps(placement: Placement): UpmapChanges {
     if (isSame || osds.some(isOut) || !isValidMapping(pg, osds)) removeFull.push(pg);
   }
   return { set, remove, removeFull };
-}
-
-export function poolConstraints(placement: Placement, id: PoolId): RuleConstraints | undefined {
-  const { crush, osds, pools } = placement.map;
-  const ruleId = placement.ruleIdOf(id);
-  const size = pools.get(id)?.size;
-  if (ruleId === undefined || size === undefined) return undefined;
-  return analyzeRule(crush.map, ruleId, { size, reweights: osds.map(({ weight }) => weight) });
 }
 
 /** Whether every OSD in the list has a nonzero weight. */

@@ -22,7 +22,6 @@ import {
   hasWeights,
   type ItemsEntry,
   overrideChanges,
-  poolConstraints,
   type UpmapChanges,
   withUpmapChanges,
 } from "./upmap-changes.ts";
@@ -106,7 +105,7 @@ function* findZeroWeightSeeds(
   id: PoolId,
   upmapped: Int32Array,
 ): Generator<number> {
-  const constraints = poolConstraints(placement, id);
+  const constraints = placement.constraintsOf(id);
   const { size = 1, pgNum = 0 } = placement.map.pools.get(id) ?? {};
   for (let seed = 0; constraints !== undefined && seed < pgNum; seed++) {
     const mapping = [...upmapped.subarray(seed * size, (seed + 1) * size)] as OsdOrNone[];

@@ -39,7 +39,8 @@ export function placementMapOf(map: OsdMap): PlacementMap {
 /** Undefined if the pool does not exist. */
 export function placementPoolOf(map: OsdMap, id: PoolId): PlacementPool | undefined {
   const [info, settings] = [map.pools.get(id), map.poolSettings.get(id)];
-  return info && settings && placementPool(id, info, settings);
+  const pool = info && settings && placementPool(id, info, settings);
+  return pool && map.erasureProfiles.has(id) ? { hasStickyPositions: true, ...pool } : pool;
 }
 
 /** The ID of the CRUSH rule that the pool uses. Undefined if the pool or rule does not exist. */

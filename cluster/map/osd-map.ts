@@ -78,7 +78,7 @@ export interface OsdMap {
   readonly lostPgs: PgTable<{ readonly epoch: Epoch; readonly pgNum: number }>;
   /** Former entries of `lostPgs`, which are kept while any data is still damaged. */
   readonly checkedLostPgs: OsdMap["lostPgs"];
-  /** Metadata pools whose rule an operator has chosen, so the controller leaves it alone. */
+  /** Metadata and erasure-coded pools whose rule an operator has chosen, and the controller keeps. */
   readonly pinnedPools: ReadonlySet<PoolId>;
   /** Blocklisted client addresses, with their wall-clock expiry times. */
   readonly blocklist: ReadonlyMap<string, number>;

@@ -5,6 +5,9 @@
  *   upmap    after applying the PG's upmaps
  *   up       without down OSDs; the primary is chosen by primary affinity
  *   acting   the up set, unless pg_temp or primary_temp override it
+ *
+ * Pools with sticky positions differ from Ceph's erasure-coded pools: the holes of the raw mapping
+ * are filled where possible, the first OSD is the primary, and pg_temp has no holes.
  */
 
 import { type ChooseArgs, type CrushMap, chooseArgsFor, NONE } from "../../crush/map/types.ts";
@@ -13,9 +16,11 @@ import { type CompiledMap, compile } from "../../crush/mapper/compiled.ts";
 import { hash2 } from "../../crush/mapper/hash.ts";
 import { assert, assertDefined } from "../base/assert.ts";
 import type { OsdId, PoolId } from "../base/ids.ts";
+import { fillHoles } from "./fill-holes.ts";
 import type { PgId } from "./pg-id.ts";
 import { type PgTable, pgEntry } from "./pg-table.ts";
 import { type PlacementPool, placementSeed, ruleIdOf } from "./pool.ts";
+import { analyzeRule, type RuleConstraints } from "./rule-constraints.ts";
 
 /** A CRUSH map and its compiled forms, built on demand. Shared by all epochs with that map. */
 export class CrushMapper {
@@ -94,6 +99,7 @@ export class Placement {
   readonly #exists: Uint8Array;
   readonly #isUp: Uint8Array;
   readonly #ruleIds: ReadonlyMap<PoolId, number | undefined>;
+  readonly #constraints = new Map<PoolId, RuleConstraints | undefined>();
 
   constructor(map: PlacementMap) {
     const { osds, pools, crush } = map;
@@ -115,6 +121,16 @@ export class Placement {
   /** Undefined if no rule matches the pool. Its PGs then map to the empty set. */
   ruleIdOf(pool: PoolId): number | undefined {
     return this.#ruleIds.get(pool);
+  }
+
+  /** Undefined if no rule matches the pool, or the rule cannot be analyzed. */
+  constraintsOf(pool: PoolId): RuleConstraints | undefined {
+    const [ruleId, size] = [this.ruleIdOf(pool), this.map.pools.get(pool)?.size];
+    if (ruleId !== undefined && size !== undefined && !this.#constraints.has(pool)) {
+      const options = { size, reweights: this.#weights };
+      this.#constraints.set(pool, analyzeRule(this.map.crush.map, ruleId, options));
+    }
+    return this.#constraints.get(pool);
   }
 
   pgToRaw(pg: PgId): OsdSet {
@@ -167,7 +183,12 @@ export class Placement {
     const x = placementSeed(pool, seed);
     const mapper = this.map.crush.forPool(pool.id);
     const list = mapper.doRule(ruleId, x, pool.size, this.#weights) as OsdOrNone[];
-    return filterOsds(pool, list, this.#exists);
+    const osds = filterOsds(pool, list, this.#exists);
+    if (pool.hasStickyPositions && (osds.length < pool.size || osds.includes(NONE))) {
+      const [block, ...others] = this.constraintsOf(pool.id)?.blocks ?? [];
+      if (block !== undefined && others.length === 0) fillHoles(osds, block, x);
+    }
+    return osds;
   }
 
   #upmap(pool: PlacementPool, pg: PgId): OsdOrNone[] {
@@ -194,6 +215,11 @@ export class Placement {
     // In a replicated pool the primary moves to the front.
     if (pool.type === "replicated" && primaryIndex > 0)
       list.unshift(...list.splice(primaryIndex, 1));
+    if (pool.hasStickyPositions) {
+      const first = list.findIndex(isOsd);
+      list[primaryIndex] = list[first] as OsdId;
+      list[first] = primary;
+    }
     return { osds: list, primary };
   }
 
@@ -211,7 +237,8 @@ export class Placement {
   }
 
   #acting(pool: PlacementPool, pg: PgId): OsdSet {
-    const temporary = filterOsds(pool, pgEntry(this.map.pgTemp, pg) ?? [], this.#isUp);
+    const listed = filterOsds(pool, pgEntry(this.map.pgTemp, pg) ?? [], this.#isUp);
+    const temporary = pool.hasStickyPositions ? listed.filter(isOsd) : listed;
     // primary_temp applies even if that OSD is down, until it is cleared.
     const primaryTemp = pgEntry(this.map.primaryTemp, pg);
     if (temporary.length > 0) {

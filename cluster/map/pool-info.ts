@@ -100,6 +100,11 @@ export function erasureProfileOf(
   return map.erasureProfiles.get(id);
 }
 
+/** The fraction of a PG's logical bytes that each of its OSDs stores. */
+export function fragmentShare(map: Parameters<typeof erasureProfileOf>[0], id: PoolId): number {
+  return 1 / (erasureProfileOf(map, id)?.k ?? 1);
+}
+
 export function placementPool(id: PoolId, info: PoolInfo, settings: PoolSettings): PlacementPool {
   const { type, pgNum, pgpNum, hashpspool, objectHash } = info;
   const { size, rule } = settings;

@@ -13,6 +13,11 @@ export interface PlacementPool {
    * the remaining OSDs shift left.
    */
   readonly type: keyof typeof RULE_TYPE;
+  /**
+   * Set for Kelp's own erasure-coded pools. Their OSDs record which fragments they hold, so the order
+   * of a mapping is only a hint.
+   */
+  readonly hasStickyPositions?: true;
   /** The number of replicas, or of data plus coding shards. */
   readonly size: number;
   readonly pgNum: number;

@@ -15,6 +15,7 @@ import {
   isChooseStep,
   NONE,
   OPCODE,
+  RULE_TYPE,
 } from "../../crush/map/types.ts";
 
 export interface RuleConstraints {
@@ -62,6 +63,7 @@ export function analyzeRule(
   let takenItem: number | undefined;
   let choices: Choice[] = [];
   let start = 0;
+  const maySpread = map.rules[ruleId]?.type === RULE_TYPE.erasure;
   for (const { op, arg1, arg2 } of map.rules[ruleId]?.steps ?? []) {
     if (op === OPCODE.take) {
       takenItem = arg1;
@@ -69,7 +71,7 @@ export function analyzeRule(
     } else if (op === OPCODE.emit) {
       const root = takenItem === undefined ? undefined : bucketOf(map, takenItem);
       if (root === undefined || choices.at(-1)?.type !== 0) return undefined;
-      const block = buildBlock(map, root, choices, { start, size, reweights });
+      const block = buildBlock(map, root, choices, { start, size, reweights, maySpread });
       blocks.push(block);
       start = block.end;
       takenItem = undefined;
@@ -90,17 +92,23 @@ interface Choice {
   readonly count: number;
 }
 
+interface BlockOptions extends AnalyzeOptions {
+  readonly start: number;
+  /** A PG may use more failure domains than the rule chooses, as it does after `fillHoles`. */
+  readonly maySpread: boolean;
+}
+
 function buildBlock(
   map: CrushMap,
   root: CrushBucket,
   choices: readonly Choice[],
-  { start, size, reweights }: AnalyzeOptions & { readonly start: number },
+  { start, size, reweights, maySpread }: BlockOptions,
 ): RuleBlock {
   const levels: RuleLevel[] = [];
   let positions = 1;
   for (const { count } of choices.toReversed()) {
     const itemOf = new Int32Array(map.maxDevices).fill(NONE);
-    levels.unshift({ maxItems: count, maxPositions: positions, itemOf });
+    levels.unshift({ maxItems: maySpread ? size : count, maxPositions: positions, itemOf });
     positions = Math.min(positions * count, size);
   }
   const weights = new Float64Array(map.maxDevices);

@@ -1,11 +1,20 @@
 /** Validation that every OSD map must pass before it is published. */
 import { findProblem } from "../../crush/map/validate.ts";
+import { formatProfile } from "../erasure/profile.ts";
 import { MAX_OSD_COUNT } from "./osd-info.ts";
 import type { OsdMap } from "./osd-map.ts";
 import { formatPgId } from "./pg-id.ts";
 import type { PgTable } from "./pg-table.ts";
 import { ruleIdOf } from "./pool.ts";
-import { placementPool, scalingOf } from "./pool-info.ts";
+import {
+  BLOCK_APPLICATION,
+  BLOCK_POOL_NAME,
+  FS_APPLICATION,
+  FS_POOL_NAME,
+  GATEWAY_POOL_NAMES,
+  placementPool,
+  scalingOf,
+} from "./pool-info.ts";
 
 /** Maximum replicas per PG. Also bounds the OSD lists in upmaps and pg_temp. */
 export const MAX_POOL_SIZE = 64;
@@ -21,6 +30,7 @@ export function validateMap(map: OsdMap): string[] {
     ...validateCrush(map),
     ...validateOsds(map),
     ...validatePools(map),
+    ...validateErasurePools(map),
     ...validateUpmaps(map),
   ];
 }
@@ -73,6 +83,23 @@ function* validatePools(map: OsdMap): Generator<string> {
     if (ruleIdOf(crush, placementPool(id, info, settings)) === undefined) {
       yield `no CRUSH rule in ruleset ${rule} matches pool "${name}" with size ${size}`;
     }
+  }
+}
+
+/** Invariant C18. */
+function* validateErasurePools({ erasureProfiles, poolSettings }: OsdMap): Generator<string> {
+  for (const [id, { name, size, minSize, application }] of poolSettings) {
+    const profile = erasureProfiles.get(id);
+    if (profile === undefined) continue;
+    const { k, m } = profile;
+    const subject = `pool "${name}" is erasure-coded (${formatProfile(profile)})`;
+    if (size !== k + m || minSize !== k + 1)
+      yield `${subject}, which fixes its size at ${k + m} and its min_size at ${k + 1}`;
+    const needsOverwrites =
+      [GATEWAY_POOL_NAMES.index, BLOCK_POOL_NAME, FS_POOL_NAME].includes(name) ||
+      [BLOCK_APPLICATION, FS_APPLICATION].includes(application);
+    if (needsOverwrites)
+      yield `${subject}, but bucket indexes, volumes and file systems need a replicated pool`;
   }
 }
 

@@ -40,6 +40,13 @@ const osds = list(osdIdCodec, { max: MAX_OSDS_PER_COMMAND });
 const flags = list(oneOf(...MAP_FLAGS), { max: 256 });
 const upmapPair = record({ from: osdIdCodec, to: osdIdCodec });
 const ruleType = oneOf("replicated", "erasure");
+/** The placement of an erasure-coded pool. */
+const layoutFields = {
+  /** A CRUSH type, such as "host" or "osd". Defaults to that of the default rule. */
+  failureDomain: optional(str),
+  /** By default, the controller keeps this as low as the cluster allows. */
+  fragmentsPerDomain: optional(u32),
+};
 
 /**
  * All commands with their wire IDs, which must never be reused. `confirm` corresponds to
@@ -70,6 +77,7 @@ const COMMANDS = {
       rule: optional(str),
       /** Makes the pool erasure-coded, which determines its size and min_size. */
       erasure: optional(erasureProfileCodec),
+      ...layoutFields,
       application: str,
       confirm: bool,
     }),
@@ -84,6 +92,7 @@ const COMMANDS = {
       size: optional(u32),
       minSize: optional(u32),
       rule: optional(str),
+      ...layoutFields,
       application: optional(str),
       nodelete: optional(bool),
       quotaBytes: optional(u53),
@@ -171,6 +180,23 @@ export type CommandOf<Name extends CommandName> = Extract<Command, { readonly ty
 export const MAX_PREVIEWED_COMMANDS = 16;
 export const MAX_LISTED_UNAVAILABLE_PGS = 100;
 
+const erasurePreview = record({
+  profile: erasureProfileCodec,
+  ...layoutFields,
+  /** The logical bytes that fit into the free space. Undefined if no OSD has reported its size. */
+  usableBytes: optional(f64),
+  /** The fragments of each object that get an OSD. */
+  placedCount: u32,
+  /** The number of hosts that may fail while reads, or writes, continue. */
+  readHosts: u32,
+  writeHosts: u32,
+  /** Whether the fragments of any failed OSD can be rebuilt before it is replaced. */
+  hasSpareOsd: bool,
+  /** If `writeHosts` is 0, a profile for which it would not be. */
+  alternative: optional(erasureProfileCodec),
+});
+export type ErasurePreview = TypeOf<typeof erasurePreview>;
+
 /** The predicted effect of a map change, once recovery and backfill have finished. */
 export const impactCodec = record({
   /** The description that the commands would have in the map history. */
@@ -192,6 +218,8 @@ export const impactCodec = record({
   unreportedCount: u32,
   /** The change remaps PGs while the balancer is on, so more data may move later. */
   mayRebalance: bool,
+  /** Set if the change creates an erasure-coded pool or changes its rule. */
+  erasure: optional(erasurePreview),
 });
 export type Impact = TypeOf<typeof impactCodec>;
 

@@ -285,7 +285,7 @@ const SIZES = {
   replicated: { minSize: 1, maxSize: 10 },
   erasure: { minSize: 3, maxSize: 20 },
 } as const;
-const ERASURE_TRIES: readonly RuleStep[] = [
+export const ERASURE_TRIES: readonly RuleStep[] = [
   { op: OPCODE.setChooseleafTries, arg1: 5, arg2: 0 },
   { op: OPCODE.setChooseTries, arg1: 100, arg2: 0 },
 ];
@@ -331,7 +331,7 @@ export function removeRule(map: CrushMap, name: string): CrushMap {
   });
 }
 
-function findFreeRuleId(map: CrushMap): number {
+export function findFreeRuleId(map: CrushMap): number {
   const gap = map.rules.indexOf(undefined);
   const id = gap < 0 ? map.rules.length : gap;
   if (id < MAX_RULES) return id;

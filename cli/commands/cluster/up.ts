@@ -34,7 +34,7 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { describeFailure } from "../../args/errors.ts";
-import { parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
+import { parseCount, parseErasure, parsePositive, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
 import { sendToParent, startDetached } from "../../connect/detached.ts";
 import { onParentExit } from "../../connect/foreground.ts";
@@ -73,6 +73,11 @@ function declareUp(program: Command) {
     .option("--monitors <n>", "number of monitors: 1, 3 or 5 (default: 3)", parseMonitorCount)
     .option("--osds <n>", "number of OSDs (default: 4)", parsePositive)
     .option("--hosts <n>", "number of simulated hosts (default: 4)", parsePositive)
+    .option(
+      "--erasure [k+m]",
+      "erasure-code S3 data, by default as 4+2 and on K+M+1 OSDs and hosts",
+      parseErasure,
+    )
     .option("--gateways <n>", "number of S3 gateways (default: 1)", parsePositive)
     .option("--memory <size>", "memory target for all daemons together, e.g. 2GiB", parseSize)
     .addOption(blobStoreOption())
@@ -226,6 +231,7 @@ function describeLayout(layout: Layout): string {
     `${formatQuantity(count("osd"), "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
     formatQuantity(count("gateway"), "gateway"),
     ...(["nbd", "nfs"] as const).filter(count).map((kind) => kind.toUpperCase()),
+    ...(layout.erasure ? [`erasure coding ${layout.erasure}`] : []),
     ...(layout.tls ? ["with TLS"] : []),
   ].join(", ");
 }

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
 import { createJoinToken } from "../../../admin/operations/credentials.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
+import { listPools } from "../../../admin/view/pools.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import { bootstrapHost, joinHost, waitForDaemons } from "../../../agent/host/setup.ts";
@@ -26,8 +27,11 @@ import {
   type JoinToken,
   parseToken,
 } from "../../../cluster/coordination/join-tokens.ts";
+import { type ErasureProfile, formatProfile } from "../../../cluster/erasure/profile.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
-import { integerParser } from "../../args/parsers.ts";
+import { integerParser, parseErasure } from "../../args/parsers.ts";
 import { type FlagsOf, optionGroup } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
 import { withSession } from "../../connect/coordinator.ts";
@@ -80,6 +84,11 @@ export function registerBootstrap(program: Command): void {
       "--address <ip>",
       "address at which other hosts reach this one",
       parseHostAddress,
+    )
+    .option(
+      "--erasure <k+m>",
+      "erasure-code S3 data; needs K+M disks once all hosts have joined",
+      parseErasure,
     )
     .option("--coordinator <list>", "use an existing ZooKeeper: host:port,host:port/path")
     .option("--coordinator-tls <file>", 'CA certificate of that ZooKeeper, or "off" for plaintext')
@@ -158,10 +167,36 @@ async function startHost(flags: SetupFlags, setUp: (directory: string) => Promis
   return { directory, layout };
 }
 
-async function printSummary(directory: string, layout: JoinedLayout, flags: SetupFlags) {
+/** A repeated bootstrap keeps the pool of the first run. */
+function requireProfile(map: OsdMap, profile: ErasureProfile): void {
+  const pool = listPools(map).find(({ name }) => name === GATEWAY_POOL_NAMES.data);
+  const current = pool?.erasure ? formatProfile(pool.erasure) : "replicas";
+  if (pool === undefined || current === formatProfile(profile)) return;
+  throw usageError(
+    `pool ${pool.name} already uses ${current}; omit --erasure, and see kelp bucket convert`,
+  );
+}
+
+function describeRequirements({ k, m }: ErasureProfile): string[] {
+  const hostsFor = (spareCount: number) => `needs ${Math.ceil((k + m) / spareCount)} hosts`;
+  return [
+    `S3 data uses erasure coding ${formatProfile({ k, m })}, and spreads out as hosts join. It needs`,
+    `${k + m} disks; uploads over 16 KiB fail while there are fewer than ${k + 1}.`,
+    `  reading with one host down  ${hostsFor(m)}`,
+    `  writing with one host down  ${m > 1 ? hostsFor(m - 1) : "is not possible, nor with one disk down"}`,
+    "",
+  ];
+}
+
+async function printSummary(
+  directory: string,
+  layout: JoinedLayout,
+  flags: SetupFlags & { readonly erasure?: ErasureProfile },
+) {
   const summary = await withContext({ dir: directory }, async (context) => {
     const { session } = context;
     const { client, keyring } = session;
+    if (flags.erasure) requireProfile(await context.map(), flags.erasure);
     const key = await bootstrapCluster(client, { id: layout.cluster, keyring });
     const { token } = await runOperation(context, createJoinToken, {
       roles: ["monitor", ...DEFAULT_TOKEN_ROLES],
@@ -185,6 +220,7 @@ async function printSummary(directory: string, layout: JoinedLayout, flags: Setu
     "Open the dashboard. The link works once; kelp dashboard prints another.",
     `  ${dashboard}`,
     "",
+    ...(flags.erasure ? describeRequirements(flags.erasure) : []),
     "Run this on two more hosts, for three replicas. Keep the token secret: it",
     "yields the cluster key. It works for two hosts, within 24 hours.",
     `  ${paint("strong", `kelp join ${token} --disk DIR${flags.systemd ? " --systemd" : ""}`)}`,

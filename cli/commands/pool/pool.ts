@@ -1,10 +1,18 @@
 /** `kelp pool`: creates, configures and deletes pools. */
 import type { Command } from "@commander-js/extra-typings";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
+import { describeErasure } from "../../../admin/view/impact.ts";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
-import { parseBoolean, parseCount, parsePositive, parseSize } from "../../args/parsers.ts";
+import {
+  parseBoolean,
+  parseCount,
+  parseErasure,
+  parsePositive,
+  parseSize,
+} from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
@@ -14,6 +22,7 @@ import {
   withContext,
 } from "../../connect/controller.ts";
 import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
+import { formatImpactLines } from "../../output/impact.ts";
 import { print, printLine, printList, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
@@ -25,6 +34,7 @@ type Fields<Name extends "poolSet" | "poolScale"> = Omit<
 
 interface PoolSetting {
   readonly description: string;
+  readonly isErasureOnly?: true;
   /** Undefined for a read-only setting. */
   parse?(text: string): Fields<"poolSet"> | { readonly scaling: Fields<"poolScale"> };
   read(pool: PoolEntry): string | number | boolean | undefined;
@@ -41,6 +51,23 @@ export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
     description: "minimum number of replicas required to serve I/O",
     parse: (text) => ({ minSize: parseCount(text) }),
     read: ({ minSize }) => minSize,
+  },
+  erasure: {
+    description: "data and parity fragments",
+    isErasureOnly: true,
+    read: ({ erasure }) => erasure && formatProfile(erasure),
+  },
+  failure_domain: {
+    description: "CRUSH type that separates fragments, e.g. host or osd",
+    isErasureOnly: true,
+    parse: (text) => ({ failureDomain: text }),
+    read: ({ failureDomain }) => failureDomain,
+  },
+  fragments_per_domain: {
+    description: "maximum fragments of an object per failure domain",
+    isErasureOnly: true,
+    parse: (text) => ({ fragmentsPerDomain: parseCount(text) }),
+    read: ({ fragmentsPerDomain }) => fragmentsPerDomain,
   },
   crush_rule: {
     description: "name of the CRUSH rule, or auto",
@@ -115,7 +142,8 @@ export function poolFields(
   pool: PoolEntry,
   name: string | undefined,
 ): (readonly [name: string, value: string])[] {
-  const names = name === undefined ? Object.keys(POOL_SETTINGS) : [name];
+  const applies = (each: string) => pool.erasure || !POOL_SETTINGS[each]?.isErasureOnly;
+  const names = name === undefined ? Object.keys(POOL_SETTINGS).filter(applies) : [name];
   return names.map((each) => [each, String(requirePoolSetting(each).read(pool) ?? "none")]);
 }
 
@@ -183,12 +211,40 @@ function registerCreate(pool: Command): void {
       parsePositive,
     )
     .option("--min-size <n>", "minimum number of replicas required to serve I/O", parsePositive)
+    .option(
+      "--erasure <k+m>",
+      "store K data and M parity fragments instead of replicas, e.g. 4+2",
+      parseErasure,
+    )
+    .option(
+      "--failure-domain <type>",
+      "CRUSH type that separates fragments, e.g. osd (default: that of the default rule, initially host)",
+    )
+    .option(
+      "--fragments-per-domain <n>",
+      "maximum fragments of an object per failure domain (default: as few as possible)",
+      parsePositive,
+    )
     .option("--rule <name>", "CRUSH rule (default: the first matching rule)")
     .option("--application <name>", "application that uses the pool, e.g. s3")
-    .action((name, pgNum, flags) => {
+    .action(async (name, pgNum, flags) => {
       const { size, minSize, rule, application = "", yes: confirm = false } = flags;
       const settings = { name, pgNum, size, minSize, rule, application, confirm };
-      return runControllerCommand(flags, { type: "poolCreate", ...settings });
+      const { erasure, failureDomain, fragmentsPerDomain } = flags;
+      const command = {
+        type: "poolCreate",
+        ...settings,
+        erasure,
+        failureDomain,
+        fragmentsPerDomain,
+      } as const;
+      if (erasure === undefined || flags.dryRun || flags.json)
+        return await runControllerCommand(flags, command);
+      const impact = await withContext(flags, (context) =>
+        context.preview({ commands: [command] }),
+      );
+      await runControllerCommand(flags, command);
+      if (impact.erasure) await print(flags, describeErasure(impact.erasure), formatImpactLines);
     });
 }
 
@@ -215,7 +271,10 @@ function registerSettings(pool: Command): void {
     .action((name, setting, text, flags) => {
       const change = requirePoolSetting(setting).parse?.(text);
       if (change === undefined) {
-        throw usageError(`${setting} is read-only; it follows pg_num`);
+        const advice = requirePoolSetting(setting).isErasureOnly
+          ? "create another pool and use kelp bucket convert"
+          : "it follows pg_num";
+        throw usageError(`${setting} is read-only; ${advice}`);
       }
       if ("scaling" in change) {
         return runControllerCommand(flags, { type: "poolScale", ...change.scaling, name });

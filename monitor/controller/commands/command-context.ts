@@ -1,6 +1,7 @@
 /** The inputs and the result of a command, other than the map. */
 
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
+import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import type { DaemonBuild } from "../../../cluster/map/build.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgState } from "../../../cluster/map/pg-state.ts";
@@ -36,6 +37,7 @@ export interface PgReports {
 export interface CommandSettings {
   readonly poolDefaultSize: number;
   readonly poolDefaultRule?: string | undefined;
+  readonly gatewayDataErasure?: ErasureProfile | undefined;
   readonly poolDeleteAllowed: boolean;
   readonly pgsPerOsdMax: number;
 }

@@ -5,7 +5,7 @@
  * remove it again.
  */
 
-import { hasWeights, poolConstraints } from "../../../cluster/balancer/upmap-changes.ts";
+import { hasWeights } from "../../../cluster/balancer/upmap-changes.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import { withCheckedLosses, withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -140,7 +140,7 @@ function checkMapping(
   }
   const placement = placementOf(pending);
   const ruleId = placement.ruleIdOf(pg.pool);
-  const constraints = poolConstraints(placement, pg.pool);
+  const constraints = placement.constraintsOf(pg.pool);
   // If the rule cannot be analyzed, trust the operator.
   if (ruleId === undefined || constraints === undefined) return undefined;
   if (satisfiesRule(constraints, mapping) && hasWeights(constraints, mapping)) return undefined;

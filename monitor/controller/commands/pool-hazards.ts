@@ -18,7 +18,7 @@ import {
 } from "../../../cluster/map/pool-info.ts";
 
 /** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
-const MAX_SAMPLED_PGS = 256;
+export const MAX_SAMPLED_PGS = 256;
 
 export const CATALOG_SERVICES = new Map([
   [BLOCK_APPLICATION, { contents: "volumes", protocol: "NBD", poolName: BLOCK_POOL_NAME }],

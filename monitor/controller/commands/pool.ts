@@ -7,11 +7,19 @@
 
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
-import { formatProfile, isValidProfile, PROFILE_SYNTAX } from "../../../cluster/erasure/profile.ts";
+import {
+  type ErasureProfile,
+  formatProfile,
+  isValidProfile,
+  PROFILE_SYNTAX,
+} from "../../../cluster/erasure/profile.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
 import { type PlacementPool, ruleIdOf } from "../../../cluster/map/pool.ts";
 import {
+  erasureProfileOf,
+  GATEWAY_POOL_NAMES,
   type PoolInfo,
   type PoolSettings,
   placementPool,
@@ -24,8 +32,14 @@ import { type CrushMap, RULE_TYPE } from "../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import { AUTOMATIC_RULE, pinChosenRules, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
-import type { CommandContext, CommandResult } from "./command-context.ts";
-import { crushCreateRule } from "./crush-map.ts";
+import type { CommandContext, CommandResult, CommandSettings } from "./command-context.ts";
+import {
+  checkFilled,
+  chooseLayout,
+  type LayoutRequest,
+  withErasureRule,
+  withLayout,
+} from "./erasure-rules.ts";
 import { formatChoices, isRejection } from "./format.ts";
 import { rejectUnknownRule } from "./lookup.ts";
 import { CATALOG_SERVICES } from "./pool-hazards.ts";
@@ -118,18 +132,18 @@ const MIN_OSD_COUNT = 3;
 export function poolCreate(
   pending: OsdMap,
   command: CommandOf<"poolCreate">,
-  { settings: config }: CommandContext,
+  { settings: config, force }: CommandContext,
 ): CommandResult {
-  const { name, application, confirm, erasure, pgNum = DEFAULT_PG_NUM } = command;
-  const size = erasure ? erasure.k + erasure.m : (command.size ?? config.poolDefaultSize);
-  if (erasure && !isValidProfile(erasure))
-    return rejected("INVALID", `invalid profile ${formatProfile(erasure)}: use ${PROFILE_SYNTAX}`);
+  const { name, application, confirm, pgNum = DEFAULT_PG_NUM } = command;
+  const { erasure, size, minSize } = chooseRedundancy(command, config);
+  const placedSize = erasure ? Math.min(size, countInOsds(pending)) : size;
   const error =
     checkPoolName(pending, name) ??
     checkApplication(application) ??
     checkCatalogTag(name, application) ??
+    checkProfile(erasure, command) ??
     checkSize(size, confirm) ??
-    checkPgNum(pending, { pgNum, addedCount: pgNum, size }, config.pgsPerOsdMax);
+    checkPgNum(pending, { pgNum, addedCount: pgNum, size: placedSize }, config.pgsPerOsdMax);
   if (error !== undefined) return error;
   const id = poolId(pending.poolIdMax + 1);
   const created = nextEpoch(pending);
@@ -142,45 +156,104 @@ export function poolCreate(
     objectHash: STRING_HASH.rjenkins,
     isQuotaFull: false,
   };
-  const ruleName = command.rule ?? (erasure ? "erasure_osd" : config.poolDefaultRule);
-  const ruled =
-    erasure && command.rule === undefined
-      ? crushCreateRule(pending, {
-          type: "crushCreateRule",
-          name: "erasure_osd",
-          ruleType: "erasure",
-          root: "default",
-          failureDomain: "osd",
-        })
-      : edit(pending, "");
-  if (ruled.type === "rejected") return ruled;
-  const rule = chooseRuleset(ruled.map, ruleName, { id, size, ...info });
-  if (typeof rule !== "number") return rule;
   const settings: PoolSettings = {
     name,
     size,
-    minSize: erasure ? erasure.k + 1 : (command.minSize ?? defaultMinSize(size)),
-    rule,
+    minSize,
+    rule: 0,
     application,
     nodelete: false,
     quotaBytes: 0,
     quotaObjects: 0,
   };
   const pgs = new Map(Array.from({ length: pgNum }, (_, seed) => [seed, created] as const));
-  const map: OsdMap = {
-    ...ruled.map,
-    ...(erasure && { erasureProfiles: new Map(pending.erasureProfiles).set(id, erasure) }),
+  const unplaced: OsdMap = {
+    ...pending,
     pools: new Map(pending.pools).set(id, info),
-    poolSettings: new Map(pending.poolSettings).set(id, settings),
+    ...(erasure && { erasureProfiles: new Map(pending.erasureProfiles).set(id, erasure) }),
     poolIdMax: id,
     creating: new Map(pending.creating).set(id, pgs),
   };
+  const placement = { ...command, rule: command.rule ?? AUTOMATIC_RULE };
+  // A new cluster creates the configured pool before its hosts have joined.
+  const context = { settings: config, force: force || command.erasure === undefined };
+  const map = placePool(unplaced, { id, info, settings }, placement, context);
+  if (isRejection(map)) return map;
   const hint = formatPgNumHint(pgNum);
-  const description = `created pool "${name}" with ${formatQuantity(pgNum, "PG")} and size ${size}`;
+  const redundancy = erasure ? `erasure coding ${formatProfile(erasure)}` : `size ${size}`;
+  const description = `created pool "${name}" with ${formatQuantity(pgNum, "PG")} and ${redundancy}`;
   return {
     ...edit(map, hint === "" ? description : `${description} (${hint})`),
     reply: { pool: id, advice: hint },
   };
+}
+
+function chooseRedundancy(command: CommandOf<"poolCreate">, config: CommandSettings) {
+  const isConfigured = command.name === GATEWAY_POOL_NAMES.data && command.size === undefined;
+  const erasure = command.erasure ?? (isConfigured ? config.gatewayDataErasure : undefined);
+  const size = command.size ?? (erasure ? erasure.k + erasure.m : config.poolDefaultSize);
+  const minSize = command.minSize ?? (erasure ? erasure.k + 1 : defaultMinSize(size));
+  return { erasure, size, minSize };
+}
+
+function hasLayout({ failureDomain, fragmentsPerDomain }: LayoutRequest): boolean {
+  return failureDomain !== undefined || fragmentsPerDomain !== undefined;
+}
+
+function checkProfile(
+  profile: ErasureProfile | undefined,
+  request: LayoutRequest,
+): Rejection | undefined {
+  if (profile === undefined && hasLayout(request))
+    return rejected(
+      "INVALID",
+      "the pool is replicated; choose its failure domain with a CRUSH rule",
+    );
+  if (profile === undefined || isValidProfile(profile)) return undefined;
+  return rejected("INVALID", `invalid profile ${formatProfile(profile)}: use ${PROFILE_SYNTAX}`);
+}
+
+type PlacementRequest = LayoutRequest & Pick<PoolSet, "rule">;
+type PoolContext = Pick<CommandContext, "settings"> & { readonly force?: boolean };
+
+/** Stores the pool's settings, with the rule that the request selects. */
+function placePool(
+  map: OsdMap,
+  pool: Pool,
+  request: PlacementRequest,
+  context: PoolContext,
+): OsdMap | Rejection {
+  const { id, info, settings } = pool;
+  if (request.rule === undefined && !hasLayout(request)) return withSettings(map, id, settings);
+  const profile = erasureProfileOf(map, id);
+  const isAutomatic = request.rule === AUTOMATIC_RULE;
+  const name = isAutomatic ? context.settings.poolDefaultRule : request.rule;
+  const finish = (placed: OsdMap | Rejection) =>
+    isRejection(placed) || !profile || context.force
+      ? placed
+      : (checkFilled(placed, id, profile) ?? placed);
+  if (profile === undefined || !(isAutomatic || hasLayout(request))) {
+    const rule = chooseRuleset(map, name, placementPool(id, info, settings));
+    if (typeof rule !== "number") return rule;
+    return finish((profile ? withErasureRule : withSettings)(map, id, { ...settings, rule }));
+  }
+  const ruleId =
+    request.rule === undefined ? poolRuleIdOf(map, id) : findTemplateId(map.crush, name);
+  if (ruleId === undefined && name !== undefined) return rejectUnknownRule(map.crush, name);
+  const layout = chooseLayout(map, profile, map.crush.rules[ruleId ?? -1], request);
+  return isRejection(layout) ? layout : finish(withLayout(map, id, settings, layout));
+}
+
+/** The rule from which an erasure-coded pool's rule is derived: by default, the first replicated one. */
+function findTemplateId(
+  { rules, ruleNames }: CrushMap,
+  name: string | undefined,
+): number | undefined {
+  if (name !== undefined) return findIdByName(ruleNames, name);
+  return rules.findIndex(
+    (rule, id) =>
+      rule?.type === RULE_TYPE.replicated && !ruleNames.get(id)?.endsWith(SSD_RULE_SUFFIX),
+  );
 }
 
 /** Size 1 requires confirmation. */
@@ -198,9 +271,17 @@ function checkSize(size: number, confirm: boolean): Rejection | undefined {
  */
 export function pgsPerOsd(map: OsdMap, extra = 0): number {
   let replicas = extra;
-  for (const [id, { size }] of map.poolSettings) replicas += scalingOf(map, id).pgNumTarget * size;
-  const inCount = [...map.reweights.values()].filter(({ weight }) => weight > 0).length;
-  return replicas / Math.max(inCount, MIN_OSD_COUNT);
+  const inCount = countInOsds(map);
+  for (const [id, { size }] of map.poolSettings) {
+    // A wide erasure-coded pool that still waits for OSDs must not prevent the creation of others.
+    const placedSize = map.erasureProfiles.has(id) ? Math.min(size, inCount) : size;
+    replicas += scalingOf(map, id).pgNumTarget * placedSize;
+  }
+  return replicas / inCount;
+}
+
+function countInOsds({ reweights }: OsdMap): number {
+  return Math.max([...reweights.values()].filter(({ weight }) => weight > 0).length, MIN_OSD_COUNT);
 }
 
 /** Checks a pool's new pg_num, which adds `addedCount` PGs to the cluster. */
@@ -262,11 +343,8 @@ export function poolRename(pending: OsdMap, { from, to }: CommandOf<"poolRename"
   return edit(withSettings(pending, pool.id, settings), `renamed pool "${from}" to "${to}"`);
 }
 
-export function poolSet(
-  pending: OsdMap,
-  command: PoolSet,
-  { settings: config }: Pick<CommandContext, "settings">,
-): CommandResult {
+export function poolSet(pending: OsdMap, command: PoolSet, context: PoolContext): CommandResult {
+  const { settings: config } = context;
   const pool = findPool(pending, command.name);
   if (isRejection(pool)) return pool;
   const fields = SETTABLE.filter((field) => command[field] !== undefined);
@@ -276,9 +354,10 @@ export function poolSet(
       `no setting specified; settings: ${SETTABLE.map(settingName).join(", ")}`,
     );
   }
-  const settings = settingsAfter(pending, pool, command, config.poolDefaultRule);
+  const settings = settingsAfter(pending, pool, command);
   if (isRejection(settings)) return settings;
-  const map = withSettings(pending, pool.id, settings);
+  const map = placePool(pending, { ...pool, settings }, command, context);
+  if (isRejection(map)) return map;
   if (settings.size > pool.settings.size && pgsPerOsd(map) > config.pgsPerOsdMax) {
     const problem = `size ${settings.size} would mean ${Math.ceil(pgsPerOsd(map))} PGs per OSD`;
     return rejected("INVALID", `${problem} (max ${config.pgsPerOsdMax})`);
@@ -287,7 +366,7 @@ export function poolSet(
     .map((field) => `${settingName(field)} ${String(command[field])}`)
     .join(", ");
   const changesPin = pinChosenRules(pending, pending, command) !== pending;
-  return isSameSettings(settings, pool.settings) && !changesPin
+  return isSameSettings(map.poolSettings.get(pool.id) ?? settings, pool.settings) && !changesPin
     ? edit(pending, `pool "${command.name}" already has ${values}`)
     : edit(map, `set ${values} on pool "${command.name}"`);
 }
@@ -296,6 +375,8 @@ const SETTABLE = [
   "size",
   "minSize",
   "rule",
+  "failureDomain",
+  "fragmentsPerDomain",
   "application",
   "nodelete",
   "quotaBytes",
@@ -304,15 +385,10 @@ const SETTABLE = [
 
 /** The snake_case name that the CLI uses. */
 function settingName(field: (typeof SETTABLE)[number]): string {
-  return field.replace(/[A-Z]/, (letter) => `_${letter.toLowerCase()}`);
+  return field.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
-function settingsAfter(
-  pending: OsdMap,
-  pool: Pool,
-  command: PoolSet,
-  defaultRule: string | undefined,
-): PoolSettings | Rejection {
+function settingsAfter(pending: OsdMap, pool: Pool, command: PoolSet): PoolSettings | Rejection {
   const { settings: current } = pool;
   const { size = current.size, application = current.application, confirm } = command;
   const { nodelete = current.nodelete, quotaBytes = current.quotaBytes } = command;
@@ -320,18 +396,11 @@ function settingsAfter(
   const error =
     (size === current.size ? undefined : checkSize(size, confirm)) ??
     checkApplication(application) ??
+    checkProfile(erasureProfileOf(pending, pool.id), command) ??
     checkApplicationChange(current, application, confirm);
   if (error !== undefined) return error;
-  const rule =
-    command.rule === undefined
-      ? current.rule
-      : chooseRuleset(pending, command.rule === AUTOMATIC_RULE ? defaultRule : command.rule, {
-          ...placementPool(pool.id, pool.info, current),
-          size,
-        });
-  if (typeof rule !== "number") return rule;
   const minSize = command.minSize ?? minSizeAfter(current, size);
-  return { ...current, size, minSize, rule, application, nodelete, quotaBytes, quotaObjects };
+  return { ...current, size, minSize, application, nodelete, quotaBytes, quotaObjects };
 }
 
 /**

@@ -209,6 +209,7 @@ function onElected(
     nextSsdCheckAtMs: nowMs,
     ssdCheckReweights: undefined,
     ssdMoveAtMs: new Map(),
+    erasureCheck: { changedAtMs: nowMs, nextAtMs: nowMs },
     nextPeriodicAtMs: nowMs,
     nextTrimAtMs: nowMs,
     isWakeScheduled: false,

@@ -7,6 +7,7 @@
  * advances the oldest one by one slice.
  */
 import { epoch, type OsdId, osdId } from "../../../cluster/base/ids.ts";
+import { assessTolerance, layoutSettingsOf } from "../../../cluster/map/erasure-layout.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import { emptiestHost, listEmptyHosts } from "../../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -20,6 +21,7 @@ import { type Edit, type Rejection, rejected } from "../edit/edit.ts";
 import { movePgs, splitPgs } from "../edit/pg-split.ts";
 import { previewFirstBoot } from "../membership/boot.ts";
 import { type MapChange, predictImpact } from "../stats/impact.ts";
+import { computeAvailableBytes, osdFractions, rawFactor } from "../stats/pool-df.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import { pendingMapOf } from "./pending-map.ts";
 import { sendRejection, sendResponse } from "./propose-edit.ts";
@@ -86,7 +88,23 @@ function* computePreview(
     ...prediction,
     text: edits.map(({ description }) => description).join("; "),
     mayRebalance: isRemapped && state.settings.balancer === "on",
+    erasure: previewErasurePool(before, latest(), leader),
   };
+}
+
+function previewErasurePool(
+  before: OsdMap,
+  after: OsdMap,
+  { osds }: LeaderState,
+): Impact["erasure"] {
+  for (const [pool, profile] of after.erasureProfiles) {
+    if (before.poolSettings.get(pool)?.rule === after.poolSettings.get(pool)?.rule) continue;
+    const tolerance = assessTolerance(after, pool, profile);
+    const rawBytes = computeAvailableBytes(osds, after, osdFractions(after, pool));
+    const usableBytes = rawBytes && rawBytes / rawFactor(after, pool);
+    return tolerance && { profile, usableBytes, ...layoutSettingsOf(after, pool), ...tolerance };
+  }
+  return undefined;
 }
 
 /** Includes the splits and moves that will follow if the change raises a pool's target pg_num. */

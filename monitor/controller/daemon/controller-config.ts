@@ -7,8 +7,10 @@ import {
   identifier,
   integer,
   ratio,
+  setting,
   size,
 } from "../../../cluster/config/config-value.ts";
+import { formatProfile, PROFILE_SYNTAX, parseProfile } from "../../../cluster/erasure/profile.ts";
 
 export const controllerConfig = defineConfig({
   heartbeatGrace: duration({
@@ -123,6 +125,14 @@ export const controllerConfig = defineConfig({
     about: "The CRUSH rule of a new pool. If unset, the first matching rule is used.",
     runtime: true,
   }),
+  gatewayDataErasure: setting(
+    { expects: PROFILE_SYNTAX, parse: parseProfile, format: formatProfile },
+    {
+      about:
+        "The erasure coding profile with which the pool gateway.data is created. If unset, it is replicated. An existing pool does not change.",
+      runtime: true,
+    },
+  ),
   poolDeleteAllowed: boolean({
     about: "Whether pools can be deleted.",
     default: false,

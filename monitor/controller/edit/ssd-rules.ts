@@ -6,7 +6,7 @@ import {
   FS_POOL_NAME,
   GATEWAY_POOL_NAMES,
 } from "../../../cluster/map/pool-info.ts";
-import type { Command } from "../../../cluster/message/command.ts";
+import type { Command, CommandOf } from "../../../cluster/message/command.ts";
 
 /** Appended to a rule's name to name the controller's copy of it, which takes only SSDs. */
 export const SSD_RULE_SUFFIX = "_auto_ssd";
@@ -26,11 +26,18 @@ export function pinChosenRules(before: OsdMap, after: OsdMap, command: Command):
   const choice = command.type === "poolCreate" || command.type === "poolSet" ? command : undefined;
   const pinnedPools = new Set<PoolId>();
   for (const [id, { name, rule }] of after.poolSettings) {
-    const chosen = choice?.name === name ? choice.rule : undefined;
+    const chosen = choice?.name === name ? chosenPlacementOf(choice) : undefined;
     if (chosen === AUTOMATIC_RULE) continue;
     const isChosen = chosen !== undefined || rule !== (before.poolSettings.get(id)?.rule ?? rule);
-    const isMovable = name === GATEWAY_POOL_NAMES.index || name === FS_POOL_NAME;
+    const isMovable =
+      name === GATEWAY_POOL_NAMES.index || name === FS_POOL_NAME || after.erasureProfiles.has(id);
     if (after.pinnedPools.has(id) || (isChosen && isMovable)) pinnedPools.add(id);
   }
   return pinnedPools.size === after.pinnedPools.size ? after : { ...after, pinnedPools };
+}
+
+/** A failure domain alone leaves the number of fragments in each to the controller. */
+function chosenPlacementOf(command: CommandOf<"poolCreate" | "poolSet">) {
+  const { rule, failureDomain, fragmentsPerDomain } = command;
+  return fragmentsPerDomain ?? (failureDomain === undefined ? rule : AUTOMATIC_RULE);
 }

@@ -11,7 +11,7 @@ import { FULLNESS, type Fullness } from "../../../cluster/map/osd-info.ts";
 import type { FullRatios, OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
-import { isSameList } from "../../../cluster/map/pg-interval.ts";
+import { isSameList, membersOf } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import type { OsdOrNone } from "../../../cluster/map/placement.ts";
 import type { ControllerMessageOf } from "../../../cluster/message/controller.ts";
@@ -135,7 +135,8 @@ export class RoutineBatch {
       if (!isValidPgTemp(pending, pg, osds)) continue;
       // Compare with the base map's up set, because the sender cannot know the pending map. If the
       // pending map changes the up set, the PG peers again anyway.
-      const isRemoval = osds.length === 0 || isSameList(placementOf(base).pgToUp(pg).osds, osds);
+      const isRemoval =
+        osds.length === 0 || isSameList(membersOf(placementOf(base).pgToUp(pg)), osds);
       this.#pgTemp.set(formatPgId(pg), [pg, isRemoval ? undefined : osds]);
     }
   }

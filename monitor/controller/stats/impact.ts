@@ -10,6 +10,7 @@ import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
 import { hashBitsOf, stableMod } from "../../../cluster/map/pool.ts";
+import { fragmentShare } from "../../../cluster/map/pool-info.ts";
 import { type Impact, MAX_LISTED_UNAVAILABLE_PGS } from "../../../cluster/message/command.ts";
 import { hasSameMappings, mappedOsdsIn } from "./mapping-cache.ts";
 import { ratio } from "./osd-df.ts";
@@ -110,7 +111,7 @@ class ImpactTally {
     const seed = stableMod(pg.seed, reportedPgNum);
     const pgNum = before.pools.get(pg.pool)?.pgNum ?? reportedPgNum;
     const share = 2 ** (hashBitsOf(seed, reportedPgNum) - hashBitsOf(pg.seed, pgNum));
-    const bytes = share * (poolStats?.columns.bytes[seed] ?? 0);
+    const bytes = share * fragmentShare(before, pg.pool) * (poolStats?.columns.bytes[seed] ?? 0);
     const counts = this.#counts;
     counts.pgs += Number(copies > 0);
     counts.objects += copies * Math.round(share * (poolStats?.columns.objects[seed] ?? 0));

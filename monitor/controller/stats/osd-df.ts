@@ -1,6 +1,7 @@
 /** `osd df`: the usage and PG count of each OSD, compared with the average of the in OSDs. */
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { fragmentShare } from "../../../cluster/map/pool-info.ts";
 import { MAX_LISTED_OSDS, type OsdDf, type OsdDfRow } from "../../../cluster/message/query.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
@@ -29,8 +30,9 @@ export interface OsdLoad {
  */
 export function computeOsdLoads(
   { pools, cache }: PgStatsTable,
-  { osds, pgTemp }: OsdMap,
+  map: OsdMap,
 ): (osd: OsdId) => OsdLoad {
+  const { osds, pgTemp } = map;
   const idEnd = 1 + [...osds.keys()].reduce<number>((most, osd) => Math.max(most, osd), -1);
   // NONE is beyond the end of these arrays, so `add` skips it.
   const bytesByOsd = new Float64Array(idEnd);
@@ -40,11 +42,16 @@ export function computeOsdLoads(
   };
   for (const [id, { pgNum, columns }] of pools) {
     const { mapped, size } = poolMappings(cache, id);
+    const share = fragmentShare(map, id);
     for (let index = 0; index < pgNum * size; index++) {
-      add(bytesByOsd, mapped[index] as number, columns.bytes[Math.floor(index / size)] as number);
+      add(
+        bytesByOsd,
+        mapped[index] as number,
+        share * (columns.bytes[Math.floor(index / size)] as number),
+      );
     }
     for (const [seed, acting] of pgTemp.get(id) ?? []) {
-      const bytes = columns.bytes[seed] ?? 0;
+      const bytes = share * (columns.bytes[seed] ?? 0);
       for (const osd of mapped.subarray(seed * size, (seed + 1) * size)) {
         add(bytesByOsd, osd, -bytes);
         add(pgDeltaByOsd, osd, -1);

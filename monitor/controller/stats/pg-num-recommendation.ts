@@ -9,7 +9,7 @@
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
-import { scalingOf } from "../../../cluster/map/pool-info.ts";
+import { fragmentShare, scalingOf } from "../../../cluster/map/pool-info.ts";
 import { OPCODE } from "../../../crush/map/types.ts";
 import { ratio } from "./osd-df.ts";
 import type { PgSummary } from "./pg-stats.ts";
@@ -44,7 +44,8 @@ export function recommendPgNum(
 ): Map<PoolId, PgNumRecommendation> {
   const recommendations = new Map<PoolId, PgNumRecommendation>();
   const isEnabled = autoscaler === "on";
-  const bytesOf = ({ id }: RootPool): number => pools.get(id)?.sums.bytes ?? 0;
+  const bytesOf = ({ id }: RootPool): number =>
+    (pools.get(id)?.sums.bytes ?? 0) * fragmentShare(map, id);
   const reservedOf = ({ pgNum }: RootPool): number => Math.min(pgNum, RESERVED_PG_NUM);
   for (const members of groupPoolsByRoot(map).values()) {
     const budget = countOsds(map, members) * PGS_PER_OSD;

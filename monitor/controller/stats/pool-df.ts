@@ -1,9 +1,10 @@
 /** Pool usage and available space, computed as in `ceph df`. */
 
+import { addTargets } from "../../../cluster/balancer/targets.ts";
 import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
-import type { PoolInfo, PoolSettings } from "../../../cluster/map/pool-info.ts";
+import { fragmentShare, type PoolSettings } from "../../../cluster/map/pool-info.ts";
 import { analyzeRule } from "../../../cluster/map/rule-constraints.ts";
 import { peakUtilization } from "../../../cluster/message/osd-report.ts";
 import { MAX_LISTED_POOLS, type PoolDfRow } from "../../../cluster/message/query.ts";
@@ -28,7 +29,7 @@ export function computePoolDf(
     const counts = pools.get(pool);
     if (info === undefined || counts === undefined) return [];
     const { objects, bytes, degraded, misplaced, unfound } = counts.sums;
-    const factor = rawFactor(info, settings);
+    const factor = rawFactor(map, pool);
     const fractions = osdFractions(map, pool);
     const available = availableBytes.has(fractions)
       ? availableBytes.get(fractions)
@@ -85,12 +86,9 @@ export function findQuotaFlagChanges(
   });
 }
 
-/**
- * Raw bytes per stored byte. The map does not record k for erasure-coded pools, so this assumes
- * Ceph's default of min_size = k + 1.
- */
-export function rawFactor({ type }: PoolInfo, { size, minSize }: PoolSettings): number {
-  return type === "replicated" ? size : size / Math.max(1, minSize - 1);
+/** Raw bytes per stored byte. */
+export function rawFactor(map: OsdMap, pool: PoolId): number {
+  return (map.poolSettings.get(pool)?.size ?? 1) * fragmentShare(map, pool);
 }
 
 /** The fraction of the expected replicas that exist. */
@@ -102,7 +100,7 @@ function replicatedFraction({ copies, sums }: PgCounts): number {
  * The raw bytes that the pool can take until its first OSD is full. Undefined if none of its OSDs
  * has reported.
  */
-function computeAvailableBytes(
+export function computeAvailableBytes(
   stats: OsdStatsTable,
   map: OsdMap,
   fractions: ReadonlyMap<OsdId, number>,
@@ -121,7 +119,7 @@ function computeAvailableBytes(
 
 interface CachedFractions {
   readonly reweights: Reweights;
-  readonly byRule: Map<number, ReadonlyMap<OsdId, number>>;
+  readonly byRule: Map<string, ReadonlyMap<OsdId, number>>;
 }
 const fractionCache = new WeakMap<CrushMap, CachedFractions>();
 
@@ -134,21 +132,35 @@ export function osdFractions(map: OsdMap, pool: PoolId): ReadonlyMap<OsdId, numb
   const cached =
     known?.reweights === map.reweights ? known : { reweights: map.reweights, byRule: new Map() };
   fractionCache.set(map.crush, cached);
-  const fractions = cached.byRule.get(ruleId) ?? computeFractions(map, ruleId, settings.size);
-  cached.byRule.set(ruleId, fractions);
+  const isErasureCoded = map.erasureProfiles.has(pool);
+  const key = isErasureCoded ? `${ruleId}/${settings.size}` : `${ruleId}`;
+  const fractions =
+    cached.byRule.get(key) ?? computeFractions(map, ruleId, settings.size, isErasureCoded);
+  cached.byRule.set(key, fractions);
   return fractions;
 }
 
-/** For a rule with several take steps, sums the weights of all of them, as Ceph does. */
-function computeFractions(map: OsdMap, ruleId: number, size: number): ReadonlyMap<OsdId, number> {
+/**
+ * For a rule with several take steps, sums the weights of all of them, as Ceph does. An erasure-coded
+ * PG often spans every host, so a large host's share is limited by the rule rather than its weight.
+ */
+function computeFractions(
+  map: OsdMap,
+  ruleId: number,
+  size: number,
+  isErasureCoded: boolean,
+): ReadonlyMap<OsdId, number> {
   const count = map.crush.maxDevices;
   const reweights = new Float64Array(count);
   for (const [osd, { weight }] of map.reweights) if (osd < count) reweights[osd] = weight;
   const weights = new Map<OsdId, number>();
   let total = 0;
   for (const block of analyzeRule(map.crush, ruleId, { size, reweights })?.blocks ?? []) {
+    const shares = isErasureCoded ? new Float64Array(count) : block.weights;
+    if (isErasureCoded)
+      addTargets(shares, block, { pgCount: 1, positions: block.end - block.start });
     for (const osd of map.osds.keys()) {
-      const weight = block.weights[osd] ?? 0;
+      const weight = shares[osd] ?? 0;
       if (weight === 0) continue;
       weights.set(osd, (weights.get(osd) ?? 0) + weight);
       total += weight;

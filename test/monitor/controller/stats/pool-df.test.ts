@@ -18,7 +18,6 @@ import {
   computePoolDf,
   findQuotaFlagChanges,
   osdFractions,
-  rawFactor,
 } from "../../../../monitor/controller/stats/pool-df.ts";
 import { RULES } from "../../../cluster/map/placement-fixture.ts";
 import {
@@ -118,19 +117,6 @@ test("degraded replicas do not count as raw usage", () => {
   const row = df(map, { used: [0], stat: { objects: 1, bytes: 30, degraded: 1 } });
   expect(row?.usedBytes).toBeCloseTo(240);
 });
-
-test.each([
-  ["replicated", 3, 2, 3],
-  ["erasure", 6, 5, 1.5],
-  ["erasure", 3, 1, 3],
-] as const)(
-  "a %s pool with size %i and min_size %i has raw factor %d",
-  (type, size, minSize, raw) => {
-    const map = osdMap({ pools: { 1: { type, size, minSize } } });
-    const [info, settings] = [map.pools.get(poolId(1)), map.poolSettings.get(poolId(1))];
-    expect(info && settings && rawFactor(info, settings)).toBe(raw);
-  },
-);
 
 describe("a quota", () => {
   test.each<[string, GivenPool, number | undefined]>([

@@ -1,0 +1,152 @@
+/** Chooses and creates the CRUSH rules of erasure-coded pools (invariant C19). */
+
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
+import {
+  type ErasureProfile,
+  formatProfile,
+  MAX_DATA_FRAGMENTS,
+  MAX_PARITY_FRAGMENTS,
+} from "../../../cluster/erasure/profile.ts";
+import {
+  buildSteps,
+  countOsdsPerDomain,
+  type ErasureLayout,
+  findMinPerDomain,
+  hasSameSteps,
+  layoutSettingsOf,
+  readLayout,
+} from "../../../cluster/map/erasure-layout.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { osdCount, placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { withoutPgEntries } from "../../../cluster/map/pg-table.ts";
+import { isOsd } from "../../../cluster/map/placement.ts";
+import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
+import { analyzeRule } from "../../../cluster/map/rule-constraints.ts";
+import type { CommandOf } from "../../../cluster/message/command.ts";
+import { findFreeRuleId } from "../../../crush/map/builder.ts";
+import { editMap } from "../../../crush/map/edit.ts";
+import { findIdByName } from "../../../crush/map/map-draft.ts";
+import { type CrushMap, RULE_TYPE, type Rule } from "../../../crush/map/types.ts";
+import { type Rejection, rejected } from "../edit/edit.ts";
+import { editCrush } from "./crush-tree.ts";
+import { formatChoices, isRejection } from "./format.ts";
+import { MAX_SAMPLED_PGS } from "./pool-hazards.ts";
+
+export type LayoutRequest = Pick<CommandOf<"poolSet">, "failureDomain" | "fragmentsPerDomain">;
+
+const RULE_HEAD = {
+  type: RULE_TYPE.erasure,
+  minSize: 3,
+  maxSize: MAX_DATA_FRAGMENTS + MAX_PARITY_FRAGMENTS,
+};
+
+/** Takes the root, and the default type of failure domain, from the rule `template`. */
+export function chooseLayout(
+  map: OsdMap,
+  profile: ErasureProfile,
+  template: Rule | undefined,
+  { failureDomain, fragmentsPerDomain }: LayoutRequest,
+): ErasureLayout | Rejection {
+  const { typeNames } = map.crush;
+  const size = profile.k + profile.m;
+  const base = readLayout(template?.steps ?? []);
+  if (base === undefined)
+    return rejected("NOT_FOUND", "no CRUSH rule to derive the placement from; specify a rule");
+  const domainType =
+    failureDomain === undefined ? base.domainType : findIdByName(typeNames, failureDomain);
+  if (domainType === undefined) {
+    const choices = formatChoices("types", [...typeNames.values()]);
+    return rejected("NOT_FOUND", `CRUSH type "${failureDomain}" does not exist${choices}`);
+  }
+  const layout = { ...base, domainType };
+  const perDomain = fragmentsPerDomain ?? findMinPerDomain(surveyDomains(map, layout, "in"), size);
+  const max = domainType === 0 ? 1 : size;
+  const domain = typeNames.get(domainType);
+  if (perDomain < 1 || perDomain > max)
+    return rejected(
+      "INVALID",
+      `fragments per ${domain} must be between 1 and ${max}, got ${perDomain}`,
+    );
+  if (failureDomain !== undefined && fragmentsPerDomain === undefined && perDomain > profile.m) {
+    const problem = `${formatProfile(profile)} cannot survive the loss of a ${domain}, which would hold ${perDomain} fragments`;
+    return rejected("INVALID", `${problem}; add a ${domain}, or use more parity fragments`);
+  }
+  return { ...layout, perDomain };
+}
+
+/** Counts the OSDs in each failure domain under the layout's root. */
+export function surveyDomains(map: OsdMap, layout: ErasureLayout, counted: "in" | "all"): number[] {
+  const reweights = new Uint8Array(osdCount(map));
+  for (const [osd, { weight }] of map.reweights)
+    reweights[osd] = Number(counted === "all" || weight > 0);
+  const rules = [{ ...RULE_HEAD, ruleset: 0, steps: buildSteps({ ...layout, perDomain: 1 }, 1) }];
+  return countOsdsPerDomain(analyzeRule({ ...map.crush, rules }, 0, { size: 1, reweights }));
+}
+
+/** Stores the pool's settings with a rule for the layout, which is created if necessary. */
+export function withLayout(
+  map: OsdMap,
+  pool: PoolId,
+  settings: PoolSettings,
+  layout: ErasureLayout,
+): OsdMap | Rejection {
+  const { size } = settings;
+  const steps = buildSteps(layout, size);
+  const findRule = ({ rules }: CrushMap) =>
+    rules.find(
+      (rule) =>
+        rule?.type === RULE_HEAD.type && rule.maxSize >= size && hasSameSteps(rule.steps, steps),
+    );
+  const addRule = (crush: CrushMap) =>
+    editMap(crush, ({ draft }) => {
+      const id = findFreeRuleId(crush);
+      const name = `erasure_${layout.perDomain}_per_${crush.typeNames.get(layout.domainType)}`;
+      draft.addRule(id, { ruleset: id, ...RULE_HEAD, steps });
+      draft.ruleNames.set(
+        id,
+        findIdByName(crush.ruleNames, name) === undefined ? name : `${name}_${id}`,
+      );
+    });
+  const result = findRule(map.crush) ? { map } : editCrush(map, addRule, "");
+  if (isRejection(result)) return result;
+  const { ruleset } = assertDefined(findRule(result.map.crush), "the rule of the layout");
+  return withErasureRule(result.map, pool, { ...settings, rule: ruleset });
+}
+
+/** A new rule drops the pool's upmaps, which could exceed its limit per failure domain. */
+export function withErasureRule(map: OsdMap, pool: PoolId, settings: PoolSettings): OsdMap {
+  const isNewRule = map.poolSettings.get(pool)?.rule !== settings.rule;
+  const isObsolete = (_: unknown, pg: PgId) => isNewRule && pg.pool === pool;
+  return {
+    ...map,
+    poolSettings: new Map(map.poolSettings).set(pool, settings),
+    pgUpmap: withoutPgEntries(map.pgUpmap, isObsolete),
+    pgUpmapItems: withoutPgEntries(map.pgUpmapItems, isObsolete),
+  };
+}
+
+/** Maps the pool's PGs to check that every fragment gets an OSD, whether it is up or not. */
+export function checkFilled(
+  map: OsdMap,
+  pool: PoolId,
+  profile: ErasureProfile,
+): Rejection | undefined {
+  const size = profile.k + profile.m;
+  const sampled = Math.min(map.pools.get(pool)?.pgNum ?? 0, MAX_SAMPLED_PGS);
+  for (let seed = 0; seed < sampled; seed++) {
+    const { length } = placementOf(map).pgToRaw({ pool, seed }).osds.filter(isOsd);
+    if (length === size) continue;
+    const { failureDomain, fragmentsPerDomain } = layoutSettingsOf(map, pool);
+    const limit = failureDomain
+      ? `with at most ${fragmentsPerDomain} per ${failureDomain}`
+      : "with this rule";
+    return rejected(
+      "INVALID",
+      `${formatProfile(profile)} needs ${size} OSDs, but only ${formatQuantity(length, "OSD")} can be used ${limit}; add OSDs or hosts, or choose another profile or placement`,
+    );
+  }
+  return undefined;
+}
