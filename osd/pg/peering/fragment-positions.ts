@@ -9,7 +9,6 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { listPositions } from "../../../cluster/erasure/fragment.ts";
 import { membersOf, type PgMapping } from "../../../cluster/map/pg-interval.ts";
-import { NONE } from "../../../crush/map/types.ts";
 import { NOTHING_BACKFILLED, type PgInfo } from "../state/pg-info.ts";
 import { canRecoverFromLog, isComplete, type PgInfos } from "./authoritative-log.ts";
 
@@ -99,7 +98,8 @@ function assignUpSet(copies: readonly RankedCopy[], { up, size }: PgMapping): Ma
   const countHolders = (position: number): number =>
     copies.filter(({ info, isRecoverable }) => isRecoverable && info.fragmentPosition === position)
       .length;
-  const isHole = (position: number): number => Number(up.osds[position] === NONE);
+  const isHole = (position: number): number =>
+    Number(!members.some((osd) => osd === up.osds[position]));
   const byNeed = [...free].sort(
     (left, right) => countHolders(left) - countHolders(right) || isHole(left) - isHole(right),
   );

@@ -94,7 +94,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/pushes-all-entries",
     invariant: "O7: recovery pushes only the entries that a replica missed.",
-    file: "osd/pg/recovery/recovery.ts",
+    file: "osd/pg/recovery/replicated-backend.ts",
     find: "{ omapKeys: missing.omapKeys }",
     replace: "undefined",
     killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O7:" },
@@ -102,7 +102,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: "replication/pulls-all-entries",
     invariant: "O7: recovery pulls only the entries that the primary missed.",
-    file: "osd/pg/recovery/recovery.ts",
+    file: "osd/pg/recovery/replicated-backend.ts",
     find: "let isPartial = have !== undefined;",
     replace: "let isPartial = false;",
     killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O7:" },
