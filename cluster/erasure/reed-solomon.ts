@@ -5,6 +5,7 @@
  * of data[j] / (p XOR j). It is part of the stored format.
  */
 import { assert } from "../base/assert.ts";
+import { uninitializedBytes } from "../wire/writer.ts";
 import type { ErasureProfile } from "./profile.ts";
 import { REED_SOLOMON_BINARY } from "./reed-solomon-binary.ts";
 
@@ -69,7 +70,7 @@ export function computeFragments(
   const { kernel, memory } = loadKernel();
   const factors = wanted.flatMap((target) => computeFactors(kernel, positions, target));
   memory.subarray(FACTORS_OFFSET, BLOCKS_OFFSET).set(factors);
-  const results = wanted.map(() => new Uint8Array(Buffer.allocUnsafeSlow(size).buffer, 0, size));
+  const results = wanted.map(() => uninitializedBytes(size));
   const step = Math.floor(BLOCKS_SIZE / (k + 1) / BLOCK_ALIGNMENT) * BLOCK_ALIGNMENT;
   for (let from = 0; from < size; from += step) {
     const length = Math.min(step, size - from);
