@@ -6,6 +6,7 @@ import { budgetBench } from "./cluster/budget.ts";
 import { clusterBench } from "./cluster/cluster.ts";
 import { controllerBench } from "./cluster/controller.ts";
 import { encryptionBench } from "./cluster/encryption.ts";
+import { erasureBench } from "./cluster/erasure.ts";
 import { expansionBench } from "./cluster/expansion.ts";
 import { filesBench } from "./cluster/files.ts";
 import { growthBench } from "./cluster/growth.ts";
@@ -59,6 +60,7 @@ export const BENCHES: readonly Bench[] = [
   fairnessBench,
   tlsBench,
   encryptionBench,
+  erasureBench,
   budgetBench,
   growthBench,
   agingBench,

@@ -1,5 +1,7 @@
 /** Starts a gateway process and a user on top of a test cluster. */
 
+import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
+import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import type { LoadEndpoint } from "../s3-load/connection.ts";
@@ -29,11 +31,18 @@ export async function startS3Cluster(
   return await addGateway(await TestCluster.start({ osds, blobStores: [blobStore] }), pgNum);
 }
 
-/** Takes ownership of the cluster. */
-export async function addGateway(cluster: TestCluster, pgNum: number): Promise<S3Cluster> {
+/** Takes ownership of the cluster. `erasure` applies to the data pool. */
+export async function addGateway(
+  cluster: TestCluster,
+  pgNum: number,
+  erasure?: ErasureProfile,
+): Promise<S3Cluster> {
   const size = Math.min(cluster.osds.size, 3);
   try {
-    await cluster.createGatewayPools({ size, minSize: Math.ceil(size / 2), pgNum });
+    const replicated = { size, minSize: Math.ceil(size / 2) };
+    const { index, data } = GATEWAY_POOL_NAMES;
+    await cluster.createPool({ name: index, pgNum, ...replicated });
+    await cluster.createPool({ name: data, pgNum, ...(erasure ? { erasure } : replicated) });
     const keys = await cluster.createUser("bench");
     const { daemon, port } = await cluster.addGateway("--log-level", "warn");
     return {

@@ -48,10 +48,13 @@ export class Deployment {
 }
 
 /** `start` returns the S3 port. */
-async function deploy(start: (deployment: Deployment) => Promise<number>): Promise<S3Server> {
+async function deploy(
+  start: (deployment: Deployment) => Promise<number>,
+  host = HOST,
+): Promise<S3Server> {
   const deployment = new Deployment(await mkdtemp(join(tmpdir(), "kelp-peer-")));
   try {
-    const endpoint = { host: HOST, port: await start(deployment), ...KEYS };
+    const endpoint = { host, port: await start(deployment), ...KEYS };
     const pids = deployment.daemons.map(({ pid }) => pid);
     return { endpoint, pids, close: () => deployment.close() };
   } catch (error) {
@@ -102,11 +105,27 @@ export function startMinio(): Promise<S3Server> {
   return deploy(async (deployment) => (await spawnMinio(deployment, "d{1...4}")).port);
 }
 
+/** Four processes with one drive each. In a container, MinIO refuses a loopback address for them. */
+export function startMinioCluster(): Promise<S3Server> {
+  const { BENCH_MINIO_HOST: host = HOST } = process.env;
+  return deploy(async (deployment) => {
+    const ports = await freePorts(4);
+    const drives = ports.map((port) => `http://${host}:${port}${deployment.path(`d${port}`)}`);
+    await Promise.all(ports.map((port) => spawnMinioNode(deployment, `${host}:${port}`, drives)));
+    return ports[0] as number;
+  }, host);
+}
+
 /** `drives` is relative to the deployment's directory, and may be a range such as `d{1...4}`. */
 export async function spawnMinio(deployment: Deployment, drives: string): Promise<LoadEndpoint> {
   const [port = 0] = await freePorts(1);
-  const flags = ["--quiet", "--certs-dir", deployment.path("certs"), `--address=${HOST}:${port}`];
-  const daemon = deployment.spawn(["minio", "server", ...flags, deployment.path(drives)], {
+  await spawnMinioNode(deployment, `${HOST}:${port}`, [deployment.path(drives)]);
+  return { host: HOST, port, ...KEYS };
+}
+
+async function spawnMinioNode(deployment: Deployment, address: string, drives: readonly string[]) {
+  const flags = ["--quiet", "--certs-dir", deployment.path("certs"), `--address=${address}`];
+  const daemon = deployment.spawn(["minio", "server", ...flags, ...drives], {
     MINIO_ROOT_USER: KEYS.accessKey,
     MINIO_ROOT_PASSWORD: KEYS.secretKey,
     MINIO_UPDATE: "off",
@@ -114,8 +133,7 @@ export async function spawnMinio(deployment: Deployment, drives: string): Promis
     // Allows the drives to be on the root file system.
     MINIO_CI_CD: "1",
   });
-  await waitForHttp(daemon, `http://${HOST}:${port}/minio/health/cluster`);
-  return { host: HOST, port, ...KEYS };
+  await waitForHttp(daemon, `http://${address}/minio/health/cluster`);
 }
 
 /** Garage has no setting for TCP_NODELAY, and without it each hop on loopback can take 40 ms. */

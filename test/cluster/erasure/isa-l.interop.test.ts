@@ -27,7 +27,7 @@ sys.stdout.buffer.write(parity.raw)
 
 interopTool({ command: LIBRARY, debianPackage: "libisal2" })("ISA-L", () => {
   // The parity for a smaller m is a prefix of that for m = 8.
-  const profiles = Array.from({ length: 15 }, (_, index) => [index + 2, 8] as const);
+  const profiles = Array.from({ length: 15 }, (_, index) => [index + 2, 8]);
   test.each([[2, 1], [4, 2], ...profiles])("computes the same parity for %i+%i", (k, m) => {
     const size = 70_000 + k;
     const prng = createPrng(k);

@@ -56,6 +56,7 @@ import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { readHistory } from "../../../cluster/coordination/map-reader.ts";
 import { MapSubscription } from "../../../cluster/coordination/map-subscription.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
+import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -163,6 +164,7 @@ export interface PoolOptions {
   readonly pgNum?: number;
   readonly size?: number;
   readonly minSize?: number;
+  readonly erasure?: ErasureProfile;
 }
 
 export class TestCluster {
@@ -390,7 +392,7 @@ export class TestCluster {
   }
 
   /** Resolves when all PGs are active and clean. */
-  async createPool({ name, pgNum = 16, size, minSize }: PoolOptions): Promise<PoolId> {
+  async createPool({ name, pgNum = 16, size, minSize, erasure }: PoolOptions): Promise<PoolId> {
     const rest = { rule: undefined, application: "", confirm: true } as const;
     const { json } = await this.runCommand({
       type: "poolCreate",
@@ -398,6 +400,7 @@ export class TestCluster {
       pgNum,
       size,
       minSize,
+      erasure,
       ...rest,
     });
     const pool = poolId(JSON.parse(assertDefined(json, "the result of poolCreate")).pool);
