@@ -59,6 +59,7 @@ import { listUrls } from "./session-routes.ts";
 
 const TOTAL_USAGE_TTL_MS = 30_000;
 const MAX_LOCATED_STRIPES = 1_000;
+const MAX_LOCATED_ERASURE_STRIPES = 50;
 const USER_ROUTE = { audience: "user" } as const;
 
 const params = json.object(getBucket.input);
@@ -97,7 +98,12 @@ export function addBucketRoutes(routes: RouteContext): void {
     async (request) => {
       checkKey(request.query.key);
       const source = await openManagedBucket(contextOf(request), request.params.bucket);
-      return await locateObject(source, request.query, MAX_LOCATED_STRIPES);
+      return await locateObject(
+        source,
+        request.query,
+        MAX_LOCATED_STRIPES,
+        MAX_LOCATED_ERASURE_STRIPES,
+      );
     },
   );
   app.get(

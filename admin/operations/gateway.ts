@@ -15,6 +15,7 @@ import { Secret } from "../../cluster/config/config-value.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { GLOBAL } from "../../cluster/coordination/config-scopes.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
 import type { PoolDfRow } from "../../cluster/message/query.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
@@ -279,8 +280,9 @@ export async function measureStored(context: OperationContext, pools: readonly P
     const { collector, buckets } = await openIndex(context);
     const { bytes: storedBytes } = await buckets.totalUsage();
     const garbageBytes = await measureGarbage(collector);
+    const { poolSettings } = await context.map();
     const others = pools.filter(
-      ({ pool }) => pool !== collector.pool && pool !== collector.stripes.pool,
+      ({ pool }) => poolSettings.get(pool)?.application !== GATEWAY_APPLICATION,
     );
     return { storedBytes: storedBytes + sum(others), pendingGcBytes: garbageBytes };
   } catch (error) {

@@ -392,7 +392,7 @@ export async function previewDrain(
   const map = await context.map();
   const undersizedCount = countUndersizedPgs(map, osds);
   if (undersizedCount > 0) {
-    const problem = `${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas`;
+    const problem = `${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
     throw refuse(problem, "Add a host first, or lower the size of the pools.");
   }
   const impact = await context.preview({ commands: [{ type: "osdOut", osds }] });

@@ -9,6 +9,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
 import { isOsd } from "../../cluster/map/placement.ts";
+import { erasureProfileOf } from "../../cluster/map/pool-info.ts";
 import { formatVersionId, tryParseVersionId } from "../../gateway/s3/protocol/names.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
@@ -28,11 +29,15 @@ interface ObjectName {
   readonly versionId?: string | undefined;
 }
 
-/** Returns at most `limit` stripes. Throws KEY_NOT_FOUND for a missing object or version. */
+/**
+ * Returns at most `limit` stripes, or `erasureLimit` erasure-coded ones, whose OSDs it has to query.
+ * Throws KEY_NOT_FOUND for a missing object or version.
+ */
 export async function locateObject(
   { client, pools, bucket }: LocationSource,
   object: ObjectName,
   limit: number,
+  erasureLimit = limit,
 ): Promise<ObjectLocation> {
   const { version, data } = await readVersion(bucket, object);
   const { size } = version.summary;
@@ -47,12 +52,21 @@ export async function locateObject(
     offset: 0,
     length: size,
   })) {
-    if (pieces.length > limit) break;
+    const erasure = erasureProfileOf(map, pool);
+    if (pieces.length > (erasure ? erasureLimit : limit)) break;
     if (!map.pools.has(pool)) {
       const message = `The object's data was in pool ${pool}, which has been deleted.`;
       throw new ServiceError("KEY_NOT_FOUND", message, { key: object.key });
     }
-    pieces.push({ role: "stripe", offset, length, ...placeObject(map, pool, stripe) });
+    const fragments = erasure && (await client.locateFragments({ pool, object: stripe }));
+    pieces.push({
+      role: "stripe",
+      offset,
+      length,
+      erasure,
+      fragments,
+      ...placeObject(map, pool, stripe),
+    });
     offset += length;
   }
   return {

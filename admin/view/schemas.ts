@@ -5,7 +5,7 @@
  */
 
 import { USER_ROLES } from "../../cluster/base/principal.ts";
-import { poolSettings } from "../../cluster/map/pool-info.ts";
+import { erasureProfileCodec, poolSettings } from "../../cluster/map/pool-info.ts";
 import { commandCodec, impactCodec } from "../../cluster/message/command.ts";
 import {
   clusterStatus,
@@ -203,6 +203,20 @@ export const objectLocationView = json.object({
       pg: text,
       up: json.array(count),
       acting: json.array(count),
+      erasure: json.optional(json.fromCodec(erasureProfileCodec)),
+      fragments: json.optional(
+        json.array(
+          json.object({
+            osd: count,
+            state: json.enum(["stored", "missing", "corrupt", "unreachable"]),
+            position: json.optional(count),
+          }),
+          {
+            description:
+              "What each OSD of an erasure-coded stripe reports. Positions below k hold data.",
+          },
+        ),
+      ),
     }),
   ),
 });

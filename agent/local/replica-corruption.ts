@@ -21,7 +21,7 @@ import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
-import { SNAPSHOT_OBJECT_PREFIX } from "../../cluster/map/pool-info.ts";
+import { erasureProfileOf, SNAPSHOT_OBJECT_PREFIX } from "../../cluster/map/pool-info.ts";
 import type { PgCommand } from "../../cluster/message/osd-op.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
@@ -31,8 +31,8 @@ import { MAX_INLINE_BYTES } from "../../osd/store/object-data.ts";
 import type { ObjectKey } from "../../osd/store/object-store.ts";
 import type { Replica } from "../layout/layout.ts";
 
-/** A PG needs two good replicas besides the one that is corrupted. */
-const MIN_REPLICAS = 3;
+/** The replicas or fragments that an object must be able to lose: the corrupted one, and one more. */
+const MIN_REDUNDANCY = 2;
 const MAX_CANDIDATES_PER_PG = 100;
 const REQUEST_TIMEOUT_MS = 10_000;
 /** Timeout of the scrub that precedes the corruption. Other agent requests wait for that scrub. */
@@ -166,6 +166,7 @@ async function waitUntilReported(controller: ControllerClient, signal: AbortSign
 async function findReplica(osds: ClusterClient, map: OsdMap, osd: OsdId): Promise<Replica> {
   let problem = `osd.${osd} holds no object data; upload some objects larger than 64 KiB first`;
   for (const [pool, { pgNum }] of map.pools) {
+    const neededCount = erasureProfileOf(map, pool)?.k ?? 1;
     for (let seed = 0; seed < pgNum; seed++) {
       const pg = { pool, seed };
       const acting = membersOf(placementOf(map).pgToActing(pg));
@@ -174,11 +175,12 @@ async function findReplica(osds: ClusterClient, map: OsdMap, osd: OsdId): Promis
       // Smaller objects are stored in their metadata record, and have no extent.
       // A snapshot could be deleted before the scrub has found the corruption.
       const found = page.objects.find(
-        ({ name, size }) => size > MAX_INLINE_BYTES && !name.startsWith(SNAPSHOT_OBJECT_PREFIX),
+        ({ name, size }) =>
+          size / neededCount > MAX_INLINE_BYTES && !name.startsWith(SNAPSHOT_OBJECT_PREFIX),
       );
       if (found === undefined) continue;
-      if (acting.length >= MIN_REPLICAS) return { osd, pg, object: found.name };
-      problem = `the objects on osd.${osd} have fewer than two other replicas; use a pool of size ${MIN_REPLICAS} or more`;
+      if (acting.length - neededCount >= MIN_REDUNDANCY) return { osd, pg, object: found.name };
+      problem = `the objects on osd.${osd} have too little redundancy; use a pool with at least three replicas or two parity fragments`;
     }
   }
   throw refusal(problem);

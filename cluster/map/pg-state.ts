@@ -62,8 +62,10 @@ export const PG_KINDS = [
   "misplaced",
   /** The acting set is smaller than the pool size, but no object is degraded. */
   "undersized",
-  /** Some objects have too few replicas. */
+  /** Some objects have too few replicas or fragments. */
   "degraded",
+  /** Erasure-coded, with only enough OSDs for reads. */
+  "read_only",
   /** Not yet active; I/O blocks briefly. */
   "peering",
   /** I/O blocks until an OSD returns. */
@@ -79,6 +81,7 @@ export function classifyPgState(state: PgState): PgKind {
   if (state === 0) return "unknown";
   if (isIn("down", "incomplete", "stale", "peered")) return "down";
   if (!isIn("active")) return "peering";
+  if (isIn("read_only")) return "read_only";
   if (isIn("degraded")) return "degraded";
   if (isIn("undersized")) return "undersized";
   return isIn("clean") ? "clean" : "misplaced";

@@ -6,7 +6,7 @@
  */
 
 import { epochCodec, osdIdCodec } from "../map/osd-info.ts";
-import { poolIdCodec } from "../map/pool-info.ts";
+import { erasureProfileCodec, poolIdCodec } from "../map/pool-info.ts";
 import {
   bool,
   f64,
@@ -166,10 +166,11 @@ export type OsdDf = TypeOf<typeof osdDf>;
 export const poolDfRow = record({
   pool: poolIdCodec,
   name: str,
+  erasure: optional(erasureProfileCodec),
   pgNum: u32,
   objects: f64,
   storedBytes: f64,
-  /** Raw usage, including replicas. */
+  /** Raw usage, including replicas or parity. */
   usedBytes: f64,
   /** Bytes that can be stored until the first OSD is full. Undefined if unknown. */
   maxAvailBytes: optional(f64),
@@ -241,10 +242,15 @@ export const clusterStatus = record({
     inChangedAgoMs: optional(u53),
   }),
   poolCount: u32,
+  /** `degraded` counts the pool's missing fragments, which the cluster's total includes. */
+  erasurePools: list(
+    record({ pool: poolIdCodec, name: str, profile: erasureProfileCodec, degraded: f64 }),
+    { max: MAX_LISTED_POOLS },
+  ),
   pgCount: u32,
   pgStates: list(record({ state: u32, count: u32 }), { max: MAX_LISTED_PG_STATES }),
   objects: f64,
-  /** The expected number of replicas: objects times pool size. */
+  /** The expected number of replicas and fragments: objects times pool size. */
   copies: f64,
   degraded: f64,
   misplaced: f64,

@@ -319,7 +319,7 @@ async function* listPages(objects: ObjectClient): AsyncGenerator<readonly Listed
 
 interface LocatedOsd {
   readonly osd: OsdId;
-  readonly role: "primary" | "replica";
+  readonly role: "primary" | "replica" | "fragment";
   readonly host: string;
   readonly address: string;
 }
@@ -335,12 +335,13 @@ export function buildLocationReport(
 ): ObjectLocationReport {
   const mapping = buildPgMapping(map, pg, { name, hash, pg });
   const { osds, primary } = mapping.acting;
+  const secondary = erasureProfileOf(map, pg.pool) ? "fragment" : "replica";
   const located = osds.flatMap((id): LocatedOsd[] => {
     const osd = id === null ? undefined : osdId(id);
     const info = osd === undefined ? undefined : map.osds.get(osd);
     if (osd === undefined || info === undefined) return [];
     const { host, address } = info;
-    return [{ osd, role: osd === primary ? "primary" : "replica", host, address }];
+    return [{ osd, role: osd === primary ? "primary" : secondary, host, address }];
   });
   return { ...mapping, osds: located.sort((left, right) => rank(left) - rank(right)) };
 }

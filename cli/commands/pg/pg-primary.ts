@@ -1,8 +1,11 @@
 /** The `kelp pg` subcommands that are sent to the PG's primary OSD: query, scrub and repair. */
 import type { Command } from "@commander-js/extra-typings";
 import { changeMap, checkPg, commandPg } from "../../../admin/operations/cluster.ts";
+import { formatPosition } from "../../../admin/view/fragments.ts";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
+import { type ErasureProfile, formatProfile } from "../../../cluster/erasure/profile.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { erasureProfileOf } from "../../../cluster/map/pool-info.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
 import { parsePg } from "../../args/parsers.ts";
 import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
@@ -38,6 +41,10 @@ export interface PgDescription {
   readonly state: string;
   readonly up: readonly number[];
   readonly acting: readonly number[];
+  /** Taken from the cluster map. */
+  readonly erasure?: ErasureProfile | undefined;
+  /** The fragment that each OSD holds or is receiving. Empty until the PG has peered. */
+  readonly positions?: readonly { readonly osd: number; readonly position: number }[];
   /** First epoch of the current interval (Ceph's same_interval_since). */
   readonly intervalSince: number;
   /** Ceph's last_epoch_clean; 0 if the PG has never been clean. */
@@ -70,7 +77,8 @@ export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): st
     ["pg", pg.pg],
     ["state", { text: pg.state, style: isClean ? "good" : "warning" }],
     ["primary", primary === undefined ? "none" : `osd.${primary}`],
-    ["replicas", osdNames(replicas)],
+    pg.erasure ? ["erasure", formatProfile(pg.erasure)] : ["replicas", osdNames(replicas)],
+    ...formatPositions(pg),
     ["up set", osdNames(pg.up)],
     ["objects", `${formatCount(pg.objects)}, ${formatBytes(pg.bytes)}`],
     ["log", `${pg.log.from} to ${pg.log.to}`],
@@ -98,6 +106,22 @@ export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): st
     fields.push(["inconsistent", what]);
   }
   return formatFields(fields, options);
+}
+
+function formatPositions({ erasure, positions = [], up, acting }: PgDescription): [string, Cell][] {
+  if (erasure === undefined || positions.length === 0) return [];
+  return Array.from({ length: erasure.k + erasure.m }, (_, index) => {
+    const osds = positions.filter(({ position }) => position === index).map(({ osd }) => osd);
+    const holder = osds.find((osd) => acting.includes(osd));
+    const target = osds.find((osd) => osd !== holder && up.includes(osd));
+    const backfill = target === undefined ? "" : ` -> osd.${target}`;
+    return [
+      `  ${formatPosition(erasure, index)}`,
+      holder === undefined
+        ? { text: `missing${backfill}`, style: "warning" }
+        : `osd.${holder}${backfill}`,
+    ];
+  });
 }
 
 const COLUMNS = [
@@ -151,8 +175,8 @@ export function registerPgPrimaryCommands(pg: Command): void {
       );
     },
   );
-  addScrubCommand(pg, "scrub", "compare object metadata across a PG's replicas");
-  addPgCommand(pg, "deep-scrub", "compare object metadata and data across a PG's replicas")
+  addScrubCommand(pg, "scrub", "compare object metadata across a PG's OSDs");
+  addPgCommand(pg, "deep-scrub", "compare object metadata and data across a PG's OSDs")
     .option("--no-repair", "mark the PG inconsistent instead of repairing corrupt replicas")
     .action((id, flags) =>
       sendToPrimary(id, flags.repair ? "deep-scrub" : "deep-scrub-no-repair", flags),
@@ -194,10 +218,10 @@ async function sendToPrimary(pg: PgId, command: PgCommand, flags: ControllerFlag
   await print(flags, await perform(flags, commandPg, { pg, command }), ({ text }) => [`${text}\n`]);
 }
 
-async function queryPg(id: PgId, flags: ControllerFlags): Promise<PgDescription> {
-  const json = await withOsds(flags, ({ client, map, timeoutMs }) => {
+function queryPg(id: PgId, flags: ControllerFlags): Promise<PgDescription> {
+  return withOsds(flags, async ({ client, map, timeoutMs }) => {
     checkPg(map, id);
-    return client.describePg(id, timeoutMs);
+    const description = JSON.parse(await client.describePg(id, timeoutMs)) as PgDescription;
+    return { ...description, erasure: erasureProfileOf(map, id.pool) };
   });
-  return JSON.parse(json) as PgDescription;
 }

@@ -204,12 +204,17 @@ export function formatPgs(
 }
 
 export function toPgJson({ pg, state, ...row }: PgRow) {
-  return { ...row, pg: formatPgId(pg), state: formatPgState(state) };
+  const [up, acting] = [withNullHoles(row.up), withNullHoles(row.acting)];
+  return { ...row, up, acting, pg: formatPgId(pg), state: formatPgState(state) };
+}
+
+function withNullHoles(osds: readonly number[]): (number | null)[] {
+  return osds.map((osd) => (osd === NONE ? null : osd));
 }
 
 function stateCell({ state, unfound }: PgRow): Cell {
   const text = `${formatPgState(state)}${unfound > 0 ? ` (${unfound} unfound)` : ""}`;
-  if (state === 0 || !isInState(state, "active")) return { text, style: "bad" };
+  if (!isInState(state, "active") || isInState(state, "read_only")) return { text, style: "bad" };
   return isInState(state, "clean") ? text : { text, style: "warning" };
 }
 
@@ -220,7 +225,7 @@ function formatStuckTime({ troubleMs }: PgRow, stuck: StuckState): string {
 
 /** Appends the primary, as in "[1,2,3]p3", if it is not the first OSD. */
 function formatSetWithPrimary(osds: readonly number[], primary: number | undefined): string {
-  const shown = osds.map((osd) => (osd === NONE ? null : osd));
+  const shown = withNullHoles(osds);
   const first = shown.find((osd) => osd !== null);
   const isPrimaryFirst = primary === undefined || primary === first;
   return `${formatOsdSet(shown)}${isPrimaryFirst ? "" : `p${primary}`}`;

@@ -61,15 +61,15 @@ export function formatSpaceReport(report: SpaceReport, options: TableOptions = {
   const pendingGc =
     pendingGcBytes === undefined
       ? ["unknown", "a bucket index is unreadable; see kelp health"]
-      : [formatBytes(pendingGcBytes), "deleted S3 data, before replication"];
+      : [formatBytes(pendingGcBytes), "deleted S3 data, without redundancy"];
   const rows = [
     [
       "capacity",
       formatBytes(totalBytes),
       `${used} of OSD file systems used, ${available} available`,
     ],
-    ["stored", formatBytes(report.storedBytes), "live data, before replication"],
-    ["raw used", formatBytes(report.rawUsedBytes), "all replicas, journals and deleted data"],
+    ["stored", formatBytes(report.storedBytes), "live data, without redundancy"],
+    ["raw used", formatBytes(report.rawUsedBytes), "with redundancy, journals and deleted data"],
     ["pending reclamation"],
     ["  garbage collection", ...pendingGc],
     ["  compaction", formatBytes(pendingCompactionBytes), "deleted data on the OSDs"],

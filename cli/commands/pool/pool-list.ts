@@ -10,6 +10,7 @@ import {
   formatQuota,
 } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
 import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
@@ -27,7 +28,7 @@ export function formatPools(pools: readonly PoolEntry[], options: TableOptions =
   return tabulate(pools, options, [
     numberColumn("ID", (pool) => pool.pool),
     textColumn("NAME", (pool) => pool.name),
-    numberColumn("SIZE", (pool) => pool.size),
+    numberColumn("SIZE", ({ erasure, size }) => (erasure ? formatProfile(erasure) : size)),
     numberColumn("MIN", (pool) => pool.minSize),
     numberColumn("PGS", ({ pgNum, pgNumTarget }) =>
       pgNum < pgNumTarget ? `${pgNum}->${pgNumTarget}` : pgNum,
@@ -40,9 +41,8 @@ export function formatPools(pools: readonly PoolEntry[], options: TableOptions =
 }
 
 function formatFlags(pool: PoolEntry): string {
-  const { nodelete, isQuotaFull, type, autoscale, pgpNum, pgNumTarget } = pool;
+  const { nodelete, isQuotaFull, autoscale, pgpNum, pgNumTarget } = pool;
   const flags = [
-    ...(type === "erasure" ? ["erasure"] : []),
     ...(nodelete ? ["nodelete"] : []),
     ...(autoscale ? [] : ["noautoscale"]),
     ...(pgpNum < pgNumTarget ? ["splitting"] : []),
@@ -54,7 +54,9 @@ function formatFlags(pool: PoolEntry): string {
 /** Formats one row per pool, followed by any warnings. */
 export function formatPoolDf(rows: readonly PoolDfRow[], options: TableOptions = {}): string[] {
   const table = tabulate(rows, options, [
-    textColumn("POOL", (row) => row.name),
+    textColumn("POOL", ({ name, erasure }) =>
+      erasure ? `${name} (${formatProfile(erasure)})` : name,
+    ),
     numberColumn("ID", (row) => row.pool),
     numberColumn("PGS", (row) => row.pgNum),
     numberColumn("STORED", (row) => formatBytes(row.storedBytes)),
@@ -73,9 +75,10 @@ export function formatPoolDf(rows: readonly PoolDfRow[], options: TableOptions =
 
 function formatWarnings(row: PoolDfRow): string[] {
   const { name, degraded, misplaced, unfound, pgNum, advice } = row;
+  const noun = row.erasure ? "fragment" : "replica";
   const parts = [
-    ...(degraded > 0 ? [`${formatCount(degraded)} replicas degraded`] : []),
-    ...(misplaced > 0 ? [`${formatCount(misplaced)} replicas misplaced`] : []),
+    ...(degraded > 0 ? [`${formatQuantity(degraded, noun)} degraded`] : []),
+    ...(misplaced > 0 ? [`${formatQuantity(misplaced, noun)} misplaced`] : []),
     ...(unfound > 0 ? [`${formatQuantity(unfound, "object")} unfound`] : []),
     // `advice` is the recommended pg_num; `isFarOff` means that the current one is far from it.
     ...(advice?.isFarOff === true ? [`${advice.pgNum} PGs recommended (has ${pgNum})`] : []),

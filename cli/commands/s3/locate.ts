@@ -2,11 +2,13 @@
 import type { Command } from "@commander-js/extra-typings";
 import type { OperationContext } from "../../../admin/operations/context.ts";
 import { openIndex } from "../../../admin/operations/gateway.ts";
+import { describeMissingFragments, listHolders } from "../../../admin/view/fragments.ts";
 import { locateObject } from "../../../admin/view/object-location.ts";
-import type { ObjectLocation } from "../../../admin/view/schemas.ts";
+import type { ObjectLocation, ObjectPiece } from "../../../admin/view/schemas.ts";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { parseCount } from "../../args/parsers.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
@@ -61,7 +63,11 @@ async function findLocation(
 
 function formatLocation(url: S3Url, location: ObjectLocation): string[] {
   const { size, versionId, stripeCount, pieces } = location;
-  const pools = new Set(pieces.filter(({ role }) => role === "stripe").map(({ pool }) => pool));
+  const pools = new Set(
+    pieces
+      .filter(({ role }) => role === "stripe")
+      .map(({ pool, erasure }) => (erasure ? `${pool} (${formatProfile(erasure)})` : pool)),
+  );
   const where = pools.size === 0 ? "" : ` in pool ${[...pools].join(" and ")}`;
   const layout =
     stripeCount === 0
@@ -73,11 +79,7 @@ function formatLocation(url: S3Url, location: ObjectLocation): string[] {
     numberColumn("OFFSET", (piece) => (piece.length === 0 ? "-" : formatBytes(piece.offset))),
     numberColumn("SIZE", (piece) => (piece.length === 0 ? "-" : formatBytes(piece.length))),
     textColumn("PG", (piece) => piece.pg),
-    textColumn(
-      "OSDS",
-      ({ up, acting }) =>
-        `${acting.join() || "none"}${up.join() === acting.join() ? "" : ` -> ${up.join()}`}`,
-    ),
+    textColumn(pieces.some(({ erasure }) => erasure) ? "DATA + PARITY" : "OSDS", formatOsds),
     textColumn("OBJECT", (piece) => piece.object),
   ]);
   const omitted = stripeCount - (pieces.length - 1);
@@ -85,5 +87,28 @@ function formatLocation(url: S3Url, location: ObjectLocation): string[] {
     `${wrapHanging(`${formatS3Url(url)}${version}: ${formatBytes(size)} ${layout}`, 80)}\n\n`,
     ...table,
     omitted > 0 ? `... and ${omitted} more; use --limit ${stripeCount} to show all\n` : "",
+    ...formatProblems(pieces),
   ];
+}
+
+/** Lists fragments by position, as in "3,-,0,6 + 5,2 -> 4", where osd.4 is yet to get one. */
+function formatOsds(piece: ObjectPiece): string {
+  const { up, acting, erasure, fragments = [] } = piece;
+  if (erasure === undefined)
+    return `${acting.join() || "none"}${up.join() === acting.join() ? "" : ` -> ${up.join()}`}`;
+  const holders = listHolders(piece).map((osds) => osds.join("/") || "-");
+  const targets = fragments.filter(({ state }) => state === "missing").map(({ osd }) => osd);
+  const pending = targets.length === 0 ? "" : ` -> ${targets.join()}`;
+  return `${holders.slice(0, erasure.k).join()} + ${holders.slice(erasure.k).join()}${pending}`;
+}
+
+function formatProblems(pieces: readonly ObjectPiece[]): string[] {
+  const summary = describeMissingFragments(pieces);
+  if (summary === undefined) return [];
+  const causes = new Set<string>();
+  for (const { osd, state } of pieces.flatMap(({ fragments = [] }) => fragments)) {
+    if (state === "corrupt") causes.add(`osd.${osd} has a corrupt fragment.\n`);
+    if (state === "unreachable") causes.add(`osd.${osd} did not respond.\n`);
+  }
+  return [`\n${summary}\n`, ...causes];
 }

@@ -4,6 +4,7 @@
  */
 
 import type { NfsServerEntry } from "../../../admin/view/file-system-schemas.ts";
+import { countDegraded } from "../../../admin/view/fragments.ts";
 import {
   formatBar,
   formatBytes,
@@ -20,6 +21,7 @@ import type {
   EventLevel,
   NumberedEvent,
 } from "../../../cluster/coordination/cluster-log.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import {
   countPgKinds,
   isInState,
@@ -63,7 +65,7 @@ function formatAge({ startedAgoMs, finishedAgoMs }: ProgressEvent): string {
 function formatProgressBar(event: ProgressEvent, paint: Paint): string {
   const { fraction, done, total, unit, finishedAgoMs } = event;
   const bar = formatBar(Math.floor(fraction * PROGRESS_BAR_WIDTH), PROGRESS_BAR_WIDTH);
-  const noun = unit === "pgs" ? "PGs" : "replicas";
+  const noun = unit === "pgs" ? "PGs" : "objects";
   const count = `${formatCount(Math.floor(done))}/${formatCount(Math.ceil(total))} ${noun}`;
   const end = finishedAgoMs === undefined ? formatEta(event) : "";
   const style = finishedAgoMs === undefined ? "warning" : "good";
@@ -200,6 +202,7 @@ export function formatStatus(
       ["nbd", formatServers(nbdServers, columns - NAME_WIDTH)],
       ["nfs", formatServers(nfsServers.map(describeNfsServer), columns - NAME_WIDTH)],
       ["data", [formatData(status, paint)]],
+      ["erasure", formatErasurePools(status, columns - NAME_WIDTH, paint)],
       ["client", [formatClientIo(status)]],
       ["pgs", formatPgBar(countPgKinds(status.pgStates), barWidth(columns), paint)],
       ["progress", formatRecovery(status, osds, columns - NAME_WIDTH, paint)],
@@ -259,23 +262,38 @@ function describeNfsServer({ address, host, isActive }: NfsServerEntry): string 
 }
 
 function formatData(status: ClusterStatus, paint: Paint): string {
-  const { poolCount, objects, storedBytes, degraded, misplaced, unfound } = status;
+  const { poolCount, objects, storedBytes, misplaced, unfound } = status;
   const pools = formatQuantity(poolCount, "pool");
   const part = (count: number, style: Style, what: string): string[] =>
     count <= 0 ? [] : [paint(style, `${formatCount(count)} ${what}`)];
   return [
     `${formatQuantity(objects, "object")}, ${formatBytes(storedBytes)} in ${pools}`,
     ...part(unfound, "bad", "unfound"),
-    ...part(degraded, "warning", "replicas missing"),
+    ...part(countDegraded(status).replicas, "warning", "replicas missing"),
     ...part(misplaced, "moving", "misplaced"),
   ].join("; ");
+}
+
+function formatErasurePools(status: ClusterStatus, width: number, paint: Paint): string[] {
+  const pools = status.erasurePools.map(
+    ({ name, profile }) => `${formatProfile(profile)} in ${name}`,
+  );
+  if (pools.length === 0) return [];
+  const { fragments } = countDegraded(status);
+  const missing =
+    fragments === 0 ? "" : `; ${formatQuantity(fragments, "fragment")} to reconstruct`;
+  const names = truncate(sanitize(pools.join(", ")), width - missing.length);
+  return [names + paint("warning", missing)];
 }
 
 function formatClientIo({ rates, pgStates }: ClusterStatus): string {
   const { readOps, writeOps, readBytes, writtenBytes } = rates;
   if (readOps + writeOps + readBytes + writtenBytes === 0) {
-    const { down } = countPgKinds(pgStates);
-    return down === 0 ? "idle" : `no I/O; requests to ${formatQuantity(down, "PG")} are blocked`;
+    const { down, read_only: readOnly } = countPgKinds(pgStates);
+    if (down > 0) return `no I/O; requests to ${formatQuantity(down, "PG")} are blocked`;
+    return readOnly > 0
+      ? `no I/O; writes to ${formatQuantity(readOnly, "PG")} are refused`
+      : "idle";
   }
   const reads = `${formatBytes(readBytes)}/s read (${formatCount(readOps)} op/s)`;
   return `${reads}, ${formatBytes(writtenBytes)}/s written (${formatCount(writeOps)} op/s)`;
@@ -337,6 +355,7 @@ const PG_BAR_KINDS = [
   { name: "misplaced", symbol: "~", style: "moving" },
   { name: "undersized", symbol: "u", style: "warning" },
   { name: "degraded", symbol: "d", style: "warning" },
+  { name: "read_only", symbol: "r", style: "bad" },
   { name: "peering", symbol: "p", style: "bad" },
   { name: "down", symbol: "X", style: "bad" },
   { name: "unknown", symbol: "?", style: "faint" },

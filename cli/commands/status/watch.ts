@@ -5,7 +5,13 @@
 
 import type { ReadStream, WriteStream } from "node:tty";
 import type { Command } from "@commander-js/extra-typings";
-import { formatCount, formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
+import {
+  formatCount,
+  formatDuration,
+  formatQuantity,
+  formatTime,
+  sanitize,
+} from "../../../cluster/base/format.ts";
 import type { ClusterEvent } from "../../../cluster/coordination/cluster-log.ts";
 import { countPgKinds, type PgKinds } from "../../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../../cluster/message/query.ts";
@@ -154,15 +160,12 @@ function formatSummary({ health, checks, osds, pgs, copies }: ClusterSummary): s
   const pgText = Object.entries(pgs).flatMap(([name, count]) =>
     count === 0 ? [] : [`${formatCount(count)} ${name}`],
   );
-  const { missing, misplaced, wanted } = copies;
-  const pending = missing + misplaced;
+  const pending = copies.missing + copies.misplaced;
   return [
     [health, ...checks].join(" "),
     `OSDs: ${osds.up} of ${osds.count} up, ${osds.in} in`,
     `PGs: ${pgText.length === 0 ? "none" : pgText.join(", ")}`,
-    ...(pending === 0
-      ? []
-      : [`${formatCount(pending)} of ${formatCount(wanted)} replicas to recover`]),
+    ...(pending === 0 ? [] : [`${formatQuantity(pending, "object")} to recover`]),
   ].join("; ");
 }
 

@@ -18,10 +18,11 @@ export interface CellStyle {
 }
 
 export const KIND_STYLES: Readonly<Record<PgKind, CellStyle & { meaning: string }>> = {
-  clean: { color: "--good-fill", meaning: "All replicas are in place" },
-  misplaced: { color: "--moving-fill", meaning: "Fully replicated, but moving to other OSDs" },
+  clean: { color: "--good-fill", meaning: "All replicas or fragments are in place" },
+  misplaced: { color: "--moving-fill", meaning: "Fully redundant, but moving to other OSDs" },
   undersized: { color: "--undersized-fill", meaning: "On too few OSDs, but no object is degraded" },
-  degraded: { color: "--degraded-fill", meaning: "Some objects have too few replicas" },
+  degraded: { color: "--degraded-fill", meaning: "Some objects lack a replica or a fragment" },
+  read_only: { color: "--read-only-fill", meaning: "Enough OSDs for reads, but not for writes" },
   peering: { color: "--peering-fill", meaning: "Not active yet; requests wait briefly" },
   down: { color: "--bad-fill", meaning: "Requests wait until an OSD returns" },
   unknown: { color: "--border-strong", meaning: "No OSD has reported its state" },
@@ -82,7 +83,7 @@ export class CellPainter {
   readonly #columns: number;
   /** In device pixels. It is an integer, so that cells have sharp edges. */
   readonly #pitch: number;
-  readonly #drawnStates: Int32Array;
+  readonly #drawnStates: Float64Array;
   readonly #styles = new Map<PgState, CellStyle>();
 
   /** Resizes and clears the canvas. */
@@ -93,7 +94,7 @@ export class CellPainter {
     this.#context = canvas.getContext("2d");
     this.#palette = palette;
     this.#columns = columns;
-    this.#drawnStates = new Int32Array(count).fill(-1);
+    this.#drawnStates = new Float64Array(count).fill(-1);
   }
 
   update({ runs }: PoolPgs): void {

@@ -1,8 +1,10 @@
 import { useEffect, useState } from "preact/hooks";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
+import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { formatPgState, type PgState } from "../../../cluster/map/pg-state.ts";
 import type { PgRow } from "../../../cluster/message/query.ts";
+import { NONE } from "../../../crush/map/types.ts";
 import { describeError, request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { Store, useStore } from "../../client/store.ts";
@@ -13,6 +15,11 @@ const REQUEST_DELAY_MS = 100;
 
 /** The PG whose OSDs are highlighted. */
 export const inspectedPg = new Store<PgRow | undefined>(undefined);
+
+/** Returns undefined for a replicated pool. */
+export function findProfile(id: number): ErasureProfile | undefined {
+  return live.status.value?.erasurePools.find(({ pool }) => pool === id)?.profile;
+}
 
 export function PgDetails({ pg, state }: { pg: PgId; state: PgState }) {
   const id = formatPgId(pg);
@@ -47,12 +54,14 @@ function Placement({ pg, state }: { pg: PgId; state: PgState }) {
 }
 
 function describePg(row: PgRow): string[] {
-  const { acting, up, objects, bytes } = row;
+  const { up, objects, bytes } = row;
+  const acting = row.acting.filter((osd) => osd !== NONE);
+  const noun = findProfile(row.pg.pool) ? "fragment" : "replica";
   const list = (osds: readonly number[]) => osds.map((osd) => `osd.${osd}`).join(", ");
-  const targets = up.filter((osd) => !acting.includes(osd));
+  const targets = up.filter((osd) => osd !== NONE && !acting.includes(osd));
   const problems = [
-    [row.degraded, "degraded replica"],
-    [row.misplaced, "misplaced replica"],
+    [row.degraded, `degraded ${noun}`],
+    [row.misplaced, `misplaced ${noun}`],
     [row.unfound, "unfound object"],
     [row.scrubErrors, "scrub error"],
   ] as const;

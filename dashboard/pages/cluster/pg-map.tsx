@@ -2,6 +2,7 @@
 import { Grid3x3 } from "lucide";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import { type PgId, parsePgId } from "../../../cluster/map/pg-id.ts";
 import { countPgKinds, PG_KINDS } from "../../../cluster/map/pg-state.ts";
 import { live } from "../../client/live.ts";
@@ -19,7 +20,7 @@ import {
   MARKS,
   type PoolPgs,
 } from "./pg-cells.ts";
-import { PgDetails } from "./pg-details.tsx";
+import { findProfile, PgDetails } from "./pg-details.tsx";
 
 const MAX_POOLS = 64;
 /** Cells shrink, down to MIN_PITCH, until all of them fit in this many square pixels. */
@@ -134,11 +135,16 @@ function PoolGrid({ pool, maxPitch, cursor, onHover, onSelect }: PoolGridProps) 
     const seed = cursor === undefined ? 0 : cursor + steps[event.key as keyof typeof steps];
     onSelect({ pool: pool.pool, seed: clamp(seed, 0, count - 1) });
   };
+  const profile = findProfile(pool.pool);
   const px = (cells: number) => `${cells * pitch}px`;
   return (
     <div class="cluster-pool">
       <h3>
-        {pool.name} <small>{formatQuantity(count, "PG")}</small>
+        {pool.name}{" "}
+        <small>
+          {formatQuantity(count, "PG")}
+          {profile && `, erasure-coded ${formatProfile(profile)}`}
+        </small>
       </h3>
       <div ref={container}>
         {/* biome-ignore lint/a11y/noInteractiveElementToNoninteractiveRole: it handles its own keys. */}

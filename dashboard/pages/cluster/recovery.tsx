@@ -1,5 +1,6 @@
 /** The progress of recovery and rebalancing, or the reason that there is none. */
 import { CircleCheck } from "lucide";
+import { countDegraded } from "../../../admin/view/fragments.ts";
 import {
   formatBytes,
   formatCount,
@@ -29,7 +30,8 @@ export function RecoveryCard() {
 }
 
 function Recovery({ status }: { status: ClusterStatus }) {
-  const { progress, pgStates, pgCount, copies, degraded, misplaced, unfound, rates } = status;
+  const { progress, pgStates, pgCount, copies, misplaced, unfound, rates } = status;
+  const { replicas, fragments } = countDegraded(status);
   const flows = useStore(live.pgs)?.flows ?? [];
   const uncleanCount = pgCount - countPgKinds(pgStates).clean;
   if (uncleanCount === 0) return <Idle progress={progress} />;
@@ -39,14 +41,18 @@ function Recovery({ status }: { status: ClusterStatus }) {
   // Prefer events that count replicas. The PG event duplicates them, and stays open when stalled.
   const specific = active.filter(({ unit }) => unit === "copies");
   const shown = specific.length > 0 || flows.length === 0 ? specific : active;
-  const ofReplicas = (count: number) =>
-    `${formatQuantity(count, "replica")} (${formatPercent(count / Math.max(copies, count))})`;
+  const withShare = (count: number, noun: string) =>
+    `${formatQuantity(count, noun)} (${formatPercent(count / Math.max(copies, count))})`;
   const rows: (readonly [string, string] | false)[] = [
     ["Not clean", `${formatCount(uncleanCount)} of ${formatQuantity(pgCount, "PG")}`],
-    degraded > 0 && ["Degraded", ofReplicas(degraded)],
-    misplaced > 0 && ["Misplaced", ofReplicas(misplaced)],
+    replicas > 0 && ["Degraded", withShare(replicas, "replica")],
+    fragments > 0 && ["To reconstruct", withShare(fragments, "fragment")],
+    misplaced > 0 && ["Misplaced", withShare(misplaced, "object")],
     unfound > 0 && ["Unfound", formatQuantity(unfound, "object")],
-    rates.recoveredObjects > 0 && ["Copying", `${formatBytes(rates.recoveredBytes)}/s`],
+    rates.recoveredObjects > 0 && [
+      fragments > 0 ? "Reconstructing" : "Copying",
+      `${formatBytes(rates.recoveredBytes)}/s`,
+    ],
   ];
   return (
     <>
@@ -73,7 +79,7 @@ function Idle({ progress }: { progress: readonly ProgressEvent[] }) {
         <strong>All PGs are clean</strong>
         <p class="muted">
           {last === undefined || finishedAgoMs === undefined
-            ? "Every object has all of its replicas."
+            ? "Every object has all of its replicas or fragments."
             : `${last.title}. Finished ${formatDuration(finishedAgoMs)} ago, after ${formatDuration(Math.max(0, startedAgoMs - finishedAgoMs))}.`}
         </p>
       </div>
@@ -94,7 +100,7 @@ function ProgressBar({ event }: { event: ProgressEvent }) {
       <div>
         <small>
           {formatCount(Math.floor(done))} of{" "}
-          {formatQuantity(Math.ceil(total), unit === "pgs" ? "PG" : "replica")}
+          {formatQuantity(Math.ceil(total), unit === "pgs" ? "PG" : "object")}
         </small>
         <small>
           {etaMs === undefined ? unknownEta : `${formatDuration(Math.max(etaMs, 1_000))} left`}
@@ -119,7 +125,7 @@ function DownOsdNotice() {
           osd.{first.osd}
           {others} down.
         </strong>{" "}
-        A down OSD's data is copied to other OSDs once it is marked out, which normally happens
+        A down OSD's data is rebuilt on other OSDs once it is marked out, which normally happens
         after <code>down-out-interval</code>.
       </p>
       <span class="recovery-action">

@@ -9,7 +9,7 @@ import { useWidth } from "../../ui/canvas.ts";
 import { Icon } from "../../ui/controls.tsx";
 import { Badge, Card, Empty, Loading, Meter, type Tone } from "../../ui/layout.tsx";
 import { OsdMenu } from "./osd-actions.tsx";
-import { inspectedPg } from "./pg-details.tsx";
+import { findProfile, inspectedPg } from "./pg-details.tsx";
 
 const MAX_TILES = 18;
 const HOST_ORDER = new Intl.Collator("en", { numeric: true });
@@ -102,9 +102,9 @@ function groupByHost(rows: readonly OsdDfRow[]): [string, OsdDfRow[]][] {
   return [...hosts].sort(([left], [right]) => HOST_ORDER.compare(left, right));
 }
 
-function findRole({ actingPrimary, acting, up }: PgRow, osd: number): string | undefined {
+function findRole({ pg, actingPrimary, acting, up }: PgRow, osd: number): string | undefined {
   if (osd === actingPrimary) return "primary";
-  if (acting.includes(osd)) return "replica";
+  if (acting.includes(osd)) return findProfile(pg.pool) ? "fragment" : "replica";
   return up.includes(osd) ? "backfill target" : undefined;
 }
 

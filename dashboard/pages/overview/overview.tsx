@@ -9,6 +9,7 @@ import {
   formatPercent,
   formatQuantity,
 } from "../../../cluster/base/format.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
 import { capitalize, isReadOnly, path, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
@@ -100,7 +101,8 @@ function UsableSpace() {
   const bytes = largest?.usage?.maxAvailBytes;
   return (
     <Stat label="Usable free space" value={bytes === undefined ? "…" : formatBytes(bytes)}>
-      {largest && `With ${formatQuantity(largest.size, "replica")}`}
+      {largest &&
+        `With ${largest.erasure ? `erasure coding ${formatProfile(largest.erasure)}` : formatQuantity(largest.size, "replica")}`}
     </Stat>
   );
 }
@@ -146,7 +148,7 @@ function GettingStarted() {
   return (
     <Card title="Get started" actions={dismiss}>
       <ol class="overview-steps">
-        <Step title="Store some objects" text="They are replicated across the OSDs.">
+        <Step title="Store some objects" text="They are spread across the OSDs.">
           {canManage ? (
             <SampleDataButton />
           ) : (
@@ -155,7 +157,7 @@ function GettingStarted() {
             </a>
           )}
         </Step>
-        <Step title="Lose an OSD" text="Watch the cluster restore the missing replicas.">
+        <Step title="Lose an OSD" text="Watch the cluster rebuild the missing data.">
           <a class="button" href={linkTo("cluster")} onClick={canManage ? offerKill : undefined}>
             <Icon of={canManage ? Zap : Server} /> {canManage ? "Kill an OSD" : "Mark an OSD out"}
           </a>

@@ -74,7 +74,7 @@ function PoolChooser({ view }: { view: PlacementView }) {
           </select>
         </label>
         <span class="muted">
-          {formatQuantity(pool.pgNum, "PG")} with {formatQuantity(pool.size, "replica")}, on the
+          {formatQuantity(pool.pgNum, "PG")} of {formatQuantity(pool.size, "OSD")} each, on the
           current CRUSH map and reweights. Down OSDs count as up, and existing upmaps are ignored.
         </span>
       </div>

@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import type { PoolsView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { POOL_DELETE_SETTING } from "../../../cluster/coordination/config-scopes.ts";
+import { MAX_DATA_FRAGMENTS, MAX_PARITY_FRAGMENTS } from "../../../cluster/erasure/profile.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { Notice } from "../../ui/layout.tsx";
@@ -34,9 +35,9 @@ function useReplicationFields(rules: readonly string[], pool?: Pool) {
   const ruleInput = useInput(pool?.rule);
   const [isRiskAccepted, setRiskAccepted] = useState(false);
   const size = ifChanged(toNumber(sizeInput), pool?.size);
-  const minSize = toNumber(minSizeInput);
   const rule = ifChanged(ruleInput.value || undefined, pool?.rule);
   const keptMinSize = size === undefined ? pool?.minSize : undefined;
+  const minSize = ifChanged(toNumber(minSizeInput), keptMinSize);
   const fields = (
     <>
       <div class="fields">
@@ -80,10 +81,47 @@ function useReplicationFields(rules: readonly string[], pool?: Pool) {
   return { fields, settings: { size, minSize, rule }, canSubmit: size !== 1 || isRiskAccepted };
 }
 
+/** A pool's profile is fixed, but the placement of its fragments can change. */
+function useErasureFields(pool?: Pool) {
+  const [k, m] = [useInput("4"), useInput("2")];
+  const domain = useInput(pool?.failureDomain);
+  const domains = new Set([pool?.failureDomain ?? "", "osd", "host", "rack"]);
+  const fields = (
+    <>
+      {pool === undefined && (
+        <div class="fields">
+          <Field label="Data fragments (K)" hint="Each object is cut into this many.">
+            <input type="number" required min={2} max={MAX_DATA_FRAGMENTS} {...k} />
+          </Field>
+          <Field label="Parity fragments (M)" hint="This many fragments may be lost.">
+            <input type="number" required min={1} max={MAX_PARITY_FRAGMENTS} {...m} />
+          </Field>
+        </div>
+      )}
+      <Field label="Failure domain" hint="Fragments are spread over these as evenly as possible.">
+        <select {...domain}>
+          {Array.from(domains, (name) => (
+            <option key={name} value={name}>
+              {name || "Default"}
+            </option>
+          ))}
+        </select>
+      </Field>
+    </>
+  );
+  const settings = {
+    erasure: pool ? undefined : { k: Number(k.value), m: Number(m.value) },
+    failureDomain: ifChanged(domain.value || undefined, pool?.failureDomain),
+  };
+  return { fields, settings, canSubmit: true };
+}
+
 export function CreatePoolDialog({ rules, onClose }: Omit<PoolDialogProps, "pool">) {
   const nameInput = useInput();
   const pgNum = useInput();
-  const { fields, settings, canSubmit } = useReplicationFields(rules);
+  const [isErasure, setErasure] = useState(false);
+  const [replication, erasure] = [useReplicationFields(rules), useErasureFields()];
+  const { fields, settings, canSubmit } = isErasure ? erasure : replication;
   const name = nameInput.value.trim();
   const command: Command = {
     type: "poolCreate",
@@ -109,19 +147,25 @@ export function CreatePoolDialog({ rules, onClose }: Omit<PoolDialogProps, "pool
           <input type="number" min={1} placeholder="Default" {...pgNum} />
         </Field>
       </div>
+      <Checkbox
+        label="Use erasure coding"
+        hint="Saves space, but only for S3 and Swift data. To use the pool, run kelp gateway class set."
+        checked={isErasure}
+        onChange={setErasure}
+      />
       {fields}
     </CommandDialog>
   );
 }
 
 export function EditPoolDialog({ pool, rules, onClose }: PoolDialogProps) {
-  const { fields, settings, canSubmit } = useReplicationFields(rules, pool);
+  const [replication, erasure] = [useReplicationFields(rules, pool), useErasureFields(pool)];
+  const { fields, settings, canSubmit } = pool.erasure ? erasure : replication;
   const { fields: quotaFields, quota } = useQuotaFields(quotaOf(pool));
   const [nodelete, setNodelete] = useState(pool.nodelete);
   // Only changed settings are sent, so that concurrent changes to the others are kept.
   const changes = {
     ...settings,
-    minSize: ifChanged(settings.minSize, settings.size === undefined ? pool.minSize : undefined),
     quotaBytes: ifChanged(quota?.bytesMax ?? 0, pool.quotaBytes),
     quotaObjects: ifChanged(quota?.objectsMax ?? 0, pool.quotaObjects),
     nodelete: ifChanged(nodelete, pool.nodelete),

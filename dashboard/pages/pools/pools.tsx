@@ -8,6 +8,7 @@ import {
   formatPercent,
   formatQuantity,
 } from "../../../cluster/base/format.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import { request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
@@ -39,7 +40,7 @@ export function PoolsPage() {
   return (
     <Page
       title="Pools"
-      description="A pool sets how many replicas its objects have and where they are placed."
+      description="A pool sets whether its objects are replicated or erasure-coded, and where they are placed."
       actions={
         <ChangeButton
           kind="primary"
@@ -65,11 +66,12 @@ const COLUMNS: readonly Column<Pool>[] = [
     cell: ({ usage }) => usage && formatCount(usage.objects),
   },
   {
-    title: "Replicas",
+    title: "Redundancy",
     kind: "number secondary",
-    cell: ({ size, minSize }) => (
+    cell: ({ erasure, size, minSize }) => (
       <>
-        {size} <small>(min {minSize})</small>
+        {erasure ? `Erasure ${formatProfile(erasure)}` : formatQuantity(size, "replica")}{" "}
+        <small>(min {minSize})</small>
       </>
     ),
   },
@@ -132,7 +134,7 @@ function PoolName({ pool }: { pool: Pool }) {
 }
 
 /** The bar shows whichever limit is closer: the free space or the quota. */
-function PoolUsage({ pool: { name, usage } }: { pool: Pool }) {
+function PoolUsage({ pool: { name, erasure, usage } }: { pool: Pool }) {
   if (usage === undefined) return <span class="muted">Not reported yet</span>;
   const { storedBytes, usedBytes, maxAvailBytes, usedRatio, quotaRatio = -1 } = usage;
   const ratio = Math.max(usedRatio, quotaRatio);
@@ -148,7 +150,8 @@ function PoolUsage({ pool: { name, usage } }: { pool: Pool }) {
       </div>
       <Meter label={`Usage of ${name}`} fraction={ratio} tone={toneOfUsage(ratio)} />
       <small>
-        {formatBytes(usedBytes)} with replicas{available}
+        {formatBytes(usedBytes)} with {erasure ? "parity" : "replicas"}
+        {available}
       </small>
     </div>
   );

@@ -41,6 +41,7 @@ export function computePoolDf(
       {
         pool,
         name,
+        erasure: map.erasureProfiles.get(pool),
         pgNum: info.pgNum,
         objects,
         storedBytes: bytes,

@@ -92,6 +92,7 @@ const status: ClusterStatus = {
   controller: { name: "mon.a", electedAgoMs: 4 },
   osds: { count: 3, up: 2, in: 1, upChangedAgoMs: 9, inChangedAgoMs: undefined },
   poolCount: 1,
+  erasurePools: [],
   pgCount: 8,
   pgStates: [{ state: 3, count: 8 }],
   objects: 1,

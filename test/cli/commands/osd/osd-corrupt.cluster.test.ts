@@ -49,7 +49,7 @@ test("scrub detects and repairs a corrupted replica, also across a restart", asy
     await kelp("pool", "create", "pairs", "1", "--size", "2");
     await kelp("object", "put", "pairs", "a", fileURLToPath(import.meta.url));
     const { osds } = JSON.parse((await kelp("object", "locate", "pairs", "a", "--json")).out);
-    await expect.poll(() => refusal(osds[0].osd), POLL).toContain("fewer than two other replicas");
+    await expect.poll(() => refusal(osds[0].osd), POLL).toContain("too little redundancy");
     const body = randomBytes(300_000);
     await client.send(new CreateBucketCommand({ Bucket: OBJECT.Bucket }));
     await client.send(new PutObjectCommand({ ...OBJECT, Body: body }));

@@ -105,10 +105,10 @@ describe("df", () => {
   test("shows stored, raw and pending space within 80 columns", () => {
     expect(formatSpaceReport(REPORT, { maxWidth: 80 }).join("")).toMatchInlineSnapshot(`
     "capacity              100 GiB  25.0% of OSD file systems used, 75 GiB available
-    stored                200 MiB  live data, before replication
-    raw used              1.8 GiB  all replicas, journals and deleted data
+    stored                200 MiB  live data, without redundancy
+    raw used              1.8 GiB  with redundancy, journals and deleted data
     pending reclamation
-      garbage collection  300 MiB  deleted S3 data, before replication
+      garbage collection  300 MiB  deleted S3 data, without redundancy
       compaction          236 MiB  deleted data on the OSDs
     "
   `);

@@ -4,7 +4,9 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { listHolders } from "../../../../admin/view/fragments.ts";
 import type { ObjectLocation } from "../../../../admin/view/schemas.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
@@ -36,7 +38,7 @@ function withSdk(code: string): Promise<string> {
 }
 
 beforeAll(async () => {
-  up = spawnKelp(["up", "--dir", env.KELP_DIR, "--port", "0", "--monitors", "1", "--osds", "2"]);
+  up = spawnKelp(["up", "--dir", env.KELP_DIR, "--port", "0", "--monitors", "1", "--osds", "3"]);
   await up.waitForLine(/Ready/);
   await shell(`
     kelp s3 mb s3://demo
@@ -93,4 +95,28 @@ test("locate names the stripes that hold each byte range", async () => {
   expect(JSON.parse(raw)).toMatchObject({ pg, acting: { osds: acting } });
   await expect(locate("s3://demo/none")).rejects.toThrow("does not exist");
   await expect(locate("s3://none/none")).rejects.toThrow("Bucket none does not exist");
+});
+
+test("locate, pg info and df show an erasure-coded storage class", async () => {
+  const json = async (args: string) => JSON.parse(await shell(`kelp ${args} --json`));
+  const { storedBytes } = await json("df");
+  await shell(`
+    kelp pool create coded 1 --erasure 2+1
+    kelp gateway class set CODED coded
+    kelp s3 cp ~/large s3://demo/coded --storage-class CODED`);
+  const { pieces }: ObjectLocation = await json("s3 locate s3://demo/coded");
+  const stripe = assertDefined(pieces[1], "the first stripe");
+  const [first, second, parity] = listHolders(stripe);
+  expect(await shell("kelp s3 locate s3://demo/coded")).toContain(
+    ` ${first},${second} + ${parity} `,
+  );
+  expect(await shell(`kelp pg info ${stripe.pg}`)).toMatch(new RegExp(`parity 1 +osd.${parity}\n`));
+  await expect
+    .poll(() => json("df"), { timeout: 30_000, interval: 500 })
+    .toMatchObject({
+      storedBytes: storedBytes + 18 * MIB,
+      pools: expect.arrayContaining([
+        expect.objectContaining({ erasure: { k: 2, m: 1 }, usedBytes: 27 * MIB }),
+      ]),
+    });
 });

@@ -17,7 +17,7 @@ import {
   type TerminalInput,
   type TerminalOutput,
 } from "../../../../cli/commands/status/watch.ts";
-import { epoch, osdId } from "../../../../cluster/base/ids.ts";
+import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { ClusterEvent } from "../../../../cluster/coordination/cluster-log.ts";
 import { countPgKinds, type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
 import type {
@@ -66,6 +66,7 @@ const QUIET: ClusterStatus = {
   controller: { name: "controller.a", electedAgoMs: 61_000 },
   osds: { count: 0, up: 0, in: 0 },
   poolCount: 0,
+  erasurePools: [],
   pgCount: 0,
   pgStates: [],
   objects: 0,
@@ -176,7 +177,7 @@ describe("the status screen", () => {
       pgs       [###############################################~~~~ddddddddddddddddd]
                 # 44 clean  ~ 4 misplaced  d 16 degraded
       progress  Rebalancing: osd.2 marked out (for 31s), 8.2 MiB/s
-                  [#########---------------]  39.2%  60/153 replicas, 31s left
+                  [#########---------------]  39.2%  60/153 objects, 31s left
 
       OSD  HOST  STATE      DISK                  DATA  PGS     CLIENT   RECOVERY
         0  h0    up         [###-------]  34%  1.2 GiB   48  4.8 MiB/s          -
@@ -282,16 +283,16 @@ const EVENT = event({
 });
 
 test.each([
-  ["with an ETA", {}, "[######------------------]  25.0%  1,000/4,000 replicas, 5m left"],
+  ["with an ETA", {}, "[######------------------]  25.0%  1,000/4,000 objects, 5m left"],
   [
     "that is almost finished",
     { etaMs: 20 },
-    "[######------------------]  25.0%  1,000/4,000 replicas, 1s left",
+    "[######------------------]  25.0%  1,000/4,000 objects, 1s left",
   ],
   [
     "without an ETA",
     { etaMs: undefined },
-    "[######------------------]  25.0%  1,000/4,000 replicas",
+    "[######------------------]  25.0%  1,000/4,000 objects",
   ],
   [
     "that is stalled",
@@ -301,7 +302,7 @@ test.each([
   [
     "without a total",
     { done: 0, total: 0, fraction: 1 },
-    "[########################]   100%  0/0 replicas, 5m left",
+    "[########################]   100%  0/0 objects, 5m left",
   ],
 ])("formats an event %s", (_, overrides, bar) => {
   expect(formatProgress([{ ...EVENT, ...overrides }])).toEqual([
@@ -316,7 +317,7 @@ test("lists finished events last, with their duration", () => {
   expect(lines[0]).toBe("osd.3 marked out (for 2m 5s)\n");
   expect(lines.slice(2)).toEqual([
     "pool created (took 1m, done 1m 5s ago)\n",
-    "  [########################]   100%  4,000/4,000 replicas\n",
+    "  [########################]   100%  4,000/4,000 objects\n",
   ]);
 });
 
@@ -390,6 +391,8 @@ test.each<[readonly PgStateName[], string]>([
   [["active", "remapped", "misplaced", "backfilling"], "misplaced"],
   [["active", "undersized"], "undersized"],
   [["active", "undersized", "degraded", "recovering"], "degraded"],
+  [["active", "undersized", "degraded", "read_only"], "read_only"],
+  [["active", "read_only", "stale"], "down"],
   [["peering"], "peering"],
   [["creating"], "peering"],
   [["active", "clean", "stale"], "down"],
@@ -400,6 +403,13 @@ test.each<[readonly PgStateName[], string]>([
 ])("a PG that is %o counts as %s", (names, kind) => {
   const kinds = countPgKinds([{ state: pgState(...names), count: 3 }]);
   expect(Object.entries(kinds).filter(([, count]) => count > 0)).toEqual([[kind, 3]]);
+});
+
+test("counts missing fragments separately from missing replicas", () => {
+  const erasurePools = [{ pool: poolId(2), name: "data", profile: { k: 4, m: 2 }, degraded: 90 }];
+  const text = textOf({ ...RECOVERING, status: { ...RECOVERING.status, erasurePools } });
+  expect(text).toMatch(/^data .* 3 replicas/m);
+  expect(text).toMatch(/^erasure +4\+2 .* 90 fragments/m);
 });
 
 test("counts PGs that are in any of several states", () => {

@@ -46,7 +46,7 @@ const linesBetween = (before: WatchedCluster | undefined, after: WatchedCluster)
 
 test("the first snapshot prints the state but no past events", () => {
   expect(linesBetween(undefined, snapshot(60, ["long ago"]))).toEqual([
-    "2026-01-01 12:00:00  HEALTH_WARN; OSDs: 3 of 4 up, 4 in; PGs: 64 degraded; 60 of 300 replicas to recover\n",
+    "2026-01-01 12:00:00  HEALTH_WARN; OSDs: 3 of 4 up, 4 in; PGs: 64 degraded; 60 objects to recover\n",
   ]);
 });
 

@@ -267,6 +267,7 @@ describe("the cluster status", () => {
       controller: { name: "mon.a", electedAgoMs: 5_000 },
       osds: { count: 8, up: 7, in: 7, upChangedAgoMs: undefined, inChangedAgoMs: undefined },
       poolCount: 1,
+      erasurePools: [],
       pgCount: 4,
       pgStates: [
         { state: pgState("active", "clean"), count: 3 },
