@@ -76,12 +76,18 @@ async function preparePool(service: Service, access: PoolAccess, name: string): 
 }
 
 /** Returns the pool's ID, if it exists. Throws if the service cannot use it. */
-function checkPool(service: Service, { poolSettings }: OsdMap, name: string): PoolId | undefined {
+function checkPool(
+  service: Service,
+  { poolSettings, erasureProfiles }: OsdMap,
+  name: string,
+): PoolId | undefined {
   const [id, pool] = [...poolSettings].find(([, each]) => each.name === name) ?? [];
   if (pool === undefined) {
     if (name === service.poolName) return undefined;
     throw new OperationError("NOT_FOUND", `pool ${name} does not exist; create it first`);
   }
+  if (id !== undefined && erasureProfiles.has(id))
+    throw usageError(`pool ${name} is erasure-coded; ${service.noun}s need a replicated pool`);
   if (pool.application === "" || pool.application === service.application) return id;
   const advice =
     name === service.poolName ? `${service.noun}s need that name` : "choose another pool";

@@ -9,7 +9,7 @@
 import { randomInt } from "node:crypto";
 import type { ObjectOperator } from "../../client/whole-object.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, configError } from "../../cluster/base/error.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { Epoch, PoolId } from "../../cluster/base/ids.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
@@ -65,9 +65,15 @@ export function readLabel(attributes: ReadonlyMap<string, Uint8Array>): PartLabe
   return label && tryDecode(partLabel, label);
 }
 
-/** Throws POOL_MISSING. */
-export function findSnapshotPool({ poolSettings }: OsdMap, name: string): PoolId {
-  for (const [id, settings] of poolSettings) if (settings.name === name) return id;
+/** Throws POOL_MISSING, or CONFIG_INVALID for an erasure-coded pool (invariant C18). */
+export function findSnapshotPool({ poolSettings, erasureProfiles }: OsdMap, name: string): PoolId {
+  for (const [id, settings] of poolSettings) {
+    if (settings.name !== name) continue;
+    if (!erasureProfiles.has(id)) return id;
+    throw configError(
+      `snapshot-pool is "${name}", which is erasure-coded; choose a replicated pool`,
+    );
+  }
   throw new ClusterError("POOL_MISSING", `snapshot-pool is "${name}", but no pool has that name`);
 }
 

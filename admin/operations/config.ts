@@ -21,6 +21,7 @@ import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { formatUnknownName } from "../view/did-you-mean.ts";
 import { json, text } from "../view/json-schema.ts";
+import { listPools } from "../view/pools.ts";
 import { CONFIG_TABLES, describeSettings, resolveSettings } from "../view/settings.ts";
 import { defineOperation } from "./operation.ts";
 import { guardSetting } from "./safeguards.ts";
@@ -46,6 +47,9 @@ export const setSetting = defineOperation({
         `cannot set ${name} directly; use kelp gateway class, which checks the pool`,
       );
     }
+    const pools = name === "snapshot-pool" ? listPools(await context.map()) : [];
+    if (pools.some((pool) => pool.name === text && pool.erasure))
+      throw usageError(`pool ${text} is erasure-coded; snapshots need a replicated pool`);
     await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch((error: unknown) => {
       throw toUsageError(error);
     });

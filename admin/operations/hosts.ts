@@ -393,7 +393,9 @@ export async function previewDrain(
   const undersizedCount = countUndersizedPgs(map, osds);
   if (undersizedCount > 0) {
     const problem = `${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
-    throw refuse(problem, "Add a host first, or lower the size of the pools.");
+    const coded =
+      map.erasureProfiles.size > 0 ? " For an erasure-coded pool, raise fragments_per_domain." : "";
+    throw refuse(problem, `Add a host first, or lower the size of the pools.${coded}`);
   }
   const impact = await context.preview({ commands: [{ type: "osdOut", osds }] });
   const { fullest, bytes } = impact;

@@ -138,8 +138,15 @@ async function listSteps(
 }
 
 async function requireRedundancy(context: OperationContext): Promise<void> {
-  for (const { name, size, minSize } of (await context.map()).poolSettings.values()) {
+  const { poolSettings, erasureProfiles } = await context.map();
+  for (const [pool, { name, size, minSize }] of poolSettings) {
     if (size > minSize) continue;
+    if (erasureProfiles.has(pool)) {
+      context.caller.progress?.printLine(
+        `pool ${name} has one parity fragment, so writes to it fail while an OSD restarts`,
+      );
+      continue;
+    }
     const problem = `pool ${name} has size ${size} and min_size ${minSize}, so no OSD is ok to stop`;
     const hint = "Add hosts, or use --force to accept that requests wait during each restart.";
     throw errorWithHint("REJECTED", problem, hint);

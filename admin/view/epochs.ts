@@ -67,6 +67,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   "upmap items of PG": ({ pgUpmapItems }) => ({
     items: solePgValue(pgUpmapItems)?.map(({ from, to }) => `osd.${from} -> osd.${to}`),
   }),
+  "erasure profile of pool": ({ erasureProfiles }) => ({ ...soleValue(erasureProfiles) }),
   "temporary acting set of PG": ({ pgTemp }) => ({ osds: solePgValue(pgTemp) }),
   "temporary primary of PG": ({ primaryTemp }) => ({ osd: solePgValue(primaryTemp) }),
   "creation of PG": ({ creating }) => ({ epoch: solePgValue(creating) }),

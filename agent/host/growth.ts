@@ -124,7 +124,9 @@ export function describeShortfall(hosts: Hosts, replicas: number, monitors?: num
   };
   const details: string[] = [];
   if (replicas < REDUNDANCY) {
-    details.push(`S3 data has ${formatQuantity(replicas, "replica")}; ${advise("osd", "disks")}`);
+    details.push(
+      `replicated data has ${formatQuantity(replicas, "replica")}; ${advise("osd", "disks")}`,
+    );
   }
   if (monitors !== undefined && monitors < REDUNDANCY) {
     const advice = advise("monitor", "the monitor role");

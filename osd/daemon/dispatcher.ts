@@ -164,8 +164,8 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     const holder = `${osd} ${pg.local.name}`;
     if (message.type === "reserve") {
       const isNeeded = (): boolean => pg.isCurrent(message.since);
-      const { kind, isUrgent } = message;
-      const isGranted = await reservations[kind].acquire(holder, isNeeded, isUrgent);
+      const { kind, priority } = message;
+      const isGranted = await reservations[kind].acquire(holder, isNeeded, priority);
       return { message: { type: "reserved", isGranted } };
     }
     if (message.type === "release") {

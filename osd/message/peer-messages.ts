@@ -240,7 +240,7 @@ const PEER_MESSAGES = {
   /** Requests a reservation, which is held until it is released or the interval ends. */
   reserve: {
     id: 0x0529,
-    body: message({ ...pgHeader, kind: oneOf("backfill", "scrub"), isUrgent: bool }),
+    body: message({ ...pgHeader, kind: oneOf("backfill", "scrub"), priority: u8 }),
   },
   reserved: { id: 0x052c, body: message({ isGranted: bool }) },
   release: { id: 0x052a, body: message({ ...pgHeader, kind: oneOf("backfill", "scrub") }) },

@@ -23,6 +23,7 @@ import { WriteBlocker } from "./backend/chunk.ts";
 import { type Interval, IntervalEnded } from "./backend/interval.ts";
 import type { ClientRequest } from "./backend/pg-backend.ts";
 import { requestHeader } from "./backend/pg-context.ts";
+import { backfillPriority } from "./backend/pg-host.ts";
 import { PgPeer } from "./backend/pg-peer.ts";
 import { Replication } from "./backend/replication.ts";
 import { ClientOperations } from "./client-operations.ts";
@@ -455,14 +456,19 @@ export class Primary {
     const targets = peers.filter((peer) => !peer.isComplete);
     if (targets.length === 0) return isRecovered();
     assert(!this.isClean, "a clean PG must have no backfill targets");
+    const complete = [
+      host.self,
+      ...peers.flatMap(({ osd, isComplete }) => (isComplete ? osd : [])),
+    ];
+    const distinct = new Set(complete.map((osd) => this.positions.get(osd) ?? osd));
+    const priority = backfillPriority(this.interval.mapping, distinct.size);
     // norebalance defers backfill only if the PG is not degraded.
-    const isDegraded = 1 + peers.length - targets.length < this.interval.mapping.size;
-    if (flags.has("nobackfill") || (flags.has("norebalance") && !isDegraded)) return false;
+    if (flags.has("nobackfill") || (flags.has("norebalance") && priority === 0)) return false;
     const targetsWithSpace = targets.filter(({ osd }) => hasBackfillSpace(host, osd));
     if (targetsWithSpace.length === 0) return false;
     this.recoveryState = "backfill_wait";
     const osds = targetsWithSpace.map(({ osd }) => osd);
-    const reservation = { kind: "backfill", osds, isUrgent: () => isDegraded } as const;
+    const reservation = { kind: "backfill", osds, priority: () => priority } as const;
     const release = await host.reserve(this.interval, local.pg, reservation);
     try {
       this.recoveryState = "backfill";

@@ -1,6 +1,6 @@
 /**
- * Reservations limit concurrent backfills and scrubs per OSD (Ceph's AsyncReserver). Urgent
- * requests are granted first, the rest in FIFO order.
+ * Reservations limit concurrent backfills and scrubs per OSD (Ceph's AsyncReserver). Requests are
+ * granted by descending priority, and then in FIFO order.
  */
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -17,25 +17,22 @@ const MAX_WAIT_MS = 500;
 interface Waiter {
   readonly holder: string;
   readonly isNeeded: () => boolean;
-  readonly isUrgent: boolean;
+  readonly priority: number;
   readonly respond: (isGranted: boolean) => void;
 }
 
 export class Reservations {
   readonly #max: () => number;
   readonly #clock: Clock;
-  /**
-   * Maps each holder to a check of whether it still needs the reservation. Stale holders are
-   * evicted.
-   */
-  readonly #holders = new Map<string, () => boolean>();
+  /** Granted requests, by holder. Those that are no longer needed are evicted. */
+  readonly #holders = new Map<string, Waiter>();
   /** Pending requests, in arrival order. */
   readonly #waiting = new Set<Waiter>();
   /**
-   * Holders that had to release a reservation without using it. Their urgent requests lose priority
-   * until a non-urgent request has been granted.
+   * Holders that had to release a reservation without using it, with their priorities. They queue
+   * last until a request of a lower priority has been granted.
    */
-  readonly #backingOff = new Set<string>();
+  readonly #backingOff = new Map<string, number>();
 
   /** `max` is a function because the limit can change at runtime. */
   constructor(max: () => number, clock: Clock) {
@@ -47,14 +44,14 @@ export class Reservations {
    * Resolves to whether the reservation was granted within MAX_WAIT_MS. Idempotent for a current
    * holder.
    */
-  acquire(holder: string, isNeeded: () => boolean, isUrgent = false): Promise<boolean> {
+  acquire(holder: string, isNeeded: () => boolean, priority = 0): Promise<boolean> {
     return new Promise((resolve) => {
       const respond = (isGranted: boolean): void => {
         this.#waiting.delete(waiter);
         timer.cancel();
         resolve(isGranted);
       };
-      const waiter = { holder, isNeeded, isUrgent, respond };
+      const waiter = { holder, isNeeded, priority, respond };
       const timer = this.#clock.after(MAX_WAIT_MS, () => {
         this.#grant();
         respond(false);
@@ -66,8 +63,9 @@ export class Reservations {
 
   /** `wasUsed` is false if the holder is backing off because another OSD denied its request. */
   release(holder: string, wasUsed = true): void {
-    if (wasUsed) this.#backingOff.delete(holder);
-    else this.#backingOff.add(holder);
+    const priority = this.#holders.get(holder)?.priority ?? 0;
+    if (wasUsed || priority === 0) this.#backingOff.delete(holder);
+    else this.#backingOff.set(holder, priority);
     if (this.#holders.delete(holder)) this.#grant();
   }
 
@@ -76,18 +74,20 @@ export class Reservations {
    * could reacquire the slot every time and starve them.
    */
   #grant(): void {
-    for (const [holder, isNeeded] of this.#holders) {
+    for (const [holder, { isNeeded }] of this.#holders) {
       if (!isNeeded()) this.#holders.delete(holder);
     }
-    const hasPriority = ({ holder, isUrgent }: Waiter) => isUrgent && !this.#backingOff.has(holder);
-    const ordered = [...this.#waiting].toSorted(
-      (left, right) => Number(hasPriority(right)) - Number(hasPriority(left)),
-    );
-    for (const { holder, isNeeded, isUrgent, respond } of ordered) {
+    const rankOf = ({ holder, priority }: Waiter) => (this.#backingOff.has(holder) ? -1 : priority);
+    for (const waiter of [...this.#waiting].toSorted(
+      (left, right) => rankOf(right) - rankOf(left),
+    )) {
+      const { holder, isNeeded, priority, respond } = waiter;
       if (!isNeeded()) respond(false);
       else if (this.#holders.has(holder) || this.#holders.size < this.#max()) {
-        this.#holders.set(holder, isNeeded);
-        if (!isUrgent) this.#backingOff.clear();
+        this.#holders.set(holder, waiter);
+        for (const [other, itsPriority] of this.#backingOff) {
+          if (itsPriority > priority) this.#backingOff.delete(other);
+        }
         respond(true);
       }
     }
@@ -108,7 +108,7 @@ export interface ReservationContext {
 export async function acquireReservations(
   { local, peers, fail }: ReservationContext,
   interval: Interval,
-  { pg, kind, osds, isUrgent }: ReservationRequest & { readonly pg: PgId },
+  { pg, kind, osds, priority }: ReservationRequest & { readonly pg: PgId },
 ): Promise<() => void> {
   const holder = `${pg.pool}.${pg.seed}`;
   const header = { pg, since: interval.since, kind };
@@ -125,7 +125,7 @@ export async function acquireReservations(
     }
   };
   for (;;) {
-    while (!(await local.acquire(holder, () => !interval.hasEnded, isUrgent())))
+    while (!(await local.acquire(holder, () => !interval.hasEnded, priority())))
       interval.throwIfEnded();
     const granted: OsdId[] = [];
     try {
@@ -134,7 +134,7 @@ export async function acquireReservations(
           type: "reserve",
           sender: peers.sender,
           ...header,
-          isUrgent: isUrgent(),
+          priority: priority(),
         } as const;
         const response = await peers.call(interval, osd, message, "reserved");
         if (response?.message.isGranted !== true) break;

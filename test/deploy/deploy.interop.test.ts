@@ -237,6 +237,7 @@ function describeChart(directory: string): void {
     ["mode=monitors nbd.enabled=true", "nbd.enabled needs OSDs"],
     ["mode=monitors nfs.enabled=true", "nfs.enabled needs OSDs"],
     ["failureDomain=zone zoneLabel=", "needs zoneLabel"],
+    ["erasure=4+2", "needs osd.replicas of at least 6"],
   ])("the chart rejects %s", async (values, message) => {
     await expect(helm("template", "dry-run", values)).rejects.toThrow(message);
   });

@@ -270,7 +270,7 @@ function describeRisks({ missing, stranded }: RecoveryReport): string[] {
   const risks = stranded.map(
     ({ osd, epoch }) =>
       `The map history after epoch ${epoch} is incomplete, so osd.${osd} will discard its ` +
-      "replicas when it starts.",
+      "replicas when it starts. An erasure-coded object is lost if fewer than K fragments remain.",
   );
   if (missing.length === 0) return risks;
   const names = missing.map((osd) => `osd.${osd}`).join(", ");

@@ -184,6 +184,8 @@ function describeRequirements({ k, m }: ErasureProfile): string[] {
     `${k + m} disks; uploads over 16 KiB fail while there are fewer than ${k + 1}.`,
     `  reading with one host down  ${hostsFor(m)}`,
     `  writing with one host down  ${m > 1 ? hostsFor(m - 1) : "is not possible, nor with one disk down"}`,
+    "The bucket index has one replica per host. Until another host joins, the loss",
+    "of one disk therefore loses objects, despite the parity.",
     "",
   ];
 }

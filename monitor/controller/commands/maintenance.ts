@@ -4,7 +4,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { edit, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
-import { findStopRisk } from "./osd-safety.ts";
+import { assessStop, formatStopEffect } from "./osd-safety.ts";
 
 export const MAX_HOSTS_IN_MAINTENANCE = 1_024;
 
@@ -24,10 +24,14 @@ export function maintenanceEnter(
   const maintenance = new Set([...pending.maintenance, host]);
   // The OSDs of other hosts in maintenance may still be up, but can stop at any time.
   const osds = listHostOsds(pending, maintenance);
-  const risk = force || osds.length === 0 ? undefined : findStopRisk(pending, osds, stats);
-  if (risk !== undefined)
-    return rejected("UNSAFE", `host ${host} is not ok to stop: ${risk}; add --force to override`);
-  return edit({ ...pending, maintenance }, `host ${host} entered maintenance`);
+  const effect =
+    force || osds.length === 0 ? {} : assessStop(pending, osds, stats, maintenance.size === 1);
+  if (typeof effect === "string")
+    return rejected("UNSAFE", `host ${host} is not ok to stop: ${effect}; add --force to override`);
+  return edit(
+    { ...pending, maintenance },
+    `host ${host} entered maintenance${formatStopEffect(effect)}`,
+  );
 }
 
 export function maintenanceExit(

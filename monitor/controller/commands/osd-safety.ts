@@ -42,9 +42,12 @@ export function osdOkToStop(
   if (isRejection(found)) return found;
   const osds = [...found.keys()];
   const names = `${osdNames(osds)} ${isOrAre(osds.length)}`;
-  const risk = findStopRisk(pending, osds, stats);
-  if (risk !== undefined) return rejected("UNSAFE", `${names} not ok to stop: ${risk}`);
-  return { ...edit(pending, `${names} ok to stop`), reply: { okToStop: osds } };
+  const effect = assessStop(pending, osds, stats, osds.length === 1);
+  if (typeof effect === "string") return rejected("UNSAFE", `${names} not ok to stop: ${effect}`);
+  return {
+    ...edit(pending, `${names} ok to stop${formatStopEffect(effect)}`),
+    reply: { okToStop: osds, ...effect },
+  };
 }
 
 /** Returns the reason why destroying the OSDs is unsafe, or undefined. */
@@ -93,26 +96,44 @@ export function deferLoss(map: OsdMap, command: Command, stats: PgReports): Reje
 
 /** Only a report from after the OSD went down can show that a PG does not need it. */
 function assessLoss(
-  { osds }: OsdMap,
+  { osds, erasureProfiles }: OsdMap,
   target: OsdId,
-  { state, acting, epoch, lastClean, holders, unsettledMs = 0 }: PgReport,
+  { pg, state, acting, epoch, lastClean, holders, unsettledMs = 0 }: PgReport,
 ): "safe" | "at-stake" | "undecided" {
   const downAt = osds.get(target)?.downAt ?? 0;
   if (downAt === 0 || (lastClean ?? 0) > downAt) return "safe";
   if (epoch >= downAt && holders?.includes(target) === false) return "safe";
   if ((state & WAITING_STATES) !== 0) return "at-stake";
+  // One replica holds all of a PG's data, but fewer than k fragments do not (invariant C20).
+  if (erasureProfiles.has(pg.pool) && isInState(state, "peered")) return "at-stake";
   if ((state & PEERED_STATES) !== 0 && !isInState(state, "stale"))
     return epoch >= downAt ? "safe" : "undecided";
   const maySettle = unsettledMs <= MAX_PEERING_MS && acting.some((osd) => osds.get(osd)?.up);
   return maySettle ? "undecided" : "at-stake";
 }
 
-/** Returns the reason why stopping the OSDs is unsafe, or undefined. */
-export function findStopRisk(
+interface StopEffect {
+  /** The erasure-coded pools that refuse writes while the OSDs are stopped. */
+  readonly readOnlyPools?: readonly string[];
+}
+
+export function formatStopEffect({ readOnlyPools }: StopEffect): string {
+  return readOnlyPools
+    ? `; writes to pool ${formatList(readOnlyPools)} will fail during the stop`
+    : "";
+}
+
+/**
+ * Returns the reason why stopping the OSDs is unsafe, or else the effect. `isMinimal` means one OSD
+ * or one host. Such a stop may leave an intact erasure-coded PG read-only, because neither waiting
+ * nor a smaller step would avoid that (invariant C20).
+ */
+export function assessStop(
   pending: OsdMap,
   osds: readonly OsdId[],
   stats: PgReports,
-): string | undefined {
+  isMinimal: boolean,
+): string | StopEffect {
   const targets = new Set(osds);
   const reports = collectCurrentReports(pending, osds, stats);
   if (typeof reports === "string") return reports;
@@ -133,14 +154,24 @@ export function findStopRisk(
   if (unverified.length > 0) {
     return `${pgNames(unverified)} may have a damaged replica; wait for the deep scrub to finish`;
   }
-  const belowMinSize = affected.filter(({ pg, acting }) => {
-    const remaining = acting.filter(
-      (osd) => !targets.has(osd) && pending.osds.get(osd)?.up === true,
-    );
-    const minSize = pending.poolSettings.get(pg.pool)?.minSize ?? Number.POSITIVE_INFINITY;
-    return remaining.length < minSize;
-  });
-  return belowMinSize.length === 0 ? undefined : `${pgNames(belowMinSize)} would be below min_size`;
+  const belowMinSize: PgReport[] = [];
+  const readOnlyPools = new Set<string>();
+  for (const report of affected) {
+    const { pg, acting } = report;
+    const running = acting.filter((osd) => pending.osds.get(osd)?.up === true);
+    const remaining = running.filter((osd) => !targets.has(osd));
+    const {
+      name = "",
+      size,
+      minSize = Number.POSITIVE_INFINITY,
+    } = pending.poolSettings.get(pg.pool) ?? {};
+    if (remaining.length >= minSize) continue;
+    const isReadable = remaining.length === pending.erasureProfiles.get(pg.pool)?.k;
+    if (isReadable && isMinimal && running.length === size) readOnlyPools.add(name);
+    else belowMinSize.push(report);
+  }
+  if (belowMinSize.length > 0) return `${pgNames(belowMinSize)} would be below min_size`;
+  return readOnlyPools.size === 0 ? {} : { readOnlyPools: [...readOnlyPools] };
 }
 
 /** Returns an up-to-date report for every PG, or a message if some are missing. */

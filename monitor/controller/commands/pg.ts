@@ -180,7 +180,10 @@ export function pgRecreate(
     const isReported = other.pool === pg.pool && other.seed === pg.seed && state !== 0;
     if (!isReported || isInState(state, "stale")) continue;
     const hint = `run "kelp pg info ${formatPgId(pg)}" to see what blocks it`;
-    return rejected("IN_USE", `${name} still exists on osd.${acting[0]}; ${hint}`);
+    const fragments = pending.erasureProfiles.has(pg.pool)
+      ? '; if too few fragments are left, use "kelp osd lost" and then "kelp pg give-up-unfound"'
+      : "";
+    return rejected("IN_USE", `${name} still exists on osd.${acting[0]}; ${hint}${fragments}`);
   }
   if (!confirm) {
     return rejected(

@@ -14,7 +14,8 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { surveyDomains, withLayout } from "../commands/erasure-rules.ts";
 import { isRejection } from "../commands/format.ts";
 import { type Edit, edit } from "../edit/edit.ts";
-import { groupByDisk, type OsdStatsTable } from "../stats/osd-stats.ts";
+import { computeOsdLoads } from "../stats/osd-df.ts";
+import { groupByDisk } from "../stats/osd-stats.ts";
 import type { PgSummary } from "../stats/pg-stats.ts";
 import { osdFractions, rawFactor } from "../stats/pool-df.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
@@ -30,7 +31,7 @@ interface PoolContext {
   readonly map: OsdMap;
   readonly pool: PoolId;
   readonly profile: ErasureProfile;
-  readonly osds: OsdStatsTable;
+  readonly leader: Pick<LeaderState, "osds" | "pgs">;
   readonly sums: PgSummary["sums"];
 }
 
@@ -52,7 +53,7 @@ export function placeErasurePools(
     if (sums === undefined || map.pinnedPools.has(pool) || !isReported(map, pool, leader)) continue;
     // A pool with data waits, so that it moves only once while several hosts join.
     if (sums.objects > 0 && !isSettled) continue;
-    const move = planMove({ map, pool, profile, osds: leader.osds, sums });
+    const move = planMove({ map, pool, profile, leader, sums });
     if (move === undefined) continue;
     proposeEdit(state, leader, () => move, { author: state.name }, nowMs);
     check.changedAtMs = nowMs;
@@ -91,7 +92,7 @@ function planMove(context: PoolContext): Edit | undefined {
 
 /** Whether the pool is intact, and its OSDs under the new rule are up and have room for it. */
 function canSpread(
-  { map, pool, osds, sums }: PoolContext,
+  { map, pool, leader: { osds, pgs }, sums }: PoolContext,
   moved: OsdMap,
   minCapacityShare: number,
 ): boolean {
@@ -100,6 +101,9 @@ function canSpread(
   if ([...after.keys()].some((osd) => !map.osds.get(osd)?.up || !osds.entries.has(osd)))
     return false;
   const rawBytes = sums.bytes * rawFactor(map, pool);
+  // A new OSD may not have received its share under the current rule yet.
+  const pools = new Map([...pgs.pools].filter(([id]) => id === pool));
+  const currentOf = computeOsdLoads({ ...pgs, pools }, map);
   // A disk's load is the utilization that one byte of the pool adds. The highest limits the pool.
   let [peakBefore, peakAfter] = [0, 0];
   for (const disk of groupByDisk(osds, after.keys())) {
@@ -107,7 +111,8 @@ function canSpread(
     if (totalBytes === 0) continue;
     const loadOf = (fractions: ReadonlyMap<OsdId, number>): number =>
       disk.osds.reduce((sum, osd) => sum + (fractions.get(osd) ?? 0), 0) / totalBytes;
-    const growth = rawBytes * (loadOf(after) - loadOf(before));
+    const heldBytes = disk.osds.reduce((sum, osd) => sum + currentOf(osd).dataBytes, 0);
+    const growth = rawBytes * loadOf(after) - Math.min(heldBytes, usedBytes) / totalBytes;
     if (growth > 0 && usedBytes / totalBytes + growth >= map.ratios.nearfull) return false;
     peakBefore = Math.max(peakBefore, loadOf(before));
     peakAfter = Math.max(peakAfter, loadOf(after));

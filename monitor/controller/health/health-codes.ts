@@ -25,6 +25,12 @@ export const HEALTH_CODES = {
       "Some PGs are inactive or in an unknown state. Requests for their objects block, and S3 responds with 503.",
     command: "kelp pg ls --stuck inactive",
   },
+  PG_READ_ONLY: {
+    severity: ERR,
+    explanation:
+      "Some erasure-coded PGs have only enough OSDs to read. Writes to them fail until an OSD returns or its fragments are rebuilt.",
+    command: "kelp pg ls --state read_only",
+  },
   DATA_DAMAGED: {
     severity: ERR,
     explanation:
@@ -188,6 +194,12 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation: "These pools have size 1, so any disk failure loses data.",
     command: "kelp pool set POOL size 3",
+  },
+  POOL_TOO_FEW_HOSTS: {
+    severity: WARN,
+    explanation:
+      "These erasure-coded pools lack OSDs, or would lose data with a single host. They spread out automatically once there are enough hosts with free space.",
+    command: "kelp osd tree",
   },
   POOL_APP_NOT_ENABLED: {
     severity: WARN,

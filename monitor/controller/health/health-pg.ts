@@ -24,6 +24,7 @@ export const STUCK_MS = 15_000;
 
 export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
   yield* availabilityChecks(input);
+  yield* stateChecks(input, "PG_READ_ONLY", "Writes unavailable", ["read_only"]);
   yield* degradedChecks(input);
   const { pgs } = input;
   yield* stateChecks(input, "PG_UNDERSIZED", "Degraded data redundancy", ["undersized"]);

@@ -3,7 +3,9 @@
 import { findKeys } from "../../../cluster/base/find-keys.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
+import { layoutSettingsOf } from "../../../cluster/map/erasure-layout.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { erasureProfileOf, type PoolSettings } from "../../../cluster/map/pool-info.ts";
 import type { HealthCheck } from "../../../cluster/message/query.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import { osdFractions, quotaRatioOf } from "../stats/pool-df.ts";
@@ -15,7 +17,10 @@ const QUOTA_NEARFULL = 0.8;
 export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
   yield* fullChecks(input);
   yield* pgCountChecks(input);
-  const { pgs } = input;
+  const { map, pgs } = input;
+  yield* perPoolCheck(input, "POOL_TOO_FEW_HOSTS", "with too few hosts or OSDs", (id, settings) =>
+    describeCrowding(map, id, settings),
+  );
   yield* perPoolCheck(
     input,
     "POOL_NO_REDUNDANCY",
@@ -45,6 +50,22 @@ export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
     "with too many placement groups",
     pgNumDetail(input, ({ pgNum, target, isRootOverTarget }) => isRootOverTarget && target < pgNum),
   );
+}
+
+/** A placement that the operator has chosen raises no warning, as long as it has enough OSDs. */
+function describeCrowding(
+  map: OsdMap,
+  id: PoolId,
+  { name, size, minSize }: PoolSettings,
+): string | undefined {
+  const profile = erasureProfileOf(map, id);
+  const { failureDomain, fragmentsPerDomain } = layoutSettingsOf(map, id);
+  if (profile === undefined || fragmentsPerDomain === undefined) return undefined;
+  const osdCount = osdFractions(map, id).size;
+  if (osdCount < size)
+    return `pool '${name}' has ${osdCount} of ${size} OSDs, and needs ${minSize} to accept writes`;
+  if (fragmentsPerDomain <= profile.m || map.pinnedPools.has(id)) return undefined;
+  return `pool '${name}' has up to ${fragmentsPerDomain} fragments per ${failureDomain}, but survives the loss of only ${profile.m}`;
 }
 
 /** Describes a pool whose pg_num is far from its recommendation and satisfies `matches`. */

@@ -4,6 +4,8 @@ import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
+import type { PgMapping } from "../../../cluster/map/pg-interval.ts";
+import { MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
 import type { OsdSettings } from "../../config/osd-config.ts";
 import type { OsdMessage, OsdMessageOf, Sender } from "../../message/peer-messages.ts";
 import type { OperationPlanner } from "../../op/plan.ts";
@@ -20,8 +22,20 @@ export type BackgroundWork = "recovery" | "backfill" | "scrub" | "trim";
 export interface ReservationRequest {
   readonly kind: "backfill" | "scrub";
   readonly osds: readonly OsdId[];
-  /** Urgent requests are granted first. A request can become urgent while it waits. */
-  readonly isUrgent: () => boolean;
+  /** From 0 to 255; the highest is granted first. It can change while the request waits. */
+  readonly priority: () => number;
+}
+
+/**
+ * A PG that is only misplaced has priority 0. A degraded one ranks higher the fewer failures it can
+ * still survive. `completeCount` counts its complete replicas, or distinct fragment positions.
+ */
+export function backfillPriority(
+  { size, erasure }: Pick<PgMapping, "size" | "erasure">,
+  completeCount: number,
+): number {
+  const spareCount = completeCount - (erasure?.k ?? 1);
+  return completeCount >= size ? 0 : MAX_POOL_SIZE - Math.max(0, spareCount);
 }
 
 export interface PgHost {

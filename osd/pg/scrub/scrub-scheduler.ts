@@ -120,7 +120,8 @@ export class ScrubScheduler {
     if (this.#choosePass() === undefined) return;
     const osds = peers.map(({ osd }) => osd);
     const isUrgent = (): boolean => this.isRequested || this.hasUnverifiedCopy;
-    const release = await host.reserve(interval, local.pg, { kind: "scrub", osds, isUrgent });
+    const priority = (): number => Number(isUrgent());
+    const release = await host.reserve(interval, local.pg, { kind: "scrub", osds, priority });
     try {
       for (let pass = this.#choosePass(); pass !== undefined; pass = this.#choosePass()) {
         this.runningScrub = pass.options;

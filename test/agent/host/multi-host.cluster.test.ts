@@ -112,7 +112,7 @@ async function formCluster(guide: Guide): Promise<S3Load> {
     const readHealth = async () => (await guide.host(1).try("kelp health --detail")).out;
     await expect
       .poll(readHealth, { timeout: DEFAULT_TIMEOUT_MS })
-      .toContain("S3 data has 1 replica; join 2 more hosts with disks");
+      .toContain("replicated data has 1 replica; join 2 more hosts with disks");
     await guide.follow("Join two more hosts");
     await guide.waitForHealth();
   });

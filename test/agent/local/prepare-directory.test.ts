@@ -6,6 +6,7 @@ import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { listDaemons } from "../../../agent/layout/daemons.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
+import { hostCount } from "../../../agent/local/local-layout.ts";
 import { findRunningAgent, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { requireBaseline } from "../../../osd/daemon/baseline.ts";
@@ -23,6 +24,19 @@ test("creates a cluster and reuses it on the next start", async () => {
   expect(Object.values(first.ports)).not.toContain(0);
   expect(await prepareDirectory(directory, {}, notify)).toEqual(first);
   expect((await stat(join(directory, "key"))).mode & 0o777).toBe(0o600);
+});
+
+test("--erasure sizes a new cluster, and must match an existing one", async () => {
+  const erasure = { k: 2, m: 2 };
+  await expect(prepareDirectory(directory, { erasure, osds: 3 }, notify)).rejects.toMatchObject({
+    code: "INVALID",
+  });
+  const layout = await prepareDirectory(directory, { port: 0, erasure: true }, notify);
+  expect([layout.erasure, hostCount(layout)]).toEqual(["4+2", 7]);
+  expect(await prepareDirectory(directory, { erasure: true }, notify)).toEqual(layout);
+  await expect(prepareDirectory(directory, { erasure }, notify)).rejects.toMatchObject({
+    code: "REJECTED",
+  });
 });
 
 test("an unreadable OSD store does not keep the other daemons down", async () => {

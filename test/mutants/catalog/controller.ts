@@ -63,6 +63,61 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/cluster/map/undo.test.ts", title: "cannot be undone twice" },
   },
   {
+    name: "controller/lowers-erasure-min-size",
+    invariant: "C18: min_size stays k+1.",
+    file: "cluster/map/validate.ts",
+    find: " || minSize !== k + 1",
+    replace: "",
+    killedBy: {
+      test: "test/monitor/controller/commands/erasure-pools.test.ts",
+      title: "cannot force",
+    },
+  },
+  {
+    name: "controller/fills-holes-beyond-limit",
+    invariant: "C19: filling a hole keeps the limit per failure domain.",
+    file: "cluster/map/fill-holes.ts",
+    find: "levels.map(",
+    replace: "levels.slice(-1).map(",
+    killedBy: {
+      test: "test/monitor/controller/commands/erasure-pools.test.ts",
+      title: "leaves a hole",
+    },
+  },
+  {
+    name: "controller/crowds-fragments-after-failure",
+    invariant: "C19: an OSD that is out does not raise the limit.",
+    file: "monitor/controller/core/erasure-placement.ts",
+    find: 'layout, "all")',
+    replace: 'layout, "in")',
+    killedBy: {
+      test: "test/monitor/controller/core/erasure-placement.test.ts",
+      title: "raises the limit",
+    },
+  },
+  {
+    name: "controller/stops-kth-fragment",
+    invariant: "C20: a stop leaves k members.",
+    file: "monitor/controller/commands/osd-safety.ts",
+    find: "isReadable && ",
+    replace: "",
+    killedBy: {
+      test: "test/monitor/controller/commands/erasure-pools.test.ts",
+      title: "more than m fragments",
+    },
+  },
+  {
+    name: "controller/loses-kth-fragment-silently",
+    invariant: "C20: a loss below k members is recorded.",
+    file: "monitor/controller/commands/osd-safety.ts",
+    find: "erasureProfiles.has(pg.pool) && ",
+    replace: "false && ",
+    killedBy: {
+      test: "test/monitor/controller/commands/erasure-pools.test.ts",
+      title: "fewer than k members",
+    },
+  },
+  {
     name: "controller/moves-pinned-pool",
     invariant: "C16: the controller keeps an operator's rule.",
     file: "monitor/controller/core/ssd-placement.ts",

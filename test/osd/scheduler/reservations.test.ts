@@ -3,6 +3,7 @@ import { epoch, type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
 import type { PeerClient } from "../../../osd/daemon/peer-client.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
 import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
+import { backfillPriority } from "../../../osd/pg/backend/pg-host.ts";
 import { acquireReservations, Reservations } from "../../../osd/scheduler/reservations.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { virtualClock } from "../../support/virtual-clock.ts";
@@ -15,8 +16,8 @@ function start(max: () => number) {
   const scheduler = new Scheduler();
   const reservations = new Reservations(max, virtualClock(scheduler));
   const events: string[] = [];
-  const acquire = (holder: string, isNeeded = needed, isUrgent = false): void => {
-    void reservations.acquire(holder, isNeeded, isUrgent).then((isGranted) => {
+  const acquire = (holder: string, isNeeded = needed, priority = 0): void => {
+    void reservations.acquire(holder, isNeeded, priority).then((isGranted) => {
       events.push(`${holder} ${isGranted ? "granted" : "denied"}`);
     });
   };
@@ -55,7 +56,7 @@ test("grants urgent requests first", async () => {
   const { reservations, acquire, after } = start(() => 1);
   acquire("a");
   acquire("b");
-  acquire("c", needed, true);
+  acquire("c", needed, 1);
   await after(100);
   reservations.release("a");
   expect(await after(1)).toEqual(["c granted"]);
@@ -91,7 +92,7 @@ interface Work {
   readonly seed: number;
   readonly primary: number;
   readonly osds: readonly number[];
-  readonly isUrgent?: boolean;
+  readonly priority?: number;
 }
 
 /** OSDs with one local and one remote reservation slot each. */
@@ -104,7 +105,7 @@ class Osds {
   readonly #remote = new Map<number, Reservations>();
 
   /** Acquires the reservations, holds them for WORK_MS, and releases them. */
-  async work({ seed, primary, osds, isUrgent = false }: Work) {
+  async work({ seed, primary, osds, priority = 0 }: Work) {
     const release = await acquireReservations(
       {
         local: this.#reservationsOf(this.#local, primary),
@@ -118,7 +119,7 @@ class Osds {
         pg: { pool: poolId(1), seed },
         kind: "backfill",
         osds: osds.map(osdId),
-        isUrgent: () => isUrgent,
+        priority: () => priority,
       },
     );
     await this.interval.sleep(WORK_MS);
@@ -148,7 +149,7 @@ class Osds {
       const holder = `${primary} ${"pg" in message ? message.pg.seed : ""}`;
       const reservations = this.#reservationsOf(this.#remote, osd);
       if (message.type === "reserve") {
-        const isGranted = await reservations.acquire(holder, () => true, message.isUrgent);
+        const isGranted = await reservations.acquire(holder, () => true, message.priority);
         return { type: "reserved", isGranted };
       }
       reservations.release(holder);
@@ -188,9 +189,9 @@ test("urgent PGs get both local and remote reservations first", async () => {
   void osds.work({ seed: 0, primary: 1, osds: [0] });
   await osds.advance(5);
   void osds.work({ seed: 1, primary: 1, osds: [2] });
-  void osds.work({ seed: 2, primary: 1, osds: [2], isUrgent: true });
+  void osds.work({ seed: 2, primary: 1, osds: [2], priority: 1 });
   void osds.work({ seed: 3, primary: 3, osds: [0] });
-  void osds.work({ seed: 4, primary: 4, osds: [0], isUrgent: true });
+  void osds.work({ seed: 4, primary: 4, osds: [0], priority: 1 });
   await osds.advance(1_000);
   expect(osds.done).toEqual(["1.0", "1.4", "1.2", "1.3", "1.1"]);
 });
@@ -199,11 +200,38 @@ test("urgent PGs that wait for a remote reservation do not starve other PGs", as
   const osds = new Osds();
   await osds.occupy(9);
   for (const seed of [0, 1, 2]) {
-    osds.work({ seed, primary: 1, osds: [9], isUrgent: true }).catch(() => {});
+    osds.work({ seed, primary: 1, osds: [9], priority: Math.max(1, seed) }).catch(() => {});
   }
   void osds.work({ seed: 3, primary: 1, osds: [3] });
   await osds.advance(10_000);
   expect(osds.done).toEqual(["1.3"]);
+});
+
+test("PGs that can survive the fewest failures are backfilled first", async () => {
+  const osds = new Osds();
+  const coded = { size: 7, erasure: { k: 4, m: 3 } };
+  const pgs = [
+    [coded, 7],
+    [{ size: 1 }, 1],
+    [coded, 6],
+    [{ size: 3 }, 2],
+    [coded, 4],
+  ] as const;
+  for (const [seed, [mapping, count]] of pgs.entries())
+    void osds.work({ seed, primary: 1, osds: [0], priority: backfillPriority(mapping, count) });
+  await osds.advance(1_000);
+  expect(osds.done).toEqual(["1.0", "1.4", "1.3", "1.2", "1.1"]);
+});
+
+test("a holder that backed off regains its priority after yielding once", async () => {
+  const { reservations, acquire, after } = start(() => 1);
+  acquire("a", needed, 2);
+  acquire("b", needed, 1);
+  acquire("c", needed, 1);
+  reservations.release("a", false);
+  acquire("a", needed, 2);
+  reservations.release("b");
+  expect(await after(1)).toEqual(["a granted", "b granted", "a granted"]);
 });
 
 test("acquisition fails when the interval ends", async () => {

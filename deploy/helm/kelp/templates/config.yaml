@@ -8,6 +8,12 @@
 {{- if and (eq .Values.failureDomain "zone") (not .Values.zoneLabel) }}
 {{- fail "failureDomain: zone needs zoneLabel" }}
 {{- end }}
+{{- with .Values.erasure }}
+{{- $size := add (splitList "+" . | first) (splitList "+" . | last) }}
+{{- if lt (int64 $.Values.osd.replicas) $size }}
+{{- fail (printf "erasure: %s needs osd.replicas of at least %d" . $size) }}
+{{- end }}
+{{- end }}
 {{- $name := include "kelp.name" . }}
 {{- $installed := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-config") }}
 {{- if and $installed (ne $installed.data.mode .Values.mode) }}

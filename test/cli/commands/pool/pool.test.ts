@@ -94,7 +94,9 @@ describe("pool settings", () => {
 test("returns all settings, or one", () => {
   const map = buildOsdMap({ racks: 1, hosts: 3, osds: 1 }, { pools: [{ pgNum: 32 }] });
   const pool = assertDefined(listPools(map)[0], "the pool");
-  expect(poolFields(pool, undefined).map(([name]) => name)).toEqual(Object.keys(POOL_SETTINGS));
+  const coded = { ...pool, erasure: { k: 2, m: 1 } };
+  expect(poolFields(pool, undefined).flat()).not.toContain("erasure");
+  expect(poolFields(coded, undefined).map(([name]) => name)).toEqual(Object.keys(POOL_SETTINGS));
   expect(poolFields(pool, "pg_num")).toEqual([["pg_num", "32"]]);
   expect(poolFields({ ...pool, rule: undefined }, "crush_rule")).toEqual([["crush_rule", "none"]]);
 });

@@ -83,6 +83,15 @@ const commands = fc.oneof(
     application: fc.constant("s3"),
     confirm,
   }),
+  commandOf("poolCreate", {
+    name: poolName,
+    pgNum: fc.constant(4),
+    erasure: fc.record({ k: fc.integer({ min: 1, max: 5 }), m: fc.nat(3) }),
+    failureDomain: maybe(fc.constantFrom("osd", "host", "root")),
+    fragmentsPerDomain: maybe(fc.nat(3)),
+    application: fc.constant("s3"),
+    confirm,
+  }),
   commandOf("poolDelete", { name: poolName, nameAgain: poolName, confirm }),
   fc.constantFrom("pool2", "new").map((name) => ({
     type: "poolDelete" as const,
@@ -271,6 +280,7 @@ const OSD_STATE_OWNERS: Partial<Record<keyof OsdInfo, readonly Command["type"][]
 
 const MAP_STATE_OWNERS: Partial<Record<keyof OsdMap, readonly Command["type"][]>> = {
   pools: ["poolCreate", "poolDelete"],
+  erasureProfiles: ["poolCreate", "poolDelete"],
   poolIdMax: ["poolCreate"],
   creating: ["poolCreate", "poolDelete", "pgRecreate"],
   pgTemp: ["pgTempClear", "poolSet", "poolDelete", "osdPurge", "undo"],

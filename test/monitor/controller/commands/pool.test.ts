@@ -255,7 +255,7 @@ describe("pool set", () => {
       [
         {},
         "INVALID",
-        "no setting specified; settings: size, min_size, rule, application, nodelete, " +
+        "no setting specified; settings: size, min_size, rule, failure_domain, fragments_per_domain, application, nodelete, " +
           "quota_bytes, quota_objects",
       ],
       [{ size: 1 }, "UNCONFIRMED", "with size 1, any disk failure loses data"],

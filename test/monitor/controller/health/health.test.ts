@@ -22,6 +22,7 @@ import {
 } from "../../../../monitor/controller/health/mutes.ts";
 import { noRates } from "../../../../monitor/controller/stats/osd-stats.ts";
 import type { PgNumRecommendation } from "../../../../monitor/controller/stats/pg-num-recommendation.ts";
+import { buildErasureMap } from "../commands/erasure-fixture.ts";
 import { withDown, withOsd, withOut, withPool } from "../stats/stats-fixture.ts";
 import { checkOf, codesOf, type GivenHealth, healthInput, MAP } from "./health-fixture.ts";
 
@@ -99,6 +100,8 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   },
   PG_AVAILABILITY: { pgStat: inState("down") },
   PG_DEGRADED: { pgStat: inState("active", "degraded") },
+  POOL_TOO_FEW_HOSTS: { map: buildErasureMap("4+2", [3, 3]) },
+  PG_READ_ONLY: { pgStat: inState("active", "read_only") },
   PG_UNDERSIZED: { pgStat: inState("active", "undersized") },
   PG_DAMAGED: { pgStat: inState("active", "inconsistent") },
   PG_UNVERIFIED: { pgStat: inState("active", "unverified") },

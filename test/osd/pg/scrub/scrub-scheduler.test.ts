@@ -93,10 +93,10 @@ test("a periodic scrub yields its reservation after each slice, and a requested 
     return { inconsistent: [], inconsistentCount: 0, next };
   });
   for (let round = 0; round < 2; round++) await scheduler.runDue();
-  const isUrgent = reserve.mock.lastCall?.[2].isUrgent;
-  expect(isUrgent?.()).toBe(false);
+  const priority = reserve.mock.lastCall?.[2].priority;
+  expect(priority?.()).toBe(0);
   scheduler.request({ isDeep: false, breaksTies: false });
-  expect(isUrgent?.()).toBe(true);
+  expect(priority?.()).toBe(1);
   await scheduler.runDue();
   expect(run.mock.calls.map(([, start]) => start?.[0] ?? 0)).toEqual([0, 1, 0, 1, 2]);
   expect(reserve).toHaveBeenCalledTimes(3);
