@@ -39,25 +39,18 @@ import { type BucketSetting, bucketObjectName } from "../../gateway/store/bucket
 import { type Bucket, type Buckets, readSetting } from "../../gateway/store/buckets.ts";
 import { withPublicContainerGrant } from "../../gateway/swift/container-acl.ts";
 import { isGroupName } from "../../gateway/users/user.ts";
-import {
-  type BucketEntry,
-  type BucketSettingsView,
-  type BucketView,
-  bucketPageView,
-  bucketView,
-  type CorsRuleView,
-  corsRuleView,
-  granteeFields,
-  tagsView,
-  totalUsageView,
-} from "../view/bucket-schemas.ts";
+import { type BucketEntry, type BucketSettingsView, type BucketView, bucketPageView, bucketView, type CorsRuleView, corsRuleView, granteeFields, tagsView, totalUsageView, type ConversionView } from "../view/bucket-schemas.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
-import { json, type Shape } from "../view/json-schema.ts";
+import { json, type Shape, text } from "../view/json-schema.ts";
 import { accessFields, fullBucketName, quota } from "../view/schemas.ts";
 import type { OperationContext } from "./context.ts";
 import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
 import { checkPrefix, mergeQuota, openUsers } from "./users.ts";
+import { BUILT_IN_CLASSES, getClassSetting } from "../../gateway/service/storage-classes.ts";
+import { readProgress } from "../../gateway/store/bucket-class.ts";
+import { readClasses } from "./config.ts";
+import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 
 const PAGE_SIZE = 20;
 
@@ -196,12 +189,72 @@ async function describeSettings(
     grants.push({ ...grant, isOrphaned: current?.granteeId !== granteeId });
   }
   const tags = readSetting(bucket, "tags", storedTags) ?? [];
-  return { grants, quota: getBucketQuota(bucket), cors: getCorsRules(bucket), tags };
+  return { grants, quota: getBucketQuota(bucket), cors: getCorsRules(bucket), tags, storageClass: getClassSetting(bucket).name, conversion: await describeConversion(context, bucket) };
 }
+
+async function describeConversion(context: OperationContext, bucket: Bucket): Promise<ConversionView | undefined> {
+  const { conversion } = getClassSetting(bucket);
+  if (conversion === undefined) return undefined;
+  const { startedAtMs, keepsClasses } = conversion;
+  const { index } = await openIndex(context);
+  const { progress, rescanToken = EMPTY_BYTES } = await readProgress(index, bucket, conversion);
+  const { objects = 0, bytes = 0, partialBytes = 0 } = progress ?? {};
+  const view = { startedAtMs, keepsClasses, scanned: { objects, bytes: bytes + partialBytes }, failures: 0 };
+  if (progress === undefined) return { ...view, state: "running" };
+  const { isConverted, isScanning, failures, firstFailure, blockedBy } = progress;
+  if (isConverted) return { ...view, state: equalBytes(rescanToken, progress.rescanToken) ? "done" : "running" };
+  if (blockedBy !== undefined) return { ...view, state: "waiting", failures, problem: blockedBy };
+  return { ...view, state: isScanning ? "running" : "incomplete", failures, problem: firstFailure };
+}
+
+async function checkStorageClass({ session }: OperationContext, name: string | undefined): Promise<void> {
+  if (name === undefined || BUILT_IN_CLASSES.includes(name)) return;
+  if ((await readClasses(session.client)).has(name)) return;
+  throw usageError(`storage class ${JSON.stringify(name)} is not defined; define it with kelp gateway class set`);
+}
+
+export const convertBucket = defineOperation({
+  name: "bucket.conversion.start",
+  summary: "Start moving a bucket's objects to a storage class",
+  allow,
+  input: {
+    bucket: fullBucketName,
+    storageClass: json.optional(json.string({ description: "Also becomes the default class. If omitted, each object moves to the present pool of its own class." })),
+  },
+  output: bucketView,
+  async run(context, { bucket: name, storageClass }) {
+    await checkStorageClass(context, storageClass);
+    const keepsClasses = storageClass === undefined;
+    await editBucket(context, name, async (buckets, bucket) => {
+      const defaultClass = getClassSetting(bucket).name;
+      const target = storageClass ?? defaultClass;
+      const current = await describeConversion(context, bucket);
+      const isActive = current?.state === "running" || current?.state === "waiting";
+      // Repeating the request joins the conversion in progress.
+      if (isActive && target === defaultClass && (keepsClasses || !current.keepsClasses)) return;
+      await buckets.setStorageClass(bucket, target, { keepsClasses });
+    });
+    return await describeBucket(context, name);
+  },
+  audit: ({ storageClass }, bucket) => `started converting bucket ${formatBucketName(bucket)}${storageClass ? ` to class ${storageClass}` : ""}`,
+});
+
+export const cancelConversion = defineOperation({
+  name: "bucket.conversion.cancel",
+  summary: "Stop converting a bucket, and leave its objects where they are",
+  allow,
+  input: { bucket: fullBucketName },
+  output: bucketView,
+  async run(context, { bucket: name }) {
+    await editBucket(context, name, (buckets, bucket) => buckets.setStorageClass(bucket, getClassSetting(bucket).name));
+    return await describeBucket(context, name);
+  },
+  audit: (_, bucket) => `stopped converting bucket ${formatBucketName(bucket)}`,
+});
 
 export const updateBucket = defineOperation({
   name: "bucket.update",
-  summary: "Set a bucket's versioning, quota, CORS rules or tags",
+  summary: "Set a bucket's versioning, quota, default class, CORS rules or tags",
   allow,
   input: {
     bucket: fullBucketName,
@@ -210,15 +263,17 @@ export const updateBucket = defineOperation({
       quota,
       cors: json.array(corsRuleView),
       tags: tagsView,
+storageClass: text,
     }),
   },
   output: bucketView,
-  async run(context, { bucket: name, isVersioned, quota, cors, tags }) {
+  async run(context, { bucket: name, isVersioned, quota, cors, tags, storageClass }) {
     if (quota !== undefined && context.caller.role === "apiUser")
       throw new OperationError("DENIED", "only an admin can change a bucket's quota");
-    if ((isVersioned ?? quota ?? cors ?? tags) === undefined)
-      throw usageError("nothing to change; specify versioning, a quota, CORS rules or tags");
+    if ((isVersioned ?? quota ?? cors ?? tags ?? storageClass) === undefined)
+      throw usageError("nothing to change; specify versioning, a quota, a class, CORS rules or tags");
     const settings = encodeSettings(cors, tags);
+await checkStorageClass(context, storageClass);
     // Versioning comes first, because it is the only change that the bucket's state can forbid.
     if (isVersioned !== undefined) {
       await editBucket(context, name, (buckets, bucket) => {
@@ -232,12 +287,17 @@ export const updateBucket = defineOperation({
         return buckets.set(bucket, "quota", encode(storedQuota, merged));
       });
     }
+if (storageClass !== undefined) {
+await editBucket(context, name, async (buckets, bucket) => {
+if (storageClass !== getClassSetting(bucket).name) await buckets.setStorageClass(bucket, storageClass);
+});
+}
     for (const [setting, value] of settings)
       await editBucket(context, name, (buckets, bucket) => buckets.set(bucket, setting, value));
     return await describeBucket(context, name);
   },
-  audit: ({ isVersioned, quota, cors, tags }, bucket) => {
-    const changes = { isVersioned, quota, corsRules: cors?.length, tags: tags?.length };
+  audit: ({ isVersioned, quota, cors, tags, storageClass }, bucket) => {
+    const changes = { isVersioned, quota, storageClass, corsRules: cors?.length, tags: tags?.length };
     return `changed bucket ${formatBucketName(bucket)}: ${JSON.stringify(changes)}`;
   },
 });

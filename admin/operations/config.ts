@@ -25,6 +25,11 @@ import { listPools } from "../view/pools.ts";
 import { CONFIG_TABLES, describeSettings, resolveSettings } from "../view/settings.ts";
 import { defineOperation } from "./operation.ts";
 import { guardSetting } from "./safeguards.ts";
+import { BUILT_IN_CLASSES } from "../../gateway/service/storage-classes.ts";
+import { storedClass } from "../../gateway/store/bucket-class.ts";
+import { readSetting } from "../../gateway/store/buckets.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { type OperationContext } from "./context.ts";
 
 const CLASSES_KEY = { who: "gateway", name: "storage-classes" } as const;
 const CLASSES = gatewayConfig.storageClasses;
@@ -116,15 +121,28 @@ export const removeStorageClass = defineOperation({
   summary: "Remove a storage class",
   allow: [],
   input: { name: text },
-  async run({ session: { client } }, { name }) {
+  async run(context, { name }) {
+const { client } = context.session;
     const classes = await readClasses(client);
     const noun = { kind: "class", plural: "classes" };
     if (!classes.delete(name)) throw usageError(formatUnknownName(noun, name, [...classes.keys()]));
+await checkNotDefault(context, name);
     await writeClasses(client, classes);
     return { name };
   },
   audit: ({ name }) => `removed storage class ${name}`,
 });
+
+/** Uploads to a bucket fail if its default class does not exist. */
+async function checkNotDefault(context: OperationContext, name: string): Promise<void> {
+  if (BUILT_IN_CLASSES.includes(name) || !(await readRecordedPools(context.session.client))) return;
+  const { openIndex } = await import("./gateway.ts");
+  for await (const bucket of (await openIndex(context)).buckets.listAll()) {
+    if (readSetting(bucket, "storageClass", storedClass)?.name !== name) continue;
+    const problem = `${name} is the default class of bucket ${formatBucketName(bucket)}`;
+    throw errorWithHint("REJECTED", problem, "Change that first with kelp bucket set --class.");
+  }
+}
 
 export async function readClasses(client: ZooKeeperClient): Promise<Map<string, string>> {
   const entries = await listCentralConfig(client);

@@ -47,8 +47,18 @@ export type CorsRuleView = View<typeof corsRuleView>;
 
 export const tagsView = json.array(json.object({ key: text, value: text }, noExtraProperties));
 
+const conversionView = json.object({
+  state: json.enum(["running", "waiting", "incomplete", "done"]),
+  startedAtMs: timeMs,
+  keepsClasses: json.boolean({ description: "Each object moves to the pool of its own class." }),
+  scanned: usageView,
+  failures: count,
+  problem: json.optional(json.string({ description: "Why the conversion waits, or its first failure." })),
+});
+export type ConversionView = View<typeof conversionView>;
+
 const settingsView = json.object(
-  { grants: json.array(grantView), quota, cors: json.array(corsRuleView), tags: tagsView },
+  { grants: json.array(grantView), quota, cors: json.array(corsRuleView), tags: tagsView, storageClass: json.string({ description: "The class of new objects that request none." }), conversion: json.optional(conversionView) },
   { description: "Omitted for a caller who only has a grant." },
 );
 export type BucketSettingsView = View<typeof settingsView>;

@@ -1,5 +1,6 @@
 /** The names and presets that `kelp bucket` and the dashboard share. */
-import type { BucketEntry, CorsRuleView } from "./bucket-schemas.ts";
+import { type BucketEntry, type CorsRuleView, type ConversionView } from "./bucket-schemas.ts";
+import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 
 type BucketName = Pick<BucketEntry, "tenant" | "name">;
 
@@ -23,4 +24,12 @@ export function createCorsRule(origins: readonly string[]): CorsRuleView {
     headers: ["*"],
     exposedHeaders: ["ETag"],
   };
+}
+
+export function formatConversion({ state, scanned, failures, problem }: ConversionView): string {
+  const amount = `${formatBytes(scanned.bytes)} in ${formatQuantity(scanned.objects, "object")}`;
+  if (state === "done") return "done";
+  if (state === "waiting") return `waiting after ${amount}: ${problem}`;
+  const progress = state === "running" ? `running, ${amount} so far` : "incomplete";
+  return failures === 0 ? progress : `${progress}; ${formatQuantity(failures, "object")} to retry, first ${problem}`;
 }

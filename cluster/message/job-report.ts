@@ -18,6 +18,7 @@ export const JOB_HEALTH_CODES = [
   "FS_OFFLINE",
   "KEY_ROTATION_UNFINISHED",
   "USAGE_UPDATE_FAILED",
+  "TRANSITION_FAILED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

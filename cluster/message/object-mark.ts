@@ -27,6 +27,8 @@ export const MARKS = [
   "lifecycle",
   // An index shard has multipart uploads.
   "uploads",
+  // This bucket may have versions to move to another storage class, from this time on.
+  "transitions",
 ] as const;
 export type Mark = (typeof MARKS)[number];
 

@@ -3,6 +3,7 @@
  * data; a deep scrub does that.
  */
 
+import { isDeepStrictEqual } from "node:util";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   afterEntry,
@@ -83,7 +84,7 @@ export class VersionCheck {
       const findings = await Promise.all(
         batch.map(async ({ key, value }) => {
           const problems = await this.#findProblems(value);
-          const location = problems.length > 0 ? await this.#locate(shard, key) : undefined;
+          const location = problems.length > 0 ? await this.#locate(shard, { key, value }) : undefined;
           return location ? problems.map((problem) => ({ subject, location, ...problem })) : [];
         }),
       );
@@ -148,20 +149,22 @@ export class VersionCheck {
   }
 
   /**
-   * Returns undefined if the version has been deleted. Stripes are collected only after that, so
-   * those of a version that still exists were really lost.
+   * Returns undefined if the version has been deleted or moved to another pool. Stripes are
+   * collected only after that, so those that a version still references were really lost.
    */
-  async #locate(shard: string, entry: Uint8Array): Promise<Location | undefined> {
+  async #locate(shard: string, checked: OmapEntry): Promise<Location | undefined> {
+const entry = checked.key;
     const { client, pool, clock } = this.#scan;
     const { id: bucket, versioning } = this.#bucket;
     const key = objectKeyOf(entry);
     const selector = { type: "sequence", sequence: readU53BE(suffixOfEntry(entry), 0) } as const;
     try {
-      const { version } = await callIndex(client, { pool, object: shard }, indexClass.get, {
+      const { version, stored } = await callIndex(client, { pool, object: shard }, indexClass.get, {
         bucket,
         key,
         selector,
       });
+if (stored?.data.type === "striped" && !isDeepStrictEqual(stored.data, decode(detailsCodec, checked.value).data)) return undefined;
       if (versioning === "off" && isExpired(version, clock.wallMs())) return undefined;
       return {
         type: "key",
@@ -179,7 +182,7 @@ export class VersionCheck {
       }
       if (!isIndexError(error, "ELSEWHERE", "GONE")) throw error;
       const { object, header } = await this.#locator.locate(positionOfEntry(entry));
-      return header.state === "sealed" ? undefined : await this.#locate(object, entry);
+      return header.state === "sealed" ? undefined : await this.#locate(object, checked);
     }
   }
 }

@@ -14,7 +14,7 @@ import { Authenticator } from "../s3/auth/authenticator.ts";
 import { Signers } from "../s3/auth/signers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import type { PublicUrl } from "../s3/protocol/request.ts";
-import { ObjectService } from "../service/object-service.ts";
+import { ObjectService, type ObjectServiceOptions } from "../service/object-service.ts";
 import { Buckets } from "../store/buckets.ts";
 import { KeyStore } from "../store/key-store.ts";
 import { withRequestTimeout } from "../store/operation.ts";
@@ -69,7 +69,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
   const reservations = new Reservations({ ...index, clock, log, newId });
   const close = async () => reservations.stop();
   options.shutdown.register({ name: "reservations", phase: "drain", close });
-  const objects = new ObjectService({
+  const storage: ObjectServiceOptions = {
     ...shared,
     stripes,
     reservations,
@@ -78,7 +78,8 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     keys: new KeyStore({ ...index, clock, keyring, randomBytes }),
     findClassPool: (storageClass) =>
       findClassPool({ config, map: client.map, pools }, storageClass),
-  });
+  };
+const objects = new ObjectService(storage);
   const secrets = deriveGatewaySecrets(keyring, "sessionTokens");
   const signers = new Signers({ users, secrets, clock, randomBytes });
   const gateway: SwiftGateway = {
@@ -116,7 +117,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
       );
     },
   };
-  return { gateway, stripes, readers, sweepJob };
+  return { gateway, stripes, readers, storage, sweepJob };
 }
 
 function startNotifier(

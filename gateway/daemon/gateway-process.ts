@@ -11,7 +11,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { configError } from "../../cluster/base/error.ts";
-import { peerName } from "../../cluster/base/ids.ts";
+import { peerName, type PoolId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
@@ -60,6 +60,8 @@ import type { GatewayConfig } from "./gateway-config.ts";
 import { addCertificateMetric } from "./gateway-metrics.ts";
 import { fileDestination, LogWriter, standardOutput } from "./log-writer.ts";
 import { watchConfig } from "./watch-config.ts";
+import { runTransitions, type TransitionRunOptions } from "../jobs/transition-run.ts";
+import { findPoolProblem } from "../store/pool-problem.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
 const HEALTH_TIMEOUT_MS = 10_000;
@@ -71,6 +73,7 @@ const DRIFT_INTERVAL_MS = 30_000;
 /** Pause between two batches of the index audit, or of usage reports for the mark "drift". */
 const BATCH_PAUSE_MS = 5_000;
 const EXPIRY_INTERVAL_MS = 60_000;
+const TRANSITION_INTERVAL_MS = 5_000;
 const LIFECYCLE_SHARD_PAUSE_MS = 100;
 const LIFECYCLE_INTERVAL_MS = 3_600_000;
 /** Minimum number of lifecycle runs per day. It matters only when tests shorten the day. */
@@ -123,11 +126,12 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   };
   const issuers = openIssuers(zookeeper, log);
   const parts = { name, client, pools, roots, users, issuers, config, metrics, dashboard, newId };
-  const { gateway, stripes, readers, sweepJob } = assembleGateway(options, parts);
+  const { gateway, stripes, readers, storage, sweepJob } = assembleGateway(options, parts);
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health, config),
     ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }),
+createTransitionJob(storage, { client, pool: pools.index }, gateway.dayMs),
     sweepJob,
     clockCheck(zookeeper, realClock, host),
   ];
@@ -236,7 +240,7 @@ function createJobs(
     },
     {
       name: "lifecycle",
-      intervalMs: Math.min(dayMs / MIN_LIFECYCLE_RUNS_PER_DAY, LIFECYCLE_INTERVAL_MS),
+      intervalMs: lifecycleIntervalMs(dayMs),
       failureCode: "LIFECYCLE_FAILED",
       runsOnEveryGateway: true,
       run: (signal, alerts, share) =>
@@ -259,6 +263,33 @@ function createJobs(
       if (!client.mayHaveReverted(pool)) await job.run(signal, alerts, share);
     },
   }));
+}
+
+function lifecycleIntervalMs(dayMs: number): number {
+  return Math.min(dayMs / MIN_LIFECYCLE_RUNS_PER_DAY, LIFECYCLE_INTERVAL_MS);
+}
+
+function createTransitionJob(
+  gateway: TransitionRunOptions["gateway"],
+  { client, pool }: { readonly client: ClusterClient; readonly pool: PoolId },
+  dayMs: number,
+): Job {
+  const options = {
+    gateway,
+    pool,
+    dayMs,
+    client: { ...withRequestTimeout(client), list: client.list.bind(client), mayHaveReverted: client.mayHaveReverted.bind(client) },
+    scanIntervalMs: lifecycleIntervalMs(dayMs),
+    findPoolProblem: (target: PoolId) => client.map && findPoolProblem(client.map, target),
+    rest: (durationMs: number) => sleep(gateway.clock, durationMs),
+  };
+  return {
+    name: "transitions",
+    intervalMs: Math.min(TRANSITION_INTERVAL_MS, options.scanIntervalMs),
+    failureCode: "TRANSITION_FAILED",
+    runsOnEveryGateway: true,
+    run: (signal, alerts, share) => runTransitions({ alerts, share, ...options }, signal),
+  };
 }
 
 /** The ledger is one object, so these jobs run on one gateway. */

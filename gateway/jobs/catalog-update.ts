@@ -4,7 +4,7 @@
  */
 import { isServiceError } from "../service-error.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
-import { annotateBucket, parseBucketObjectName, readBucket } from "../store/bucket-record.ts";
+import { annotateBucket, parseBucketObjectName, readBucket, settingMarkSteps } from "../store/bucket-record.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, type MarkListing, markStep } from "../store/marks.ts";
 import type { RootedPool } from "../store/roots.ts";
@@ -30,6 +30,5 @@ export async function adoptObject(options: CatalogOptions, object: string): Prom
     if (!isServiceError(error, "DATA_DAMAGED")) throw error;
   });
   if (bucket === undefined) return;
-  const lifecycle = markStep("lifecycle", bucket.settings.has("lifecycle"));
-  await annotateBucket(options, bucket, lifecycle, markStep("catalog", false));
+  await annotateBucket(options, bucket, ...settingMarkSteps(bucket), markStep("catalog", false));
 }

@@ -7,6 +7,7 @@
  * are down, as client writes do.
  */
 
+import { isDeepStrictEqual } from "node:util";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -136,7 +137,8 @@ export class JobRunner {
       const share = (job.runsOnEveryGateway && this.#share) || WHOLE_POOL;
       await alerts.isolate(job.failureCode, job.name, () => job.run(signal, alerts, share));
       if (signal.aborted) return;
-      for (const { code, ...fields } of alerts.all) log.warn(`${job.name} raised ${code}`, fields);
+      const changed = isDeepStrictEqual(alerts.all, this.#alerts.get(job)) ? [] : alerts.all;
+      for (const { code, ...fields } of changed) log.warn(`${job.name} raised ${code}`, fields);
       this.#alerts.set(job, alerts.all);
       this.#report.update(this.#encodeReport());
       const isHealthy = alerts.all.length === 0;

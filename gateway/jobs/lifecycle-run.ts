@@ -1,5 +1,5 @@
 /**
- * Applies the lifecycle rules of every bucket, and deletes versions whose own expiry time (Swift's
+ * Applies the expiration rules of every bucket, and deletes versions whose own expiry time (Swift's
  * X-Delete-At) has passed.
  *
  * Clients change objects and rules during a run. Each deletion therefore carries its preconditions,
@@ -369,7 +369,7 @@ async function* scan<Item>(
   }
 }
 
-function ignoreDeletedBucket(error: unknown): void {
+export function ignoreDeletedBucket(error: unknown): void {
   const isDeleted = isServiceError(error, "BUCKET_NOT_FOUND");
   if (!isDeleted && !isIndexError(error, "CLOSING", "GONE")) throw error;
 }

@@ -8,7 +8,7 @@
  *   └─────────────────┴────────┴─────┴──────────────────────┴────────┘
  *
  * Each segment (a single-part object, or one part) has its own key, derived from the object's data
- * key, the part number and the stripe ID. Every upload attempt has a new stripe ID, so no key
+ * key, the part number and the original stripe ID. Every upload attempt has a new ID, so no key
  * encrypts two plaintexts. The nonce is the block's index and a flag that marks the last block.
  *
  * A stripe holds whole blocks with their tags, and all sizes in the index are plaintext
@@ -17,7 +17,7 @@
  */
 
 import { createCipheriv, createSecretKey, type KeyObject, timingSafeEqual } from "node:crypto";
-import type { Segment } from "../../client/class/bucket-index/index-values.ts";
+import { type Segment, originalStripesId } from "../../client/class/bucket-index/index-values.ts";
 import type { ImmutableRange } from "../../client/fragment-reader.ts";
 import { GCM, NONCE_SIZE, openGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { concatBytes } from "../../cluster/base/bytes.ts";
@@ -113,7 +113,7 @@ export class DataKey implements StripeFormat {
 
   /** Authenticates the order and sizes of an object's segments, or the size of one uploaded part. */
   sign(subject: "manifest" | "part", segments: readonly Segment[]): Uint8Array {
-    const fields = segments.map(({ stripes, part, size }) => [stripes, part, size]);
+    const fields = segments.map(({ stripes, part, size }) => [originalStripesId(stripes), part, size]);
     return deriveKey(this.#material, subject, fields).subarray(0, TAG_SIZE);
   }
 
@@ -124,7 +124,7 @@ export class DataKey implements StripeFormat {
 
   /** Creating a cipher from a KeyObject is faster than from bytes. */
   #segmentKey({ stripes, part }: SegmentId): KeyObject {
-    return createSecretKey(deriveKey(this.#material, "segment", [stripes, part]));
+    return createSecretKey(deriveKey(this.#material, "segment", [originalStripesId(stripes), part]));
   }
 }
 

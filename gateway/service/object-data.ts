@@ -41,7 +41,7 @@ import type { User } from "../users/user.ts";
 import { type DataKey, encryptedSize } from "./data-key.ts";
 
 /** A slow upload renews its intent at this interval to keep it from expiring. */
-const INTENT_RENEW_MS = 5 * 60_000;
+export const INTENT_RENEW_MS = 5 * 60_000;
 /** Chunks that an upload may be writing while it receives the next one, if memory is plentiful. */
 const MAX_WRITES_IN_FLIGHT = 3;
 /**

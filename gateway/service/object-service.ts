@@ -74,7 +74,9 @@ import {
   type PartMetadata,
   partMetadata,
 } from "./object-metadata.ts";
-import { type FindClassPool, resolveStorageClass } from "./storage-classes.ts";
+import { type FindClassPool, resolveStorageClass, getClassSetting } from "./storage-classes.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
+import { type Conversion } from "../store/bucket-class.ts";
 
 export interface ObjectServiceOptions extends DataOptions {
   readonly keys: KeyStore;
@@ -128,6 +130,7 @@ export interface WriteTarget {
 /** A multipart upload. Its encryption was fixed by `createEnvelope` when it began. */
 export interface UploadTarget extends Omit<WriteTarget, "encryption"> {
   readonly upload: string;
+  readonly createdMs: number;
   readonly envelope: Envelope | undefined;
   readonly customerKey: Uint8Array | undefined;
 }
@@ -303,7 +306,9 @@ export class ObjectService {
       const newVersion = await describe();
       await write.reserve(newVersion.size);
       let envelope: Envelope | undefined;
+let conversion: Conversion | undefined;
       const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
+conversion = getClassSetting(current).conversion;
         // Default encryption may have been enabled since the write began (invariant G15).
         const late = cipher ? undefined : this.#createCipher(current, target);
         if (late !== undefined) cipher = await late;
@@ -323,6 +328,7 @@ export class ObjectService {
         return commitData(received);
       });
       this.#splitIfNeeded(write.bucket, key, splitNeed);
+if (conversion && conversion.id >= write.bucket.generation) await this.#convertLater(write.bucket);
       return { newVersion, version, modifiedAtMs, envelope };
     });
   }
@@ -393,15 +399,18 @@ export class ObjectService {
     const manifestTag = dataKey?.sign("manifest", listed);
     const envelope = target.envelope && { ...target.envelope, manifestTag };
     const parts = listed.map(({ part, stripes }) => ({ number: part, stripes }));
+let conversion: Conversion | undefined;
     // The upload and its parts already count towards quotas.
     const { version, splitNeed } = await this.commit(guard, (current) => {
       checkUploadEncrypted(current, target);
+conversion = getClassSetting(current).conversion;
       const input = { upload, parts, ...this.#toIndexEntry(target, newVersion, current, envelope) };
       return options.buckets.mutate(current, indexClass.completeUpload, key, input, guard);
     }).catch((error: unknown) => {
       throw toServiceError(error, key);
     });
     this.#splitIfNeeded(bucket, key, splitNeed);
+if (conversion && target.createdMs < conversion.startedAtMs + MAX_CLOCK_SKEW_MS) await this.#convertLater(bucket);
     return version;
   }
 
@@ -485,7 +494,7 @@ export class ObjectService {
     lookUp: () => Promise<ReadableContent>,
   ): StripePool {
     const { stripes, reportDamage } = this.#options;
-    const idOf = (each: typeof data) => each.type === "striped" && each.segments[0]?.stripes;
+    const idOf = (each: typeof data) => each.type === "striped" && each.segments.map((segment) => segment.stripes).join();
     const onDamage = async (problem: string): Promise<void> => {
       const current = await lookUp().catch(() => undefined);
       if (current === undefined || idOf(current.data) !== idOf(data))
@@ -498,6 +507,13 @@ export class ObjectService {
   async #unseal({ data, metadata: { envelope }, customerKey }: ReadableContent) {
     const dataKey = await openDataKey(this.#options.keys, envelope, customerKey);
     return { dataKey, data: dataKey && envelope ? unsealData({ dataKey, envelope }, data) : data };
+  }
+
+  /** A write that began before a conversion used the old pool, and the scan may have passed its key. */
+  #convertLater(bucket: Bucket): Promise<void> {
+    return this.#options.buckets.requestRescan(bucket).catch((error: unknown) => {
+      this.#options.log.warn(`the conversion of bucket ${bucket.name} may miss an upload`, { error });
+    });
   }
 
   /** Splits in the background. A split that fails is retried after the next write to the shard. */

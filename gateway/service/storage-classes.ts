@@ -1,11 +1,13 @@
 /** Storage classes: names that select the pool for an object's stripes. */
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { ServiceError } from "../service-error.ts";
+import { storedClass } from "../store/bucket-class.ts";
+import { cachePerBucket, readSetting } from "../store/buckets.ts";
 
 export const STANDARD = "STANDARD";
 
 /** Amazon's classes with immediate access. They use the default data pool unless redefined. */
-const BUILT_IN_CLASSES: readonly string[] = [
+export const BUILT_IN_CLASSES: readonly string[] = [
   STANDARD,
   "REDUCED_REDUNDANCY",
   "STANDARD_IA",
@@ -24,3 +26,8 @@ export function resolveStorageClass(name: string, findPool: FindClassPool): Pool
   const message = `Storage class "${name}" is not defined. An operator can define it with kelp gateway class set.`;
   throw new ServiceError("UNKNOWN_STORAGE_CLASS", message);
 }
+
+/** Returns the class of new objects that request none, and the bucket's latest conversion. */
+export const getClassSetting = cachePerBucket(
+  (bucket) => readSetting(bucket, "storageClass", storedClass) ?? { name: STANDARD, conversion: undefined },
+);

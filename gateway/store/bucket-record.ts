@@ -75,6 +75,7 @@ export const BUCKET_SETTINGS = [
   "policy",
   "publicAccessBlock",
   "quota",
+  "storageClass",
   "swift",
   "tags",
   "website",
@@ -142,8 +143,14 @@ export function createBucketSteps(bucket: Omit<StoredBucket, keyof BucketName>):
     { type: "setOmapValues", entries },
     markStep("usage"),
     markStep("catalog"),
-    markStep("lifecycle", bucket.settings.has("lifecycle")),
+    ...settingMarkSteps(bucket),
   ];
+}
+
+/** Sets the marks of the jobs that a bucket's settings may need, and clears the others. */
+export function settingMarkSteps({ settings }: Pick<StoredBucket, "settings">): ObjectStep[] {
+  const hasRules = settings.has("lifecycle");
+  return [markStep("lifecycle", hasRules), markStep("transitions", hasRules || settings.has("storageClass"))];
 }
 
 /** Name of the object that lists a user's buckets. */
@@ -167,16 +174,16 @@ export const ownedBucket = versioned(
 );
 export type OwnedBucket = TypeOf<typeof ownedBucket>;
 
-/** Updates the xattrs that jobs keep on a bucket. Does nothing if the bucket has changed or is gone. */
+/** Updates the xattrs that jobs keep on a bucket. Returns false if the bucket has changed or is gone. */
 export async function annotateBucket(
   { client, pool }: IndexPool,
   bucket: StoredBucket,
   ...steps: readonly ObjectStep[]
-): Promise<void> {
+): Promise<boolean> {
   const address = { pool, object: bucketObjectName(bucket) };
   const value = encode(bucketRecord, bucket);
   const compare = { type: "compareAttribute", name: RECORD_ATTRIBUTE, value } as const;
-  await operateIfMatches(client, address, [compare, ...steps]);
+  return await operateIfMatches(client, address, [compare, ...steps]);
 }
 
 function tombstoneName(id: string): string {

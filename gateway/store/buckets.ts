@@ -52,6 +52,7 @@ import { type RootedPool, reportLoss } from "./roots.ts";
 import { firstShardName } from "./shard-directory.ts";
 import { createUploadPager, type UploadListingOptions } from "./upload-listing.ts";
 import { LEDGER_OBJECT, UsageReader } from "./usage-ledger.ts";
+import { requestRescan, storedClass, type Conversion } from "./bucket-class.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 const CACHE_TTL_MS = 1_000;
@@ -262,11 +263,23 @@ export class Buckets {
     const next = nextGeneration(bucket, isSame);
     const steps = [toSettingStep(setting, value)];
     if (setting === "lifecycle") steps.push(markStep("lifecycle", value !== undefined));
+if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
     await this.#updateRecord(bucket, next, steps);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
     if (!UNFENCED_SETTINGS.includes(setting)) await bucket.index.configure(next);
     await this.#updateCatalog(bucket);
+  }
+
+  /** Sets the default storage class. Ends any conversion, and starts another if `convert` is given. */
+  setStorageClass(bucket: Bucket, name: string, convert?: Pick<Conversion, "keepsClasses">): Promise<void> {
+    const startedAtMs = Math.floor(this.#options.clock.wallMs());
+    const conversion = convert && { id: bucket.generation, startedAtMs, ...convert };
+    return this.set(bucket, "storageClass", encode(storedClass, { name, conversion }));
+  }
+
+  requestRescan(bucket: BucketName): Promise<void> {
+    return requestRescan(this.#options, bucket, this.#options.newId());
   }
 
   /** Once this returns, every shard applies the new versioning state (invariant G1). */
@@ -363,7 +376,7 @@ export class Buckets {
   }
 
   /** Yields the buckets of all owners in the order of their object names, starting after `after`. */
-  listAll(after?: string): AsyncGenerator<ListedBucket> {
+  listAll(after?: string): AsyncGenerator<StoredBucket> {
     return this.#catalog.listAll(after);
   }
 

@@ -36,6 +36,7 @@ import { mergeIfEmpty } from "./shard-merger.ts";
 import { recoverSplit } from "./splitter.ts";
 import { type DataPool, tryRemoveStripes } from "./stripes.ts";
 import { forgetUsage } from "./usage-ledger.ts";
+import { originalStripesId } from "../../client/class/bucket-index/index-values.ts";
 
 /** Age at which an intent expires. Active uploads renew theirs sooner (service/object-data.ts). */
 const INTENT_EXPIRY_MS = 20 * 60_000;
@@ -290,7 +291,7 @@ async function loadRetention(options: CollectorOptions): Promise<Retention> {
 }
 
 function omitPinned(deletes: DeferredDeletes, pinned: ReadonlySet<string>): DeferredDeletes {
-  return deletes.filter(({ stripes }) => !stripes.some(({ id }) => pinned.has(id)));
+  return deletes.filter(({ stripes }) => !stripes.some(({ id }) => pinned.has(originalStripesId(id))));
 }
 
 async function* listDeferredDeletes(

@@ -87,8 +87,8 @@ export async function refreshMark(
 }
 
 /** Returns the step that sets or clears a mark of an object other than a shard. */
-export function markStep(mark: Mark, isSet = true): ObjectStep {
+export function markStep(mark: Mark, isSet = true, timeMs = 0): ObjectStep {
   const name = MARK_XATTRS[mark];
   if (!isSet) return { type: "removeAttributes", names: [name] };
-  return { type: "setAttributes", attributes: new Map([[name, encodeMark(0)]]) };
+  return { type: "setAttributes", attributes: new Map([[name, encodeMark(timeMs)]]) };
 }

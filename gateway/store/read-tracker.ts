@@ -9,7 +9,7 @@
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import type { ObjectData } from "../../client/class/bucket-index/index-values.ts";
+import { type ObjectData, originalStripesId } from "../../client/class/bucket-index/index-values.ts";
 import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -58,7 +58,7 @@ export interface ReadTrackerOptions extends LongReadStore {
 export interface Read {
   /** On the monotonic clock. */
   readonly startedAtMs: number;
-  /** Stripe ID of the first segment. The collector matches it against deferred deletes. */
+  /** Original ID of the first segment. The collector matches it against deferred deletes. */
   stripes: string | undefined;
   /** Released when the index lookup ends. Created only if `pinnedStripes` waits for it. */
   lookupDone: Latch | undefined;
@@ -89,7 +89,8 @@ export class ReadTracker {
   /** Records the result of the lookup. A read of inline data needs no `end` afterwards. */
   pin(read: Read, data: ObjectData): void {
     if (data.type === "striped") {
-      read.stripes = data.segments[0]?.stripes;
+      const [first] = data.segments;
+read.stripes = first && originalStripesId(first.stripes);
       this.#track(read);
     }
     this.#endLookup(read);

@@ -55,8 +55,8 @@ function stripeAddress(defaultPool: PoolId, id: string, index: number) {
 }
 
 /** Returns undefined for stripes in the default data pool. */
-function poolOfStripes(id: string): PoolId | undefined {
-  const at = id.indexOf("@");
+export function poolOfStripes(id: string): PoolId | undefined {
+  const at = id.lastIndexOf("@");
   return at < 0 ? undefined : poolId(Number(id.slice(at + 1)));
 }
 

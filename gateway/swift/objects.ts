@@ -25,7 +25,7 @@ import type {
   VersionContent,
   WriteTarget,
 } from "../service/object-service.ts";
-import { STANDARD } from "../service/storage-classes.ts";
+import { getClassSetting } from "../service/storage-classes.ts";
 import { readSwiftQuota } from "../store/bucket-quota.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
 import type { AccessDetails, SwiftCall } from "./call.ts";
@@ -137,7 +137,7 @@ function describeWrite(object: NewObject): OperationParameters {
     copySource: source,
     metadataDirective: source && (keepsHeaders ? "COPY" : "REPLACE"),
     encryption: encryption && describeEncryption(encryption),
-    storageClass: STANDARD,
+    storageClass: getClassSetting(object.bucket).name,
     redirectLocation: headers.get(REDIRECT_HEADER),
   };
 }
@@ -210,7 +210,8 @@ export async function storeObject(
         resolveAcl,
       };
     };
-    return await objects.put(guard, { key, storageClass: STANDARD, encryption }, upload, describe);
+const storageClass = getClassSetting(bucket).name;
+    return await objects.put(guard, { key, storageClass, encryption }, upload, describe);
   });
 }
 export type StoredObject = Awaited<ReturnType<typeof storeObject>>;

@@ -11,7 +11,7 @@ import {
 import type { OperationContext } from "../../../admin/operations/context.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import type { BucketEntry, BucketView, GrantView } from "../../../admin/view/bucket-schemas.ts";
-import { createCorsRule, formatBucketName } from "../../../admin/view/buckets.ts";
+import { createCorsRule, formatBucketName, formatConversion } from "../../../admin/view/buckets.ts";
 import {
   formatBytes,
   formatCount,
@@ -35,6 +35,7 @@ import {
   textColumn,
 } from "../../output/table.ts";
 import { formatS3Quota } from "./user.ts";
+import { registerConvert } from "./bucket-convert.ts";
 
 /** Has no details if the bucket's record is unavailable. */
 type BucketRow = BucketEntry & Partial<BucketView>;
@@ -55,6 +56,7 @@ export function registerBucket(program: Command): void {
       print(flags, await perform(flags, getBucket, { bucket }), formatBucket),
   );
   registerSet(group);
+registerConvert(group);
   registerGrants(group);
 }
 
@@ -66,11 +68,12 @@ function addBucketCommand(group: Command, name: string, summary: string) {
 }
 
 function registerSet(group: Command): void {
-  addBucketCommand(group, "set", "change a bucket's versioning, quota, CORS or tags")
+  addBucketCommand(group, "set", "change a bucket's versioning, quota, class, CORS or tags")
     .option("--versioning", "keep overwritten and deleted objects")
     .option("--no-versioning", "suspend versioning")
     .option("--quota <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
     .option("--max-objects <n>", "maximum number of objects; 0 for no limit", parseCount)
+.option("--class <name>", "storage class of new objects that request none")
     .option(
       "--cors <origins>",
       'replace the CORS rules with one for these comma-separated origins; "" removes them',
@@ -87,7 +90,7 @@ function registerSet(group: Command): void {
       } = flags;
       const quota = (bytesMax ?? objectsMax) === undefined ? undefined : { bytesMax, objectsMax };
       const cors = origins && (origins.length === 0 ? [] : [createCorsRule(origins)]);
-      const input = { bucket, isVersioned, quota, cors, tags };
+      const input = { bucket, isVersioned, quota, cors, tags, storageClass: flags.class };
       await print(flags, await perform(flags, updateBucket, input), formatBucket);
     });
 }
@@ -171,7 +174,7 @@ function accessCell({ isPublic, settings }: BucketRow): Cell {
 
 function formatBucket(bucket: BucketView, options: TableOptions): string[] {
   const { usage } = bucket;
-  const { quota = {}, grants = [], cors = [], tags = [] } = bucket.settings ?? {};
+  const { quota = {}, grants = [], cors = [], tags = [], storageClass = "-", conversion } = bucket.settings ?? {};
   return formatFields(
     [
       ["bucket", sanitize(formatBucketName(bucket))],
@@ -185,6 +188,8 @@ function formatBucket(bucket: BucketView, options: TableOptions): string[] {
       ],
       ["quota", formatS3Quota({ quota })],
       ["versioning", bucket.versioning],
+["class", storageClass],
+...(conversion ? listField("conversion", [sanitize(formatConversion(conversion))]) : []),
       ["public", bucket.isPublic ? { text: "yes", style: "warning" } : "no"],
       ...listField("grants", grants.map(formatGrant)),
       ...listField(

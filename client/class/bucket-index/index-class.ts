@@ -7,21 +7,7 @@
  * deferred delete is an entry in the GC queue.
  */
 
-import {
-  bool,
-  bytes,
-  type Codec,
-  list,
-  oneOf,
-  optional,
-  record,
-  str,
-  type TypeOf,
-  u16,
-  u32,
-  u53,
-  union,
-} from "../../../cluster/wire/codec.ts";
+import { bool, bytes, type Codec, list, oneOf, optional, record, str, type TypeOf, u16, u32, u53, union, map } from "../../../cluster/wire/codec.ts";
 import { boundedString, cleanup, declareClass, mutation, query } from "../class-method.ts";
 import {
   id,
@@ -172,6 +158,8 @@ export const MAX_INLINE_BYTES = 16 << 10;
 export const MAX_RESERVED_IDS = 1_000;
 /** Age at which a reserved stripe can no longer commit. OSDs recognize retries for as long (O4). */
 export const RESERVATION_EXPIRY_MS = 10 * 60_000;
+/** Maximum segments that one call of `transition` replaces. */
+export const MAX_MOVED_SEGMENTS = 64;
 /** Maximum entity tags in one condition. */
 export const MAX_ETAGS = 100;
 
@@ -450,6 +438,18 @@ export const indexClass = declareClass("bucket-index", {
   ),
   abortUpload: cleanup({ ...mutationFields, upload: id }, {}),
 
+  /** Replaces segments of a version with their copies in another pool (invariant G30). */
+  transition: mutation(
+    {
+      ...mutationFields,
+      sequence: u53,
+      /** The stripe ID of each copy, by the ID that it replaces. */
+      moved: map(str, str, { max: MAX_MOVED_SEGMENTS }),
+      /** Set in the last call for the version. */
+      storageClass: optional(str),
+    },
+    {},
+  ),
   /** Lifecycle expiration. In a versioned bucket, a current version gets a delete marker. */
   expireVersion: cleanup(
     {

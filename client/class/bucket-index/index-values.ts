@@ -43,6 +43,15 @@ const segmentFields = { stripes: str, size: u53, part: u16 } as const;
 const segment = record({ ...segmentFields, runs: stripeRuns });
 export type Segment = TypeOf<typeof segment>;
 
+/**
+ * A transition copies a segment to the ID `<original ID>~<tag>@<pool ID>`. Encryption keys and read
+ * leases refer to the original ID, which never changes (invariant G31).
+ */
+export function originalStripesId(id: string): string {
+  const end = id.indexOf("~");
+  return end < 0 ? id : id.slice(0, end);
+}
+
 /** Returns the stripe that contains an offset of a segment, with its start and its full size. */
 export function findStripe({ runs = [] }: Pick<Segment, "runs">, offset: number) {
   let [index, start, bytes] = [0, 0, STRIPE_BYTES];

@@ -22,6 +22,7 @@ import { type Bucket, hasCode, isGatewayBlocked, send } from "./s3.ts";
 import { BucketSettings, readVersioning } from "./settings.tsx";
 import { AccessBadges, SharedPrefixes, SharingTab } from "./sharing.tsx";
 import { DropTarget, UploadButtons } from "./upload-inputs.tsx";
+import { StorageClassCard } from "./storage-class.tsx";
 import "./buckets.css";
 
 export function BucketsPage() {
@@ -146,7 +147,10 @@ function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
         {settings && <Tabs label="Bucket" tabs={tabs} />}
         {settings && tab === "sharing" && <SharingTab bucket={bucket} settings={settings} />}
         {settings && tab === "settings" && (
-          <QuotaAndTags bucket={bucket} settings={settings} usage={usage} />
+          <>
+<QuotaAndTags bucket={bucket} settings={settings} usage={usage} />
+<StorageClassCard bucket={bucket} settings={settings} />
+</>
         )}
         {tab === "settings" && !granted && (
           <BucketSettings bucket={bucket} versioning={versioning} />

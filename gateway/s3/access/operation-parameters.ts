@@ -8,7 +8,6 @@
  */
 import type { ObjectLock } from "../../../client/class/bucket-index/index-values.ts";
 import { REDIRECT_HEADER } from "../../../client/s3/protocol/object-headers.ts";
-import { STANDARD } from "../../service/storage-classes.ts";
 import type { BucketName } from "../../store/bucket-record.ts";
 import {
   type DeleteCondition,
@@ -62,7 +61,7 @@ interface RoutedRequest {
   readonly nowMs: number;
 }
 
-type Reader = (routed: RoutedRequest) => OperationParameters;
+type Reader = (routed: RoutedRequest, defaultClass: string) => OperationParameters;
 
 const version: Reader = ({ route }) => ({ versionId: route.query.get("versionId") });
 const acl: Reader = ({ request }) => ({ acl: selectAclHeaders(request.headers) });
@@ -79,10 +78,10 @@ const conditionalWrite: Reader = ({ request }) => ({
   condition: readWriteCondition(request),
 });
 
-const newObject: Reader = ({ request: { headers }, nowMs }) => ({
+const newObject: Reader = ({ request: { headers }, nowMs }, defaultClass) => ({
   acl: selectAclHeaders(headers),
   encryption: encryptionParameters(headers),
-  storageClass: headers["x-amz-storage-class"] ?? STANDARD,
+  storageClass: headers["x-amz-storage-class"] ?? defaultClass,
   redirectLocation: headers[REDIRECT_HEADER],
   lock: readLockHeaders(headers, nowMs),
 });
@@ -126,8 +125,8 @@ const READERS: Partial<Record<Operation, readonly Reader[]>> = {
 };
 
 /** Throws an S3Error if a parameter is malformed. */
-export function readParameters(routed: RoutedRequest): OperationParameters {
+export function readParameters(routed: RoutedRequest, defaultClass: string): OperationParameters {
   const parameters = {};
-  for (const read of READERS[routed.route.operation] ?? []) Object.assign(parameters, read(routed));
+  for (const read of READERS[routed.route.operation] ?? []) Object.assign(parameters, read(routed, defaultClass));
   return parameters;
 }

@@ -55,7 +55,7 @@ interface Setting<T> {
   readonly codec: Codec<T>;
   /** Maximum size of the document, if lower than the general limit for XML. */
   readonly maxBytes?: number;
-  read(body: XmlElement, bucket: Bucket): T;
+  read(body: XmlElement, bucket: Bucket, call: ApiCall): T;
   write(value: T): XmlNode;
   /** The error returned if the bucket has no such configuration. */
   readonly notFoundCode: S3ErrorCode;
@@ -71,7 +71,7 @@ function settingHandlers<T>({ name, codec, maxBytes, read, write, notFoundCode }
     async put(call: ApiCall): Promise<S3Response> {
       await call.authorizeBucket();
       const body = await call.readXml(maxBytes);
-      await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket)));
+      await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket, call)));
       return OK;
     },
     remove: (call: ApiCall) => removeSetting(call, name),
@@ -124,7 +124,11 @@ export const bucketEncryption = {
 export const bucketLifecycle = settingHandlers({
   name: "lifecycle",
   codec: storedLifecycle,
-  read: readLifecycle,
+  read(body, _, { gateway }) {
+    const rules = readLifecycle(body);
+    for (const { storageClass } of rules.flatMap(({ transitions = [] }) => transitions)) gateway.objects.resolveStorageClass(storageClass);
+    return rules;
+  },
   write: lifecycleXml,
   notFoundCode: "NoSuchLifecycleConfiguration",
 });

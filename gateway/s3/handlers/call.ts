@@ -56,6 +56,7 @@ import {
 import type { Route } from "../protocol/route.ts";
 import type { Gateway } from "./gateway.ts";
 import { getAccessSettings } from "./stored-settings.ts";
+import { getClassSetting, STANDARD } from "../../service/storage-classes.ts";
 
 /** Default size limit of a document that is parsed within one event-loop turn. */
 const MAX_SMALL_DOCUMENT_BYTES = 256 << 10;
@@ -142,7 +143,7 @@ export class ApiCall implements CommitGuard {
 
   /** The values that policy conditions test, and that the handler must execute (invariant G21). */
   get parameters(): OperationParameters {
-    this.#parameters ??= readParameters(this.options);
+    this.#parameters ??= readParameters(this.options, this.#bucket === undefined ? STANDARD : getClassSetting(this.#bucket).name);
     return this.#parameters;
   }
 

@@ -147,8 +147,8 @@ function toTarget(
 ): UploadTarget {
   // Some clients repeat the encryption headers in every request of an encrypted upload.
   if (envelope === undefined) rejectEncryptionRequest(call.headers);
-  const { storageClass } = record;
-  return { key: call.key, storageClass, upload: id, envelope, customerKey: readCustomerKey(call) };
+  const { storageClass, createdMs } = record;
+  return { key: call.key, storageClass, createdMs, upload: id, envelope, customerKey: readCustomerKey(call) };
 }
 
 export async function uploadPart(call: ApiCall): Promise<S3Response> {

@@ -9,13 +9,12 @@ import {
   optionalChild,
   optionalText,
   readXml,
-  requiredChild,
   requiredText,
   type XmlElement,
   type XmlSource,
 } from "../../../client/s3/protocol/xml-reader.ts";
 import { optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
-import { type LifecycleFilter, type LifecycleRule, MAX_LIFECYCLE_RULES } from "./lifecycle.ts";
+import { type LifecycleFilter, type LifecycleRule, MAX_LIFECYCLE_RULES, type LifecycleTransition, MAX_RULE_TRANSITIONS } from "./lifecycle.ts";
 import { MAX_BUCKET_TAGS, readTag, tagXml, validateTags } from "./tagging.ts";
 
 const MAX_ID_LENGTH = 255;
@@ -73,9 +72,9 @@ function readRule(rule: XmlElement, id: string): LifecycleRule {
     ...readExpiration(optionalChild(rule, "Expiration")),
     ...readNoncurrent(optionalChild(rule, "NoncurrentVersionExpiration")),
     abortDays: readAbort(optionalChild(rule, "AbortIncompleteMultipartUpload")),
+transitions: readTransitions(rule),
   };
-  checkTransitions(rule);
-  if (!ACTIONS.some((name) => optionalChild(rule, name) !== undefined)) {
+  if (!parsed.transitions && !ACTIONS.some((name) => optionalChild(rule, name) !== undefined)) {
     throw new S3Error("InvalidRequest", "At least one action needs to be specified in a rule.");
   }
   checkFilterAllowed(parsed);
@@ -153,16 +152,38 @@ function readAbort(element: XmlElement | undefined): number | undefined {
   return readDays(requiredText(element, "DaysAfterInitiation"), days);
 }
 
-/** Transitions are not implemented, but validation errors take precedence over NotImplemented. */
-function checkTransitions(rule: XmlElement): void {
-  const transitions = TRANSITIONS.flatMap((name) => childrenNamed(rule, name));
-  for (const transition of transitions) {
-    const date = optionalText(transition, "Date");
-    if (date !== undefined) readDate(date);
-    requiredChild(transition, "StorageClass");
-  }
-  if (transitions.length === 0) return;
-  throw new S3Error("NotImplemented", "Lifecycle transitions are not implemented.");
+function readTransitions(rule: XmlElement): LifecycleRule["transitions"] {
+  const transitions = [
+    ...childrenNamed(rule, "Transition").map(readTransition),
+    ...childrenNamed(rule, "NoncurrentVersionTransition").map(readNoncurrentTransition),
+  ];
+  if (transitions.length > MAX_RULE_TRANSITIONS) throw invalid(`A rule can have at most ${MAX_RULE_TRANSITIONS} transitions.`);
+  const targets = new Set(transitions.map((each) => `${each.isNoncurrent} ${each.storageClass}`));
+  if (targets.size < transitions.length) throw invalid("'StorageClass' must be different for the transitions of a rule.");
+  return transitions.length === 0 ? undefined : transitions;
+}
+
+function readTransition(element: XmlElement): LifecycleTransition {
+  checkChildren(element, "Days", "Date", "StorageClass");
+  const [days, date] = [optionalText(element, "Days"), optionalText(element, "Date")];
+  if ((days === undefined) === (date === undefined)) throw malformedXml("Transition must have exactly one of Days and Date.");
+  return {
+    storageClass: requiredText(element, "StorageClass"),
+    isNoncurrent: false,
+    days: days === undefined ? undefined : readInteger(days, "Days"),
+    atMs: date === undefined ? undefined : readDate(date),
+  };
+}
+
+function readNoncurrentTransition(element: XmlElement): LifecycleTransition {
+  checkChildren(element, "NoncurrentDays", "NewerNoncurrentVersions", "StorageClass");
+  const retained = optionalText(element, "NewerNoncurrentVersions");
+  return {
+    storageClass: requiredText(element, "StorageClass"),
+    isNoncurrent: true,
+    days: readInteger(requiredText(element, "NoncurrentDays"), "NoncurrentDays"),
+    retainedVersions: retained === undefined ? undefined : readInteger(retained, "NewerNoncurrentVersions"),
+  };
 }
 
 /** Multipart uploads and delete markers have no tags or size to filter on. */
@@ -222,11 +243,23 @@ function ruleXml(rule: LifecycleRule): XmlNode {
     ["ID", rule.id],
     rule.hasLegacyPrefix ? ["Prefix", rule.filter.prefix ?? ""] : filterXml(rule.filter),
     ["Status", rule.isEnabled ? "Enabled" : "Disabled"],
+...(rule.transitions ?? []).map(transitionXml),
     ...optionalNode("Expiration", unlessEmpty(expiration)),
     ...optionalNode("NoncurrentVersionExpiration", unlessEmpty(noncurrent)),
     ...optionalNode("AbortIncompleteMultipartUpload", unlessEmpty(abort)),
   ];
   return ["Rule", content];
+}
+
+function transitionXml(transition: LifecycleTransition): XmlNode {
+  const { storageClass, isNoncurrent, days, atMs, retainedVersions } = transition;
+  const content: readonly XmlNode[] = [
+    ...optionalNode(isNoncurrent ? "NoncurrentDays" : "Days", days),
+    ...optionalNode("Date", atMs === undefined ? undefined : formatIsoTime(atMs)),
+    ...optionalNode("NewerNoncurrentVersions", retainedVersions),
+    ["StorageClass", storageClass],
+  ];
+  return [isNoncurrent ? "NoncurrentVersionTransition" : "Transition", content];
 }
 
 function filterXml({ prefix, tags, sizeGreaterThan, sizeLessThan }: LifecycleFilter): XmlNode {

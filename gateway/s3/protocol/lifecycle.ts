@@ -1,4 +1,4 @@
-/** Lifecycle rules: their stored form, and whether they expire a given version or upload. */
+/** Lifecycle rules: their stored form, and whether they expire or move a given version or upload. */
 
 import { DAY_MS, formatHttpDate } from "../../../client/s3/protocol/timestamp.ts";
 import { encodeUri } from "../../../client/s3/protocol/uri.ts";
@@ -11,11 +11,12 @@ import {
   type TypeOf,
   u53,
 } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
+import { versioned, extended } from "../../../cluster/wire/versioned.ts";
 import { cachePerBucket, readSetting } from "../../store/buckets.ts";
 import { type Tags, tagList } from "./tagging.ts";
 
 export const MAX_LIFECYCLE_RULES = 1000;
+export const MAX_RULE_TRANSITIONS = 16;
 
 /** An object must satisfy every condition that is set. */
 const lifecycleFilter = record({
@@ -26,7 +27,18 @@ const lifecycleFilter = record({
 });
 export type LifecycleFilter = TypeOf<typeof lifecycleFilter>;
 
-const lifecycleRule = record({
+const transition = record({
+  storageClass: str,
+  isNoncurrent: bool,
+  /** Exactly one of `days` and `atMs` is set. */
+  days: optional(u53),
+  atMs: optional(u53),
+  /** NewerNoncurrentVersions: how many noncurrent versions stay regardless of age. */
+  retainedVersions: optional(u53),
+});
+export type LifecycleTransition = TypeOf<typeof transition>;
+
+const ruleFields = {
   id: str,
   isEnabled: bool,
   filter: lifecycleFilter,
@@ -40,13 +52,18 @@ const lifecycleRule = record({
   /** NewerNoncurrentVersions: how many noncurrent versions to retain regardless of age. */
   retainedVersions: optional(u53),
   abortDays: optional(u53),
-});
+} as const;
+const lifecycleRule = record({ ...ruleFields, transitions: optional(list(transition, { max: MAX_RULE_TRANSITIONS })) });
 export type LifecycleRule = TypeOf<typeof lifecycleRule>;
 export const lifecycleRules = list(lifecycleRule, { max: MAX_LIFECYCLE_RULES });
-export const storedLifecycle = versioned(1, lifecycleRules);
+export const storedLifecycle = extended(versioned(1, list(record(ruleFields), { max: MAX_LIFECYCLE_RULES })), lifecycleRules, (rules) => rules.some(({ transitions }) => transitions !== undefined));
 
 export const getLifecycleRules = cachePerBucket(
   (bucket) => readSetting(bucket, "lifecycle", storedLifecycle) ?? [],
+);
+
+export const getTransitionRules = cachePerBucket((bucket) =>
+  getLifecycleRules(bucket).filter(({ isEnabled, transitions }) => isEnabled && transitions),
 );
 
 export interface LifecycleClock {
@@ -97,6 +114,27 @@ export function isVersionExpired(
       expiresAtMs <= clock.nowMs ||
       hasElapsed(modifiedAtMs, expirationDays, clock),
   );
+}
+
+/**
+ * Returns the class of the transition that became due last, if any is due. Classes have no order of
+ * their own, so a version stays in its class if a later transition would bring it back.
+ */
+export function selectTransition(
+  enabledRules: readonly LifecycleRule[],
+  version: LifecycleObject & Pick<LifecycleVersion, "noncurrent"> & { readonly storageClass: string },
+  { nowMs, dayMs }: LifecycleClock,
+): string | undefined {
+  const { noncurrent, modifiedAtMs } = version;
+  const { replacedAtMs: startAtMs = modifiedAtMs, newerCount = 0 } = noncurrent ?? {};
+  const object = { isDeleteMarker: false, ...version };
+  const schedule = enabledRules
+    .flatMap(({ filter, transitions = [] }) => (matchesFilter(filter, object) ? transitions : []))
+    .filter(({ isNoncurrent, retainedVersions = 0 }) => isNoncurrent === (noncurrent !== undefined) && newerCount >= retainedVersions)
+    .map(({ storageClass, days = 0, atMs = expiryTime(startAtMs, days, dayMs) }) => ({ storageClass, atMs }))
+    .sort((left, right) => left.atMs - right.atMs);
+  if (!schedule.some(({ atMs }) => atMs <= nowMs)) return undefined;
+  return schedule.findLast(({ storageClass, atMs }) => atMs <= nowMs || storageClass === version.storageClass)?.storageClass;
 }
 
 export interface LifecycleUpload {

@@ -306,6 +306,11 @@ export const HEALTH_CODES = {
       "Lifecycle rules could not be applied to some buckets, so their objects expire late.",
     command: "kelp health --detail",
   },
+  TRANSITION_FAILED: {
+    severity: WARN,
+    explanation: "Some objects could not be moved to another storage class. They stay where they are, and the gateways retry.",
+    command: "kelp health --detail",
+  },
   NOTIFICATIONS_DELAYED: {
     severity: WARN,
     explanation:

@@ -121,6 +121,7 @@ function* versionChecks({ mixedVersions }: HealthInput): Generator<HealthCheck> 
 const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   GC_FAILED: "the last garbage collection pass had errors",
   GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
+  TRANSITION_FAILED: "objects could not be moved to another storage class",
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
   NOTIFICATIONS_DELAYED: "bucket notifications are delayed",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",

@@ -180,18 +180,19 @@ export class KeyVersions {
     this.#setEntry({ version: newest, noncurrentCount, nullSequence });
   }
 
-  /** Replaces a version's details (such as its ACL or tags), its extras, or both. */
+  /** Replaces a version's details (such as its ACL or tags), its extras or its storage class. */
   amend(
     version: IndexedVersion,
     {
       stored,
       extras = version.extras,
-    }: { stored?: StoredDetails } & Pick<IndexedVersion, "extras">,
+storageClass = version.summary.storageClass,
+    }: { stored?: StoredDetails; storageClass?: string | undefined } & Pick<IndexedVersion, "extras">,
   ): void {
     const { sequence, detailsSize: oldSize } = version;
     const detailsSize =
       stored === undefined ? oldSize : this.#setDetails(sequence, stored, oldSize);
-    const amended = { ...version, detailsSize, extras };
+    const amended = { ...version, summary: { ...version.summary, storageClass }, detailsSize, extras };
     this.#updateExpiry(sequence, version, amended);
     const entry = assertDefined(this.#entry, "the key's current entry");
     if (sequence === entry.version.sequence) this.#setEntry({ ...entry, version: amended });
@@ -265,6 +266,15 @@ export function deferSegments(
   if (segments.length === 0) return;
   const stripes = segments.map((each) => ({ id: each.stripes, count: stripeCount(each) }));
   deferDelete(omap, stripes, { bytes: segments.reduce((sum, { size }) => sum + size, 0) });
+}
+
+/**
+ * Queues the segments that a transition has replaced. A read pins only the first segment of its
+ * manifest, so the entry also names that segment, with no stripes to delete (invariant G31).
+ */
+export function deferMovedSegments(omap: KeyOmap, moved: readonly Segment[], [first]: readonly Segment[]): void {
+  if (first === undefined || moved.length === 0) return;
+  deferSegments(omap, [{ stripes: first.stripes, size: 0 }, ...moved]);
 }
 
 function maxStripeBytes(stripes: readonly Stripes[]): number {

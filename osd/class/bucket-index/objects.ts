@@ -15,7 +15,7 @@ import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { recordEvent } from "./events.ts";
-import { deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
+import { deleteMarkerSummary, KeyVersions, deferMovedSegments } from "./key-versions.ts";
 import { changeLock, checkDeletable } from "./object-lock.ts";
 import { checkReservation } from "./reservations.ts";
 import {
@@ -151,6 +151,28 @@ export const objectMethods = {
     const { omap, versions, version } = await openVersion(context, request);
     const lock = changeLock(context, version.extras?.lock, request);
     versions.amend(version, { extras: { ...version.extras, lock } });
+    omap.shard.save();
+    return {};
+  },
+
+  /** Amends the version as it is now, so that concurrent changes to its tags or lock survive. */
+  async transition(context, { sequence, moved, storageClass, ...request }) {
+    const omap = openForMutation(context, request);
+    const versions = await KeyVersions.read(omap);
+    const version = await versions.find({ type: "sequence", sequence });
+    const stored = version && (await versions.details(version));
+    if (version === undefined || stored === undefined) return failWith(context, "NO_VERSION");
+    const manifest = stored.data.type === "striped" ? stored.data.segments : [];
+    const replaced = manifest.filter(({ stripes }) => moved.has(stripes));
+    if (replaced.length !== moved.size) failWith(context, "PRECONDITION");
+    for (const copy of moved.values()) await consumeIntent(omap, copy);
+    deferMovedSegments(omap, replaced, manifest);
+    const segments = manifest.map((segment) => {
+      const stripes = moved.get(segment.stripes);
+      return stripes === undefined ? segment : { stripes, size: segment.size, part: segment.part };
+    });
+    const data = { type: "striped", segments } as const;
+    versions.amend(version, { storageClass, ...(moved.size > 0 && { stored: { ...stored, data } }) });
     omap.shard.save();
     return {};
   },

@@ -49,6 +49,8 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "user.remove": "user rm one --yes",
   "bucket.change": ["", { input: { method: "PUT", bucket: "one" } }],
   "bucket.update": "bucket set two --versioning --quota 1G --cors * --tags a=b",
+"bucket.conversion.start": "bucket convert two --class STANDARD_IA --detach",
+"bucket.conversion.cancel": "bucket convert two --cancel",
   "bucket.grant": "bucket grant two --group one --write --prefix a/",
   "bucket.revoke": "bucket revoke two --group one",
   "account.key.create": ["", { input: { scope: { bucket: "one", access: "read" } } }],

@@ -121,6 +121,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   NOTIFICATIONS_DELAYED: {
     jobAlerts: [{ code: "NOTIFICATIONS_DELAYED", count: 1, details: ["webhook a"] }],
   },
+  TRANSITION_FAILED: { jobAlerts: [{ code: "TRANSITION_FAILED", count: 1, details: ["full"] }] },
   LIFECYCLE_FAILED: { jobAlerts: [{ code: "LIFECYCLE_FAILED", count: 1, details: ["timeout"] }] },
   SNAPSHOT_STALE: { jobAlerts: [{ code: "SNAPSHOT_STALE", count: 1, details: ["timeout"] }] },
   CERTIFICATE_EXPIRING: { jobAlerts: [{ code: "CERTIFICATE_EXPIRING", count: 1, details: ["a"] }] },

@@ -1,0 +1,197 @@
+/**
+ * Moves one version to another storage class (invariants G30 and G31).
+ *
+ *   record an intent -> copy a segment's stripes under a new ID -> swap the segment in the index
+ *
+ * Stripes are copied as they are stored, so a transition needs no encryption key. A multipart
+ * version moves in batches of segments, and an interruption loses only the current batch. Garbage
+ * collection removes the copies of a failed batch when their intents expire.
+ */
+import { createHash } from "node:crypto";
+import { indexClass, MAX_MOVED_SEGMENTS } from "../../client/class/bucket-index/index-class.ts";
+import { type IndexedVersion, originalStripesId, type Segment, STRIPE_BYTES, type StoredDetails, type Stripes, stripeCount } from "../../client/class/bucket-index/index-values.ts";
+import { splitRange } from "../../client/striping.ts";
+import { waitForAll } from "../../cluster/base/concurrency.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { decode } from "../../cluster/wire/codec.ts";
+import { retryOnConflict, ServiceError } from "../service-error.ts";
+import type { Bucket } from "../store/buckets.ts";
+import { isIndexError } from "../store/operation.ts";
+import { poolOfStripes, readSmallRange, type StripeFormat, stripesIdInPool, writeStripe } from "../store/stripes.ts";
+import { toEncryptedRange } from "./data-key.ts";
+import { INTENT_RENEW_MS } from "./object-data.ts";
+import { objectMetadata } from "./object-metadata.ts";
+import type { ObjectServiceOptions } from "./object-service.ts";
+import { resolveStorageClass } from "./storage-classes.ts";
+
+/** The data that a transition holds in memory. */
+export const WINDOW_BYTES = 4 * STRIPE_BYTES;
+/** Each commit rewrites a manifest of up to 1 MiB, so small parts are committed together. */
+const BATCH_BYTES = 256 << 20;
+/** 48 bits tell the copies of one segment apart. 10,000 whole IDs would not fit in a manifest. */
+const COPY_TAG_LENGTH = 8;
+
+const CIPHERTEXT: StripeFormat = { toStoredRange: toEncryptedRange, decode: (_, stored) => stored };
+
+export interface TransitionOptions {
+  readonly gateway: Pick<ObjectServiceOptions, "buckets" | "readers" | "stripes" | "findClassPool" | "clock" | "newId">;
+  /** Returns why transitions must not write to the pool now, if there is a reason. */
+  readonly findPoolProblem: (pool: PoolId) => string | undefined;
+  /** Awaited before each window and each commit. Throws to abandon the transition. */
+  readonly pace: () => Promise<void>;
+  readonly batchBytes?: number;
+}
+
+export interface TransitionRequest {
+  readonly bucket: Bucket;
+  readonly key: string;
+  readonly sequence: number;
+  /** Returns the class that the version should have, or undefined to leave it alone. */
+  selectClass(current: Bucket, tags: Uint8Array): string | undefined;
+}
+
+/** No version can move to the class at present. */
+export class ClassUnavailableError extends Error {
+  override readonly name = "ClassUnavailableError";
+  readonly storageClass: string;
+
+  constructor(storageClass: string, cause: unknown) {
+    super(`cannot write to class ${storageClass}: ${cause instanceof Error ? cause.message : cause}`, { cause });
+    this.storageClass = storageClass;
+  }
+}
+
+export function poolOfClass({ gateway }: Pick<TransitionOptions, "gateway">, name: string): PoolId {
+  return resolveStorageClass(name, gateway.findClassPool) ?? gateway.stripes.pool;
+}
+
+/** Moves one batch. Returns the bytes that remain, or undefined if no further call is needed. */
+export async function transitionVersion(options: TransitionOptions, request: TransitionRequest): Promise<number | undefined> {
+  const { readers } = options.gateway;
+  const { bucket, key, sequence } = request;
+  try {
+    return await readers.withRead(async (read) => {
+      const selector = { type: "sequence", sequence } as const;
+      const { version, stored } = await bucket.index.callByKey(indexClass.get, key, { selector });
+      if (stored === undefined) throw new ServiceError("DATA_DAMAGED", "The version has no manifest.");
+      readers.pin(read, stored.data);
+      const storageClass = request.selectClass(bucket, stored.details.tags);
+      if (storageClass === undefined) return undefined;
+      return await new Transition(options, { version, stored, storageClass, ...request }).run();
+    });
+  } catch (error) {
+    if (!isIndexError(error, "NO_VERSION")) throw error;
+    return undefined;
+  }
+}
+
+interface TransitionPlan extends TransitionRequest {
+  readonly version: IndexedVersion;
+  readonly stored: StoredDetails;
+  readonly storageClass: string;
+}
+
+class Transition {
+  readonly #options: TransitionOptions;
+  readonly #plan: TransitionPlan;
+  readonly #pool: PoolId;
+  readonly #isEncrypted: boolean;
+  readonly #intents: Stripes[] = [];
+  #renewedAtMs: number;
+
+  constructor(options: TransitionOptions, plan: TransitionPlan) {
+    this.#options = options;
+    this.#plan = plan;
+    this.#pool = poolOfClass(options, plan.storageClass);
+    this.#isEncrypted = decode(objectMetadata, plan.stored.details.metadata).envelope !== undefined;
+    this.#renewedAtMs = options.gateway.clock.nowMs();
+  }
+
+  async run(): Promise<number | undefined> {
+    const { gateway, batchBytes = BATCH_BYTES } = this.#options;
+    const { version, stored, storageClass } = this.#plan;
+    const misplaced = (stored.data.type === "striped" ? stored.data.segments : []).filter(
+      ({ stripes, size }) => size > 0 && (poolOfStripes(stripes) ?? gateway.stripes.pool) !== this.#pool,
+    );
+    if (misplaced.length === 0 && version.summary.storageClass === storageClass) return undefined;
+    const misplacedBytes = misplaced.reduce((sum, { size }) => sum + size, 0);
+    const moved = new Map<string, string>();
+    let movedBytes = 0;
+    for (const segment of misplaced.slice(0, MAX_MOVED_SEGMENTS)) {
+      moved.set(segment.stripes, await this.#copySegment(segment));
+      movedBytes += segment.size;
+      if (movedBytes >= batchBytes) break;
+    }
+    const isLast = moved.size === misplaced.length;
+    if (!(await this.#commit(moved, isLast))) return misplacedBytes;
+    return isLast ? undefined : misplacedBytes - movedBytes;
+  }
+
+  /** Returns the ID of the copy, whose stripes have the full size whatever those of the source have. */
+  async #copySegment(segment: Segment): Promise<string> {
+    const { stripes, newId } = this.#options.gateway;
+    const { version, storageClass } = this.#plan;
+    const { size, part } = segment;
+    const tag = createHash("sha256").update(newId()).digest("base64url").slice(0, COPY_TAG_LENGTH);
+    const id = stripesIdInPool(`${originalStripesId(segment.stripes)}~${tag}`, this.#pool);
+    const format = this.#isEncrypted ? CIPHERTEXT : undefined;
+    // The index has no digest of ciphertext or of a single part. The OSDs' checksums cover those.
+    const md5 = this.#isEncrypted || part > 0 ? undefined : createHash("md5");
+    for (let offset = 0; offset < size; offset += WINDOW_BYTES) {
+      await this.#options.pace();
+      const problem = this.#options.findPoolProblem(this.#pool);
+      if (problem !== undefined) throw new ClassUnavailableError(storageClass, problem);
+      const window = { offset, length: Math.min(WINDOW_BYTES, size - offset) };
+      const copies = await waitForAll(
+        Array.from(splitRange(window, STRIPE_BYTES), async ({ index, length }) => {
+          const range = { offset: index * STRIPE_BYTES, length };
+          return { index, data: await readSmallRange(stripes, [segment], range, format) };
+        }),
+      );
+      for (const { data } of copies) md5?.update(data);
+      await this.#renewIntents();
+      if (offset === 0) await this.#recordIntent({ id, count: stripeCount({ size }) });
+      await waitForAll(copies.map(({ index, data }) => writeStripe(stripes, { id, index, offset: 0 }, [data]))).catch((cause: unknown) => {
+        throw new ClassUnavailableError(storageClass, cause);
+      });
+    }
+    if (md5 !== undefined && md5.digest("hex") !== version.summary.etag)
+      throw new ServiceError("DATA_DAMAGED", "The stored data does not match its ETag.");
+    return id;
+  }
+
+  async #recordIntent(stripes: Stripes): Promise<void> {
+    const { bucket, key } = this.#plan;
+    await bucket.index.callByKey(indexClass.intend, key, { stripes, isRenewal: false });
+    this.#intents.push(stripes);
+  }
+
+  async #renewIntents(): Promise<void> {
+    const { bucket, key } = this.#plan;
+    const nowMs = this.#options.gateway.clock.nowMs();
+    if (nowMs - this.#renewedAtMs < INTENT_RENEW_MS) return;
+    for (const stripes of this.#intents)
+      await bucket.index.callByKey(indexClass.intend, key, { stripes, isRenewal: true });
+    this.#renewedAtMs = nowMs;
+  }
+
+  /** Returns false if the target has changed, or another gateway has moved a segment first. */
+  async #commit(moved: ReadonlyMap<string, string>, isLast: boolean): Promise<boolean> {
+    const { buckets } = this.#options.gateway;
+    const { bucket, key, sequence, stored, storageClass, selectClass } = this.#plan;
+    const input = { sequence, moved, storageClass: isLast ? storageClass : undefined };
+    await this.#options.pace();
+    try {
+      return await retryOnConflict(async () => {
+        const current = await buckets.refresh(bucket);
+        if (selectClass(current, stored.details.tags) !== storageClass) return false;
+        if (poolOfClass(this.#options, storageClass) !== this.#pool) return false;
+        await buckets.mutate(current, indexClass.transition, key, input);
+        return true;
+      });
+    } catch (error) {
+      if (!isIndexError(error, "PRECONDITION")) throw error;
+      return false;
+    }
+  }
+}
