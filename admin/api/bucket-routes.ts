@@ -20,7 +20,17 @@ import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";
 import { STANDARD } from "../../gateway/service/storage-classes.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import { allowsOwner } from "../../gateway/webhooks/webhook.ts";
-import { getBucket, grantAccess, listBuckets, openManagedBucket, revokeAccess, sumBucketUsage, updateBucket, convertBucket, cancelConversion } from "../operations/bucket-settings.ts";
+import {
+  cancelConversion,
+  convertBucket,
+  getBucket,
+  grantAccess,
+  listBuckets,
+  openManagedBucket,
+  revokeAccess,
+  sumBucketUsage,
+  updateBucket,
+} from "../operations/bucket-settings.ts";
 import {
   changeBucket,
   credentialsOf,
@@ -61,8 +71,8 @@ export function addBucketRoutes(routes: RouteContext): void {
   addRoute(routes, "GET /v1/buckets", listBuckets);
   addRoute(routes, "GET /v1/buckets/:bucket", getBucket);
   addRoute(routes, "PATCH /v1/buckets/:bucket", updateBucket);
-addRoute(routes, "POST /v1/buckets/:bucket/conversion", convertBucket);
-addRoute(routes, "DELETE /v1/buckets/:bucket/conversion", cancelConversion);
+  addRoute(routes, "POST /v1/buckets/:bucket/conversion", convertBucket);
+  addRoute(routes, "DELETE /v1/buckets/:bucket/conversion", cancelConversion);
   addRoute(routes, "POST /v1/buckets/:bucket/grants", grantAccess);
   addRoute(routes, "POST /v1/buckets/:bucket/revocations", revokeAccess);
   // Every open overview page polls this route, which reads the index of each bucket.

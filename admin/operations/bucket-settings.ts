@@ -4,6 +4,7 @@
  */
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
+import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import {
   isOperationError,
@@ -24,7 +25,9 @@ import {
   type Tags,
   validateTags,
 } from "../../gateway/s3/protocol/tagging.ts";
+import { BUILT_IN_CLASSES, getClassSetting } from "../../gateway/service/storage-classes.ts";
 import { isServiceError, retryOnConflict } from "../../gateway/service-error.ts";
+import { readProgress } from "../../gateway/store/bucket-class.ts";
 import {
   type BucketGrant,
   groupGranteeId,
@@ -39,18 +42,27 @@ import { type BucketSetting, bucketObjectName } from "../../gateway/store/bucket
 import { type Bucket, type Buckets, readSetting } from "../../gateway/store/buckets.ts";
 import { withPublicContainerGrant } from "../../gateway/swift/container-acl.ts";
 import { isGroupName } from "../../gateway/users/user.ts";
-import { type BucketEntry, type BucketSettingsView, type BucketView, bucketPageView, bucketView, type CorsRuleView, corsRuleView, granteeFields, tagsView, totalUsageView, type ConversionView } from "../view/bucket-schemas.ts";
+import {
+  type BucketEntry,
+  type BucketSettingsView,
+  type BucketView,
+  bucketPageView,
+  bucketView,
+  type ConversionView,
+  type CorsRuleView,
+  corsRuleView,
+  granteeFields,
+  tagsView,
+  totalUsageView,
+} from "../view/bucket-schemas.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
 import { json, type Shape, text } from "../view/json-schema.ts";
 import { accessFields, fullBucketName, quota } from "../view/schemas.ts";
+import { readClasses } from "./config.ts";
 import type { OperationContext } from "./context.ts";
 import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
 import { checkPrefix, mergeQuota, openUsers } from "./users.ts";
-import { BUILT_IN_CLASSES, getClassSetting } from "../../gateway/service/storage-classes.ts";
-import { readProgress } from "../../gateway/store/bucket-class.ts";
-import { readClasses } from "./config.ts";
-import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 
 const PAGE_SIZE = 20;
 
@@ -189,28 +201,49 @@ async function describeSettings(
     grants.push({ ...grant, isOrphaned: current?.granteeId !== granteeId });
   }
   const tags = readSetting(bucket, "tags", storedTags) ?? [];
-  return { grants, quota: getBucketQuota(bucket), cors: getCorsRules(bucket), tags, storageClass: getClassSetting(bucket).name, conversion: await describeConversion(context, bucket) };
+  return {
+    grants,
+    quota: getBucketQuota(bucket),
+    cors: getCorsRules(bucket),
+    tags,
+    storageClass: getClassSetting(bucket).name,
+    conversion: await describeConversion(context, bucket),
+  };
 }
 
-async function describeConversion(context: OperationContext, bucket: Bucket): Promise<ConversionView | undefined> {
+async function describeConversion(
+  context: OperationContext,
+  bucket: Bucket,
+): Promise<ConversionView | undefined> {
   const { conversion } = getClassSetting(bucket);
   if (conversion === undefined) return undefined;
   const { startedAtMs, keepsClasses } = conversion;
   const { index } = await openIndex(context);
   const { progress, rescanToken = EMPTY_BYTES } = await readProgress(index, bucket, conversion);
   const { objects = 0, bytes = 0, partialBytes = 0 } = progress ?? {};
-  const view = { startedAtMs, keepsClasses, scanned: { objects, bytes: bytes + partialBytes }, failures: 0 };
+  const view = {
+    startedAtMs,
+    keepsClasses,
+    scanned: { objects, bytes: bytes + partialBytes },
+    failures: 0,
+  };
   if (progress === undefined) return { ...view, state: "running" };
   const { isConverted, isScanning, failures, firstFailure, blockedBy } = progress;
-  if (isConverted) return { ...view, state: equalBytes(rescanToken, progress.rescanToken) ? "done" : "running" };
+  if (isConverted)
+    return { ...view, state: equalBytes(rescanToken, progress.rescanToken) ? "done" : "running" };
   if (blockedBy !== undefined) return { ...view, state: "waiting", failures, problem: blockedBy };
   return { ...view, state: isScanning ? "running" : "incomplete", failures, problem: firstFailure };
 }
 
-async function checkStorageClass({ session }: OperationContext, name: string | undefined): Promise<void> {
+async function checkStorageClass(
+  { session }: OperationContext,
+  name: string | undefined,
+): Promise<void> {
   if (name === undefined || BUILT_IN_CLASSES.includes(name)) return;
   if ((await readClasses(session.client)).has(name)) return;
-  throw usageError(`storage class ${JSON.stringify(name)} is not defined; define it with kelp gateway class set`);
+  throw usageError(
+    `storage class ${JSON.stringify(name)} is not defined; define it with kelp gateway class set`,
+  );
 }
 
 export const convertBucket = defineOperation({
@@ -219,7 +252,12 @@ export const convertBucket = defineOperation({
   allow,
   input: {
     bucket: fullBucketName,
-    storageClass: json.optional(json.string({ description: "Also becomes the default class. If omitted, each object moves to the present pool of its own class." })),
+    storageClass: json.optional(
+      json.string({
+        description:
+          "Also becomes the default class. If omitted, each object moves to the present pool of its own class.",
+      }),
+    ),
   },
   output: bucketView,
   async run(context, { bucket: name, storageClass }) {
@@ -236,7 +274,8 @@ export const convertBucket = defineOperation({
     });
     return await describeBucket(context, name);
   },
-  audit: ({ storageClass }, bucket) => `started converting bucket ${formatBucketName(bucket)}${storageClass ? ` to class ${storageClass}` : ""}`,
+  audit: ({ storageClass }, bucket) =>
+    `started converting bucket ${formatBucketName(bucket)}${storageClass ? ` to class ${storageClass}` : ""}`,
 });
 
 export const cancelConversion = defineOperation({
@@ -246,7 +285,9 @@ export const cancelConversion = defineOperation({
   input: { bucket: fullBucketName },
   output: bucketView,
   async run(context, { bucket: name }) {
-    await editBucket(context, name, (buckets, bucket) => buckets.setStorageClass(bucket, getClassSetting(bucket).name));
+    await editBucket(context, name, (buckets, bucket) =>
+      buckets.setStorageClass(bucket, getClassSetting(bucket).name),
+    );
     return await describeBucket(context, name);
   },
   audit: (_, bucket) => `stopped converting bucket ${formatBucketName(bucket)}`,
@@ -263,7 +304,7 @@ export const updateBucket = defineOperation({
       quota,
       cors: json.array(corsRuleView),
       tags: tagsView,
-storageClass: text,
+      storageClass: text,
     }),
   },
   output: bucketView,
@@ -271,9 +312,11 @@ storageClass: text,
     if (quota !== undefined && context.caller.role === "apiUser")
       throw new OperationError("DENIED", "only an admin can change a bucket's quota");
     if ((isVersioned ?? quota ?? cors ?? tags ?? storageClass) === undefined)
-      throw usageError("nothing to change; specify versioning, a quota, a class, CORS rules or tags");
+      throw usageError(
+        "nothing to change; specify versioning, a quota, a class, CORS rules or tags",
+      );
     const settings = encodeSettings(cors, tags);
-await checkStorageClass(context, storageClass);
+    await checkStorageClass(context, storageClass);
     // Versioning comes first, because it is the only change that the bucket's state can forbid.
     if (isVersioned !== undefined) {
       await editBucket(context, name, (buckets, bucket) => {
@@ -287,17 +330,24 @@ await checkStorageClass(context, storageClass);
         return buckets.set(bucket, "quota", encode(storedQuota, merged));
       });
     }
-if (storageClass !== undefined) {
-await editBucket(context, name, async (buckets, bucket) => {
-if (storageClass !== getClassSetting(bucket).name) await buckets.setStorageClass(bucket, storageClass);
-});
-}
+    if (storageClass !== undefined) {
+      await editBucket(context, name, async (buckets, bucket) => {
+        if (storageClass !== getClassSetting(bucket).name)
+          await buckets.setStorageClass(bucket, storageClass);
+      });
+    }
     for (const [setting, value] of settings)
       await editBucket(context, name, (buckets, bucket) => buckets.set(bucket, setting, value));
     return await describeBucket(context, name);
   },
   audit: ({ isVersioned, quota, cors, tags, storageClass }, bucket) => {
-    const changes = { isVersioned, quota, storageClass, corsRules: cors?.length, tags: tags?.length };
+    const changes = {
+      isVersioned,
+      quota,
+      storageClass,
+      corsRules: cors?.length,
+      tags: tags?.length,
+    };
     return `changed bucket ${formatBucketName(bucket)}: ${JSON.stringify(changes)}`;
   },
 });

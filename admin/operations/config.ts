@@ -18,18 +18,18 @@ import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
-import { readRecordedPools } from "../../gateway/store/pools.ts";
-import { formatUnknownName } from "../view/did-you-mean.ts";
-import { json, text } from "../view/json-schema.ts";
 import { listPools } from "../view/pools.ts";
-import { CONFIG_TABLES, describeSettings, resolveSettings } from "../view/settings.ts";
-import { defineOperation } from "./operation.ts";
-import { guardSetting } from "./safeguards.ts";
 import { BUILT_IN_CLASSES } from "../../gateway/service/storage-classes.ts";
 import { storedClass } from "../../gateway/store/bucket-class.ts";
 import { readSetting } from "../../gateway/store/buckets.ts";
+import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { formatBucketName } from "../view/buckets.ts";
-import { type OperationContext } from "./context.ts";
+import { formatUnknownName } from "../view/did-you-mean.ts";
+import { json, text } from "../view/json-schema.ts";
+import { CONFIG_TABLES, describeSettings, resolveSettings } from "../view/settings.ts";
+import type { OperationContext } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+import { guardSetting } from "./safeguards.ts";
 
 const CLASSES_KEY = { who: "gateway", name: "storage-classes" } as const;
 const CLASSES = gatewayConfig.storageClasses;
@@ -122,11 +122,11 @@ export const removeStorageClass = defineOperation({
   allow: [],
   input: { name: text },
   async run(context, { name }) {
-const { client } = context.session;
+    const { client } = context.session;
     const classes = await readClasses(client);
     const noun = { kind: "class", plural: "classes" };
     if (!classes.delete(name)) throw usageError(formatUnknownName(noun, name, [...classes.keys()]));
-await checkNotDefault(context, name);
+    await checkNotDefault(context, name);
     await writeClasses(client, classes);
     return { name };
   },

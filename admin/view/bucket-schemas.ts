@@ -53,12 +53,21 @@ const conversionView = json.object({
   keepsClasses: json.boolean({ description: "Each object moves to the pool of its own class." }),
   scanned: usageView,
   failures: count,
-  problem: json.optional(json.string({ description: "Why the conversion waits, or its first failure." })),
+  problem: json.optional(
+    json.string({ description: "Why the conversion waits, or its first failure." }),
+  ),
 });
 export type ConversionView = View<typeof conversionView>;
 
 const settingsView = json.object(
-  { grants: json.array(grantView), quota, cors: json.array(corsRuleView), tags: tagsView, storageClass: json.string({ description: "The class of new objects that request none." }), conversion: json.optional(conversionView) },
+  {
+    grants: json.array(grantView),
+    quota,
+    cors: json.array(corsRuleView),
+    tags: tagsView,
+    storageClass: json.string({ description: "The class of new objects that request none." }),
+    conversion: json.optional(conversionView),
+  },
   { description: "Omitted for a caller who only has a grant." },
 );
 export type BucketSettingsView = View<typeof settingsView>;

@@ -1,6 +1,7 @@
 /** The names and presets that `kelp bucket` and the dashboard share. */
-import { type BucketEntry, type CorsRuleView, type ConversionView } from "./bucket-schemas.ts";
+
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import type { BucketEntry, ConversionView, CorsRuleView } from "./bucket-schemas.ts";
 
 type BucketName = Pick<BucketEntry, "tenant" | "name">;
 
@@ -31,5 +32,7 @@ export function formatConversion({ state, scanned, failures, problem }: Conversi
   if (state === "done") return "done";
   if (state === "waiting") return `waiting after ${amount}: ${problem}`;
   const progress = state === "running" ? `running, ${amount} so far` : "incomplete";
-  return failures === 0 ? progress : `${progress}; ${formatQuantity(failures, "object")} to retry, first ${problem}`;
+  return failures === 0
+    ? progress
+    : `${progress}; ${formatQuantity(failures, "object")} to retry, first ${problem}`;
 }

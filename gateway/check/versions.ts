@@ -84,7 +84,8 @@ export class VersionCheck {
       const findings = await Promise.all(
         batch.map(async ({ key, value }) => {
           const problems = await this.#findProblems(value);
-          const location = problems.length > 0 ? await this.#locate(shard, { key, value }) : undefined;
+          const location =
+            problems.length > 0 ? await this.#locate(shard, { key, value }) : undefined;
           return location ? problems.map((problem) => ({ subject, location, ...problem })) : [];
         }),
       );
@@ -153,7 +154,7 @@ export class VersionCheck {
    * collected only after that, so those that a version still references were really lost.
    */
   async #locate(shard: string, checked: OmapEntry): Promise<Location | undefined> {
-const entry = checked.key;
+    const entry = checked.key;
     const { client, pool, clock } = this.#scan;
     const { id: bucket, versioning } = this.#bucket;
     const key = objectKeyOf(entry);
@@ -164,7 +165,11 @@ const entry = checked.key;
         key,
         selector,
       });
-if (stored?.data.type === "striped" && !isDeepStrictEqual(stored.data, decode(detailsCodec, checked.value).data)) return undefined;
+      if (
+        stored?.data.type === "striped" &&
+        !isDeepStrictEqual(stored.data, decode(detailsCodec, checked.value).data)
+      )
+        return undefined;
       if (versioning === "off" && isExpired(version, clock.wallMs())) return undefined;
       return {
         type: "key",

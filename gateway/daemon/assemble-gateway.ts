@@ -79,7 +79,7 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
     findClassPool: (storageClass) =>
       findClassPool({ config, map: client.map, pools }, storageClass),
   };
-const objects = new ObjectService(storage);
+  const objects = new ObjectService(storage);
   const secrets = deriveGatewaySecrets(keyring, "sessionTokens");
   const signers = new Signers({ users, secrets, clock, randomBytes });
   const gateway: SwiftGateway = {

@@ -11,7 +11,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { configError } from "../../cluster/base/error.ts";
-import { peerName, type PoolId } from "../../cluster/base/ids.ts";
+import { type PoolId, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
@@ -44,6 +44,7 @@ import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { RESERVATION_SWEEP_INTERVAL_MS, sweepReservations } from "../jobs/reservation-sweep.ts";
+import { runTransitions, type TransitionRunOptions } from "../jobs/transition-run.ts";
 import { UsageReporter } from "../jobs/usage-reporter.ts";
 import { openIssuers } from "../oidc/issuers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
@@ -51,6 +52,7 @@ import { formatPublicUrl } from "../s3/protocol/request.ts";
 import { type CollectorOptions, collectStripes, maintainShards } from "../store/collector.ts";
 import { WHOLE_POOL } from "../store/marks.ts";
 import { withRequestTimeout } from "../store/operation.ts";
+import { findPoolProblem } from "../store/pool-problem.ts";
 import { createRootMarker, openPools } from "../store/pools.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { UserDirectory } from "../users/user-directory.ts";
@@ -60,8 +62,6 @@ import type { GatewayConfig } from "./gateway-config.ts";
 import { addCertificateMetric } from "./gateway-metrics.ts";
 import { fileDestination, LogWriter, standardOutput } from "./log-writer.ts";
 import { watchConfig } from "./watch-config.ts";
-import { runTransitions, type TransitionRunOptions } from "../jobs/transition-run.ts";
-import { findPoolProblem } from "../store/pool-problem.ts";
 
 export const GATEWAY_SESSION_TIMEOUT_MS = 10_000;
 const HEALTH_TIMEOUT_MS = 10_000;
@@ -131,7 +131,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health, config),
     ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }),
-createTransitionJob(storage, { client, pool: pools.index }, gateway.dayMs),
+    createTransitionJob(storage, { client, pool: pools.index }, gateway.dayMs),
     sweepJob,
     clockCheck(zookeeper, realClock, host),
   ];
@@ -278,7 +278,11 @@ function createTransitionJob(
     gateway,
     pool,
     dayMs,
-    client: { ...withRequestTimeout(client), list: client.list.bind(client), mayHaveReverted: client.mayHaveReverted.bind(client) },
+    client: {
+      ...withRequestTimeout(client),
+      list: client.list.bind(client),
+      mayHaveReverted: client.mayHaveReverted.bind(client),
+    },
     scanIntervalMs: lifecycleIntervalMs(dayMs),
     findPoolProblem: (target: PoolId) => client.map && findPoolProblem(client.map, target),
     rest: (durationMs: number) => sleep(gateway.clock, durationMs),

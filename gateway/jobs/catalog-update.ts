@@ -4,7 +4,12 @@
  */
 import { isServiceError } from "../service-error.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
-import { annotateBucket, parseBucketObjectName, readBucket, settingMarkSteps } from "../store/bucket-record.ts";
+import {
+  annotateBucket,
+  parseBucketObjectName,
+  readBucket,
+  settingMarkSteps,
+} from "../store/bucket-record.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, type MarkListing, markStep } from "../store/marks.ts";
 import type { RootedPool } from "../store/roots.ts";

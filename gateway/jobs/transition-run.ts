@@ -7,16 +7,36 @@
  */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { positionAfterVersion } from "../../client/class/bucket-index/index-keys.ts";
-import { type IndexedVersion, MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
+import {
+  type IndexedVersion,
+  MAX_PAGE_ITEMS,
+} from "../../client/class/bucket-index/index-values.ts";
 import { AssertionError } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
-import { getTransitionRules, type LifecycleVersion, selectTransition } from "../s3/protocol/lifecycle.ts";
+import {
+  getTransitionRules,
+  type LifecycleVersion,
+  selectTransition,
+} from "../s3/protocol/lifecycle.ts";
 import { storedTags, type Tags } from "../s3/protocol/tagging.ts";
 import { getClassSetting } from "../service/storage-classes.ts";
-import { ClassUnavailableError, poolOfClass, type TransitionOptions, transitionVersion, WINDOW_BYTES } from "../service/transition.ts";
-import { PROGRESS_XATTR, RESCAN_XATTR, readProgress, type ScanCursor, type TransitionProgress, transitionProgress } from "../store/bucket-class.ts";
+import {
+  ClassUnavailableError,
+  poolOfClass,
+  type TransitionOptions,
+  transitionVersion,
+  WINDOW_BYTES,
+} from "../service/transition.ts";
+import {
+  PROGRESS_XATTR,
+  RESCAN_XATTR,
+  readProgress,
+  type ScanCursor,
+  type TransitionProgress,
+  transitionProgress,
+} from "../store/bucket-class.ts";
 import { collectPages } from "../store/bucket-index.ts";
 import { annotateBucket, parseBucketObjectName } from "../store/bucket-record.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -49,18 +69,33 @@ interface ScannedVersion extends Pick<LifecycleVersion, "key" | "noncurrent"> {
   readonly cursor: ScanCursor;
 }
 
-const NEW_SCAN = { isScanning: true, cursor: undefined, objects: 0, bytes: 0, partialBytes: 0, failures: 0, firstFailure: undefined } as const;
+const NEW_SCAN = {
+  isScanning: true,
+  cursor: undefined,
+  objects: 0,
+  bytes: 0,
+  partialBytes: 0,
+  failures: 0,
+  firstFailure: undefined,
+} as const;
 
-export async function runTransitions(options: TransitionRunOptions, signal: AbortSignal): Promise<void> {
+export async function runTransitions(
+  options: TransitionRunOptions,
+  signal: AbortSignal,
+): Promise<void> {
   const { gateway, alerts, scanIntervalMs } = options;
   // A mark that is more than one interval ahead was written by a wrong clock.
-  const isDue = (markMs: number) => Math.abs(gateway.clock.wallMs() - (markMs - scanIntervalMs)) >= scanIntervalMs || markMs === 0;
+  const isDue = (markMs: number) =>
+    Math.abs(gateway.clock.wallMs() - (markMs - scanIntervalMs)) >= scanIntervalMs || markMs === 0;
   for await (const object of listMarked(options, "transitions", isDue)) {
     const name = parseBucketObjectName(object);
     if (signal.aborted) return;
     if (name === undefined) continue;
     await alerts.isolate("TRANSITION_FAILED", `bucket ${name.name}`, () =>
-      gateway.buckets.get(name).then((bucket) => new BucketScan(options, bucket, signal).run()).catch(ignoreDeletedBucket),
+      gateway.buckets
+        .get(name)
+        .then((bucket) => new BucketScan(options, bucket, signal).run())
+        .catch(ignoreDeletedBucket),
     );
   }
 }
@@ -100,10 +135,12 @@ class BucketScan {
     const { conversion } = getClassSetting(bucket);
     const found = await readProgress(this.#options, bucket, conversion);
     const { rescanToken = EMPTY_BYTES } = found;
-    const needsRescan = () => conversion !== undefined && !equalBytes(rescanToken, progress.rescanToken);
+    const needsRescan = () =>
+      conversion !== undefined && !equalBytes(rescanToken, progress.rescanToken);
     this.#stored = found.stored;
     Object.assign(progress, found.progress);
-    if (progress.isConverted && needsRescan()) Object.assign(progress, NEW_SCAN, { isConverted: false, rescanToken });
+    if (progress.isConverted && needsRescan())
+      Object.assign(progress, NEW_SCAN, { isConverted: false, rescanToken });
     if (this.#hasWork && Math.abs(gateway.clock.wallMs() - progress.updatedAtMs) >= this.#delayMs) {
       if (!progress.isScanning) Object.assign(progress, NEW_SCAN, { rescanToken });
       progress.blockedBy = undefined;
@@ -114,7 +151,8 @@ class BucketScan {
     }
     const { blockedBy, failures, firstFailure, isScanning, updatedAtMs } = progress;
     const problem = blockedBy ?? (firstFailure && `${failures} not moved, first ${firstFailure}`);
-    if (this.#hasWork && problem) return alerts.raise("TRANSITION_FAILED", `bucket ${bucket.name}: ${problem}`);
+    if (this.#hasWork && problem)
+      return alerts.raise("TRANSITION_FAILED", `bucket ${bucket.name}: ${problem}`);
     if ((this.#hasWork && isScanning) || needsRescan()) return;
     await annotateBucket(
       this.#options,
@@ -146,11 +184,13 @@ class BucketScan {
   async #scan(): Promise<void> {
     const { clock } = this.#options.gateway;
     const [bucket, progress] = [this.#bucket, this.#progress];
-    const findPool = () => (progress.isConverted ? undefined : poolOfClass(this.#options, getClassSetting(bucket).name));
+    const findPool = () =>
+      progress.isConverted ? undefined : poolOfClass(this.#options, getClassSetting(bucket).name);
     const pool = findPool();
     if (pool !== progress.pool) Object.assign(progress, NEW_SCAN, { pool });
     // After this, every write commits with the conversion's settings, and can request a rescan.
-    if (!progress.isConverted && progress.cursor === undefined) await bucket.index.configure(bucket);
+    if (!progress.isConverted && progress.cursor === undefined)
+      await bucket.index.configure(bucket);
     const startedAtMs = clock.nowMs();
     let savedAtMs = startedAtMs;
     for await (const group of groupVersions(listVersions(bucket, progress.cursor))) {
@@ -198,7 +238,9 @@ class BucketScan {
 
   /** A conversion waits for its target. The target of one rule must not hold up the other rules. */
   #blocksScan(error: unknown): boolean {
-    const isTarget = error instanceof ClassUnavailableError && error.storageClass === getClassSetting(this.#bucket).name;
+    const isTarget =
+      error instanceof ClassUnavailableError &&
+      error.storageClass === getClassSetting(this.#bucket).name;
     return this.#isStopped || (isTarget && !this.#progress.isConverted);
   }
 
@@ -206,7 +248,9 @@ class BucketScan {
     const bucket = this.#bucket;
     const { key, version } = scanned;
     if (version.isDeleteMarker) return undefined;
-    const needsTags = getTransitionRules(bucket).some(({ filter }) => filter.tags.length > 0 && key.startsWith(filter.prefix ?? ""));
+    const needsTags = getTransitionRules(bucket).some(
+      ({ filter }) => filter.tags.length > 0 && key.startsWith(filter.prefix ?? ""),
+    );
     if (!needsTags && this.#selectClass(bucket, scanned, []) === undefined) return undefined;
     return await transitionVersion(
       { pace: this.#pace, ...this.#options },
@@ -214,20 +258,27 @@ class BucketScan {
         bucket,
         key,
         sequence: version.sequence,
-        selectClass: (current, tags) => this.#selectClass(current, scanned, decode(storedTags, tags)),
+        selectClass: (current, tags) =>
+          this.#selectClass(current, scanned, decode(storedTags, tags)),
       },
     );
   }
 
-  #selectClass(bucket: Bucket, { version, ...scanned }: ScannedVersion, tags: Tags): string | undefined {
+  #selectClass(
+    bucket: Bucket,
+    { version, ...scanned }: ScannedVersion,
+    tags: Tags,
+  ): string | undefined {
     const { gateway, dayMs } = this.#options;
     const { summary, modifiedAtMs, isStriped } = version;
     const { name, conversion } = getClassSetting(bucket);
     const isConverting = conversion !== undefined && !this.#progress.isConverted;
     const candidate = { tags, modifiedAtMs, ...summary, ...scanned };
     const selected =
-      selectTransition(getTransitionRules(bucket), candidate, { nowMs: gateway.clock.wallMs(), dayMs }) ??
-      (isConverting && !conversion.keepsClasses ? name : summary.storageClass);
+      selectTransition(getTransitionRules(bucket), candidate, {
+        nowMs: gateway.clock.wallMs(),
+        dayMs,
+      }) ?? (isConverting && !conversion.keepsClasses ? name : summary.storageClass);
     // Only the manifest shows whether a version is in the present pool of its class.
     return selected !== summary.storageClass || (isConverting && isStriped) ? selected : undefined;
   }
@@ -267,7 +318,10 @@ function describeFailure(error: unknown): string {
 }
 
 /** Lists by position, so shard splits and merges do not affect the scan. */
-async function* listVersions(bucket: Bucket, after: ScanCursor | undefined): AsyncGenerator<ScannedVersion> {
+async function* listVersions(
+  bucket: Bucket,
+  after: ScanCursor | undefined,
+): AsyncGenerator<ScannedVersion> {
   for (let cursor = after, isComplete = false; !isComplete; ) {
     const page = await collectPages(bucket, {
       from: cursor ? positionAfterVersion(cursor.key, cursor.sequence) : EMPTY_BYTES,
@@ -281,9 +335,17 @@ async function* listVersions(bucket: Bucket, after: ScanCursor | undefined): Asy
       if (item.type !== "version") continue;
       const { key, version, isCurrent } = item;
       const successor = isCurrent ? undefined : cursor;
-      const noncurrent = successor && { replacedAtMs: successor.modifiedAtMs, newerCount: successor.noncurrentCount };
+      const noncurrent = successor && {
+        replacedAtMs: successor.modifiedAtMs,
+        newerCount: successor.noncurrentCount,
+      };
       const noncurrentCount: number = successor ? successor.noncurrentCount + 1 : 0;
-      cursor = { key, sequence: version.sequence, modifiedAtMs: version.modifiedAtMs, noncurrentCount };
+      cursor = {
+        key,
+        sequence: version.sequence,
+        modifiedAtMs: version.modifiedAtMs,
+        noncurrentCount,
+      };
       yield { key, version, cursor, ...(noncurrent && { noncurrent }) };
     }
   }
@@ -295,7 +357,10 @@ async function* groupVersions(versions: AsyncIterable<ScannedVersion>) {
   let bytes = 0;
   for await (const scanned of versions) {
     const { size } = scanned.version.summary;
-    if (group.length === MAX_CONCURRENT_VERSIONS || (group.length > 0 && bytes + size > WINDOW_BYTES)) {
+    if (
+      group.length === MAX_CONCURRENT_VERSIONS ||
+      (group.length > 0 && bytes + size > WINDOW_BYTES)
+    ) {
       yield group;
       [group, bytes] = [[], 0];
     }

@@ -17,7 +17,7 @@
  */
 
 import { createCipheriv, createSecretKey, type KeyObject, timingSafeEqual } from "node:crypto";
-import { type Segment, originalStripesId } from "../../client/class/bucket-index/index-values.ts";
+import { originalStripesId, type Segment } from "../../client/class/bucket-index/index-values.ts";
 import type { ImmutableRange } from "../../client/fragment-reader.ts";
 import { GCM, NONCE_SIZE, openGcm, TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { concatBytes } from "../../cluster/base/bytes.ts";
@@ -113,7 +113,11 @@ export class DataKey implements StripeFormat {
 
   /** Authenticates the order and sizes of an object's segments, or the size of one uploaded part. */
   sign(subject: "manifest" | "part", segments: readonly Segment[]): Uint8Array {
-    const fields = segments.map(({ stripes, part, size }) => [originalStripesId(stripes), part, size]);
+    const fields = segments.map(({ stripes, part, size }) => [
+      originalStripesId(stripes),
+      part,
+      size,
+    ]);
     return deriveKey(this.#material, subject, fields).subarray(0, TAG_SIZE);
   }
 
@@ -124,7 +128,9 @@ export class DataKey implements StripeFormat {
 
   /** Creating a cipher from a KeyObject is faster than from bytes. */
   #segmentKey({ stripes, part }: SegmentId): KeyObject {
-    return createSecretKey(deriveKey(this.#material, "segment", [originalStripesId(stripes), part]));
+    return createSecretKey(
+      deriveKey(this.#material, "segment", [originalStripesId(stripes), part]),
+    );
   }
 }
 

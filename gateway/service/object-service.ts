@@ -29,9 +29,11 @@ import {
 import type { ReportDamage } from "../../client/damage.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { utf8Size } from "../../cluster/base/bytes.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
+import type { Conversion } from "../store/bucket-class.ts";
 import { type BucketName, bucketSubject } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { KeyStore } from "../store/key-store.ts";
@@ -74,9 +76,7 @@ import {
   type PartMetadata,
   partMetadata,
 } from "./object-metadata.ts";
-import { type FindClassPool, resolveStorageClass, getClassSetting } from "./storage-classes.ts";
-import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
-import { type Conversion } from "../store/bucket-class.ts";
+import { type FindClassPool, getClassSetting, resolveStorageClass } from "./storage-classes.ts";
 
 export interface ObjectServiceOptions extends DataOptions {
   readonly keys: KeyStore;
@@ -306,9 +306,9 @@ export class ObjectService {
       const newVersion = await describe();
       await write.reserve(newVersion.size);
       let envelope: Envelope | undefined;
-let conversion: Conversion | undefined;
+      let conversion: Conversion | undefined;
       const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
-conversion = getClassSetting(current).conversion;
+        conversion = getClassSetting(current).conversion;
         // Default encryption may have been enabled since the write began (invariant G15).
         const late = cipher ? undefined : this.#createCipher(current, target);
         if (late !== undefined) cipher = await late;
@@ -328,7 +328,8 @@ conversion = getClassSetting(current).conversion;
         return commitData(received);
       });
       this.#splitIfNeeded(write.bucket, key, splitNeed);
-if (conversion && conversion.id >= write.bucket.generation) await this.#convertLater(write.bucket);
+      if (conversion && conversion.id >= write.bucket.generation)
+        await this.#convertLater(write.bucket);
       return { newVersion, version, modifiedAtMs, envelope };
     });
   }
@@ -399,18 +400,19 @@ if (conversion && conversion.id >= write.bucket.generation) await this.#convertL
     const manifestTag = dataKey?.sign("manifest", listed);
     const envelope = target.envelope && { ...target.envelope, manifestTag };
     const parts = listed.map(({ part, stripes }) => ({ number: part, stripes }));
-let conversion: Conversion | undefined;
+    let conversion: Conversion | undefined;
     // The upload and its parts already count towards quotas.
     const { version, splitNeed } = await this.commit(guard, (current) => {
       checkUploadEncrypted(current, target);
-conversion = getClassSetting(current).conversion;
+      conversion = getClassSetting(current).conversion;
       const input = { upload, parts, ...this.#toIndexEntry(target, newVersion, current, envelope) };
       return options.buckets.mutate(current, indexClass.completeUpload, key, input, guard);
     }).catch((error: unknown) => {
       throw toServiceError(error, key);
     });
     this.#splitIfNeeded(bucket, key, splitNeed);
-if (conversion && target.createdMs < conversion.startedAtMs + MAX_CLOCK_SKEW_MS) await this.#convertLater(bucket);
+    if (conversion && target.createdMs < conversion.startedAtMs + MAX_CLOCK_SKEW_MS)
+      await this.#convertLater(bucket);
     return version;
   }
 
@@ -494,7 +496,8 @@ if (conversion && target.createdMs < conversion.startedAtMs + MAX_CLOCK_SKEW_MS)
     lookUp: () => Promise<ReadableContent>,
   ): StripePool {
     const { stripes, reportDamage } = this.#options;
-    const idOf = (each: typeof data) => each.type === "striped" && each.segments.map((segment) => segment.stripes).join();
+    const idOf = (each: typeof data) =>
+      each.type === "striped" && each.segments.map((segment) => segment.stripes).join();
     const onDamage = async (problem: string): Promise<void> => {
       const current = await lookUp().catch(() => undefined);
       if (current === undefined || idOf(current.data) !== idOf(data))
@@ -512,7 +515,9 @@ if (conversion && target.createdMs < conversion.startedAtMs + MAX_CLOCK_SKEW_MS)
   /** A write that began before a conversion used the old pool, and the scan may have passed its key. */
   #convertLater(bucket: Bucket): Promise<void> {
     return this.#options.buckets.requestRescan(bucket).catch((error: unknown) => {
-      this.#options.log.warn(`the conversion of bucket ${bucket.name} may miss an upload`, { error });
+      this.#options.log.warn(`the conversion of bucket ${bucket.name} may miss an upload`, {
+        error,
+      });
     });
   }
 

@@ -29,5 +29,6 @@ export function resolveStorageClass(name: string, findPool: FindClassPool): Pool
 
 /** Returns the class of new objects that request none, and the bucket's latest conversion. */
 export const getClassSetting = cachePerBucket(
-  (bucket) => readSetting(bucket, "storageClass", storedClass) ?? { name: STANDARD, conversion: undefined },
+  (bucket) =>
+    readSetting(bucket, "storageClass", storedClass) ?? { name: STANDARD, conversion: undefined },
 );

@@ -9,7 +9,15 @@
  */
 import { createHash } from "node:crypto";
 import { indexClass, MAX_MOVED_SEGMENTS } from "../../client/class/bucket-index/index-class.ts";
-import { type IndexedVersion, originalStripesId, type Segment, STRIPE_BYTES, type StoredDetails, type Stripes, stripeCount } from "../../client/class/bucket-index/index-values.ts";
+import {
+  type IndexedVersion,
+  originalStripesId,
+  type Segment,
+  STRIPE_BYTES,
+  type StoredDetails,
+  type Stripes,
+  stripeCount,
+} from "../../client/class/bucket-index/index-values.ts";
 import { splitRange } from "../../client/striping.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -17,7 +25,13 @@ import { decode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";
-import { poolOfStripes, readSmallRange, type StripeFormat, stripesIdInPool, writeStripe } from "../store/stripes.ts";
+import {
+  poolOfStripes,
+  readSmallRange,
+  type StripeFormat,
+  stripesIdInPool,
+  writeStripe,
+} from "../store/stripes.ts";
 import { toEncryptedRange } from "./data-key.ts";
 import { INTENT_RENEW_MS } from "./object-data.ts";
 import { objectMetadata } from "./object-metadata.ts";
@@ -34,7 +48,10 @@ const COPY_TAG_LENGTH = 8;
 const CIPHERTEXT: StripeFormat = { toStoredRange: toEncryptedRange, decode: (_, stored) => stored };
 
 export interface TransitionOptions {
-  readonly gateway: Pick<ObjectServiceOptions, "buckets" | "readers" | "stripes" | "findClassPool" | "clock" | "newId">;
+  readonly gateway: Pick<
+    ObjectServiceOptions,
+    "buckets" | "readers" | "stripes" | "findClassPool" | "clock" | "newId"
+  >;
   /** Returns why transitions must not write to the pool now, if there is a reason. */
   readonly findPoolProblem: (pool: PoolId) => string | undefined;
   /** Awaited before each window and each commit. Throws to abandon the transition. */
@@ -56,7 +73,10 @@ export class ClassUnavailableError extends Error {
   readonly storageClass: string;
 
   constructor(storageClass: string, cause: unknown) {
-    super(`cannot write to class ${storageClass}: ${cause instanceof Error ? cause.message : cause}`, { cause });
+    super(
+      `cannot write to class ${storageClass}: ${cause instanceof Error ? cause.message : cause}`,
+      { cause },
+    );
     this.storageClass = storageClass;
   }
 }
@@ -66,14 +86,18 @@ export function poolOfClass({ gateway }: Pick<TransitionOptions, "gateway">, nam
 }
 
 /** Moves one batch. Returns the bytes that remain, or undefined if no further call is needed. */
-export async function transitionVersion(options: TransitionOptions, request: TransitionRequest): Promise<number | undefined> {
+export async function transitionVersion(
+  options: TransitionOptions,
+  request: TransitionRequest,
+): Promise<number | undefined> {
   const { readers } = options.gateway;
   const { bucket, key, sequence } = request;
   try {
     return await readers.withRead(async (read) => {
       const selector = { type: "sequence", sequence } as const;
       const { version, stored } = await bucket.index.callByKey(indexClass.get, key, { selector });
-      if (stored === undefined) throw new ServiceError("DATA_DAMAGED", "The version has no manifest.");
+      if (stored === undefined)
+        throw new ServiceError("DATA_DAMAGED", "The version has no manifest.");
       readers.pin(read, stored.data);
       const storageClass = request.selectClass(bucket, stored.details.tags);
       if (storageClass === undefined) return undefined;
@@ -111,7 +135,8 @@ class Transition {
     const { gateway, batchBytes = BATCH_BYTES } = this.#options;
     const { version, stored, storageClass } = this.#plan;
     const misplaced = (stored.data.type === "striped" ? stored.data.segments : []).filter(
-      ({ stripes, size }) => size > 0 && (poolOfStripes(stripes) ?? gateway.stripes.pool) !== this.#pool,
+      ({ stripes, size }) =>
+        size > 0 && (poolOfStripes(stripes) ?? gateway.stripes.pool) !== this.#pool,
     );
     if (misplaced.length === 0 && version.summary.storageClass === storageClass) return undefined;
     const misplacedBytes = misplaced.reduce((sum, { size }) => sum + size, 0);
@@ -151,7 +176,9 @@ class Transition {
       for (const { data } of copies) md5?.update(data);
       await this.#renewIntents();
       if (offset === 0) await this.#recordIntent({ id, count: stripeCount({ size }) });
-      await waitForAll(copies.map(({ index, data }) => writeStripe(stripes, { id, index, offset: 0 }, [data]))).catch((cause: unknown) => {
+      await waitForAll(
+        copies.map(({ index, data }) => writeStripe(stripes, { id, index, offset: 0 }, [data])),
+      ).catch((cause: unknown) => {
         throw new ClassUnavailableError(storageClass, cause);
       });
     }

@@ -6,7 +6,17 @@
  * if it is missing or damaged, the scan starts again and skips the versions that have moved.
  */
 import { utf8 } from "../../cluster/base/bytes.ts";
-import { bool, bytes, optional, record, str, type TypeOf, tryDecode, u32, u53 } from "../../cluster/wire/codec.ts";
+import {
+  bool,
+  bytes,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { type BucketName, bucketObjectName } from "./bucket-record.ts";
 import { markStep } from "./marks.ts";
@@ -60,7 +70,11 @@ export const transitionProgress = versioned(
 export type TransitionProgress = TypeOf<typeof transitionProgress>;
 
 /** `progress` is undefined unless it belongs to `conversion`. */
-export async function readProgress({ client, pool }: IndexPool, bucket: BucketName, conversion: Conversion | undefined) {
+export async function readProgress(
+  { client, pool }: IndexPool,
+  bucket: BucketName,
+  conversion: Conversion | undefined,
+) {
   const address = { pool, object: bucketObjectName(bucket) };
   const results = await operateIfExists(client, address, [{ type: "getAttributes" }]);
   const attributes = attributesOf(results?.[0]);
@@ -71,7 +85,11 @@ export async function readProgress({ client, pool }: IndexPool, bucket: BucketNa
 }
 
 /** Makes the bucket's conversion scan once more. `token` must be unique. */
-export async function requestRescan({ client, pool }: IndexPool, bucket: BucketName, token: string): Promise<void> {
+export async function requestRescan(
+  { client, pool }: IndexPool,
+  bucket: BucketName,
+  token: string,
+): Promise<void> {
   await operateIfExists(client, { pool, object: bucketObjectName(bucket) }, [
     { type: "assertExists" },
     { type: "setAttributes", attributes: new Map([[RESCAN_XATTR, utf8(token)]]) },

@@ -150,7 +150,10 @@ export function createBucketSteps(bucket: Omit<StoredBucket, keyof BucketName>):
 /** Sets the marks of the jobs that a bucket's settings may need, and clears the others. */
 export function settingMarkSteps({ settings }: Pick<StoredBucket, "settings">): ObjectStep[] {
   const hasRules = settings.has("lifecycle");
-  return [markStep("lifecycle", hasRules), markStep("transitions", hasRules || settings.has("storageClass"))];
+  return [
+    markStep("lifecycle", hasRules),
+    markStep("transitions", hasRules || settings.has("storageClass")),
+  ];
 }
 
 /** Name of the object that lists a user's buckets. */

@@ -27,6 +27,7 @@ import {
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import { BucketCatalog, type ListedBucket } from "./bucket-catalog.ts";
+import { type Conversion, requestRescan, storedClass } from "./bucket-class.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
 import { BucketIndex } from "./bucket-index.ts";
 import {
@@ -52,7 +53,6 @@ import { type RootedPool, reportLoss } from "./roots.ts";
 import { firstShardName } from "./shard-directory.ts";
 import { createUploadPager, type UploadListingOptions } from "./upload-listing.ts";
 import { LEDGER_OBJECT, UsageReader } from "./usage-ledger.ts";
-import { requestRescan, storedClass, type Conversion } from "./bucket-class.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 const CACHE_TTL_MS = 1_000;
@@ -263,7 +263,7 @@ export class Buckets {
     const next = nextGeneration(bucket, isSame);
     const steps = [toSettingStep(setting, value)];
     if (setting === "lifecycle") steps.push(markStep("lifecycle", value !== undefined));
-if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
+    if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
     await this.#updateRecord(bucket, next, steps);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
@@ -272,7 +272,11 @@ if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("
   }
 
   /** Sets the default storage class. Ends any conversion, and starts another if `convert` is given. */
-  setStorageClass(bucket: Bucket, name: string, convert?: Pick<Conversion, "keepsClasses">): Promise<void> {
+  setStorageClass(
+    bucket: Bucket,
+    name: string,
+    convert?: Pick<Conversion, "keepsClasses">,
+  ): Promise<void> {
     const startedAtMs = Math.floor(this.#options.clock.wallMs());
     const conversion = convert && { id: bucket.generation, startedAtMs, ...convert };
     return this.set(bucket, "storageClass", encode(storedClass, { name, conversion }));

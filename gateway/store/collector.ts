@@ -12,6 +12,7 @@
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
+import { originalStripesId } from "../../client/class/bucket-index/index-values.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
@@ -36,7 +37,6 @@ import { mergeIfEmpty } from "./shard-merger.ts";
 import { recoverSplit } from "./splitter.ts";
 import { type DataPool, tryRemoveStripes } from "./stripes.ts";
 import { forgetUsage } from "./usage-ledger.ts";
-import { originalStripesId } from "../../client/class/bucket-index/index-values.ts";
 
 /** Age at which an intent expires. Active uploads renew theirs sooner (service/object-data.ts). */
 const INTENT_EXPIRY_MS = 20 * 60_000;
@@ -291,7 +291,9 @@ async function loadRetention(options: CollectorOptions): Promise<Retention> {
 }
 
 function omitPinned(deletes: DeferredDeletes, pinned: ReadonlySet<string>): DeferredDeletes {
-  return deletes.filter(({ stripes }) => !stripes.some(({ id }) => pinned.has(originalStripesId(id))));
+  return deletes.filter(
+    ({ stripes }) => !stripes.some(({ id }) => pinned.has(originalStripesId(id))),
+  );
 }
 
 async function* listDeferredDeletes(

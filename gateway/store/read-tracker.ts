@@ -9,7 +9,10 @@
  */
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { type ObjectData, originalStripesId } from "../../client/class/bucket-index/index-values.ts";
+import {
+  type ObjectData,
+  originalStripesId,
+} from "../../client/class/bucket-index/index-values.ts";
 import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -90,7 +93,7 @@ export class ReadTracker {
   pin(read: Read, data: ObjectData): void {
     if (data.type === "striped") {
       const [first] = data.segments;
-read.stripes = first && originalStripesId(first.stripes);
+      read.stripes = first && originalStripesId(first.stripes);
       this.#track(read);
     }
     this.#endLookup(read);

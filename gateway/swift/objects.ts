@@ -210,7 +210,7 @@ export async function storeObject(
         resolveAcl,
       };
     };
-const storageClass = getClassSetting(bucket).name;
+    const storageClass = getClassSetting(bucket).name;
     return await objects.put(guard, { key, storageClass, encryption }, upload, describe);
   });
 }

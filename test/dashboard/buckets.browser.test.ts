@@ -401,6 +401,19 @@ describeInBrowser("the Buckets page", () => {
     expect(await s3.headObject({ Bucket, Key })).toMatchObject(stored);
   });
 
+  test("converts a bucket to another storage class", async () => {
+    const [Bucket, Key] = ["converted", "data"];
+    await s3.createBucket({ Bucket });
+    await s3.putObject({ Bucket, Key, Body: "text", StorageClass: "STANDARD_IA" });
+    const page = await open("#/buckets/converted?view=settings", {
+      expectedErrors: /status of 404/,
+    });
+    await button(page, "Change class").click();
+    await submit(page, "Convert");
+    await page.getByText("objects are converted").waitFor();
+    expect((await s3.headObject({ Bucket, Key })).StorageClass).toBeUndefined();
+  });
+
   test("lists a Swift container whose name S3 cannot address", async () => {
     await s3.createBucket({ Bucket: "container" });
     const page = await open("#/users", { expectedErrors: NOT_FOUND });

@@ -104,8 +104,8 @@ function adminRequests(name: string): Record<string, Draft> {
       cors: [{ origins: ["*"], methods: ["GET"], headers: [], exposedHeaders: ["ETag"] }],
       tags: [{ key: "a", value: "b" }],
     }),
-AdminConvert: json(`POST /v1/buckets/${name}/conversion`, { storageClass: "STANDARD_IA" }),
-AdminCancelConversion: createDraft(`DELETE /v1/buckets/${name}/conversion`),
+    AdminConvert: json(`POST /v1/buckets/${name}/conversion`, { storageClass: "STANDARD_IA" }),
+    AdminCancelConversion: createDraft(`DELETE /v1/buckets/${name}/conversion`),
     AdminGrant: json(`POST /v1/buckets/${name}/grants`, {
       type: "group",
       name,

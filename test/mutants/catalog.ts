@@ -36,6 +36,7 @@ import { SHARING_MUTANTS } from "./catalog/sharing.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
 import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
+import { TRANSITION_MUTANTS } from "./catalog/transitions.ts";
 import { VOLUME_MUTANTS } from "./catalog/volumes.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
@@ -53,6 +54,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...RESERVATION_MUTANTS,
+  ...TRANSITION_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
   ...ADMISSION_MUTANTS,

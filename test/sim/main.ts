@@ -22,7 +22,7 @@ import {
 } from "./engine/simulation.ts";
 import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { gatewayAccess } from "./gateway/access.ts";
-import { gateway, gatewayInMemory } from "./gateway/gateway.ts";
+import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
 import { transport } from "./transport/transport.ts";
@@ -43,6 +43,7 @@ const SCENARIOS: readonly Scenario[] = [
   grayFailure(),
   gateway(),
   gatewayInMemory(),
+  gatewayWithConversions(),
   gatewayAccess(),
   volumes(),
   volumesInMemory(),

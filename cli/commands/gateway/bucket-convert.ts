@@ -1,7 +1,12 @@
 /** `kelp bucket convert`. The gateways move the data; the command starts and watches them. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "@commander-js/extra-typings";
-import { cancelConversion, convertBucket, getBucket, ignoreUnavailable } from "../../../admin/operations/bucket-settings.ts";
+import {
+  cancelConversion,
+  convertBucket,
+  getBucket,
+  ignoreUnavailable,
+} from "../../../admin/operations/bucket-settings.ts";
 import type { OperationContext } from "../../../admin/operations/context.ts";
 import { openIndex } from "../../../admin/operations/gateway.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
@@ -23,7 +28,10 @@ function declareConvert(group: Command) {
     .option("--class <name>", "the new class, which also becomes the bucket's default")
     .option("--detach", "do not wait for the conversion to end")
     .addOption(new Option("--cancel", "stop converting").conflicts(["class", "detach"]))
-    .addHelpText("after", "\nWithout --class, each object moves to the present pool of its own class.");
+    .addHelpText(
+      "after",
+      "\nWithout --class, each object moves to the present pool of its own class.",
+    );
 }
 
 export function registerConvert(group: Command): void {
@@ -31,14 +39,30 @@ export function registerConvert(group: Command): void {
     if ((bucket === undefined) === !flags.all) throw usageError("specify either a bucket or --all");
     const rows = await withContext(flags, (context) => convert(context, bucket, flags));
     await print(flags, rows, () =>
-      rows.map(({ bucket, conversion }) => `${sanitize(`${bucket}: ${conversion ? formatConversion(conversion) : "stopped"}`)}\n`),
+      rows.map(
+        ({ bucket, conversion }) =>
+          `${sanitize(`${bucket}: ${conversion ? formatConversion(conversion) : "stopped"}`)}\n`,
+      ),
     );
-    if (flags.detach || flags.cancel || rows.every(({ conversion }) => conversion?.state === "done")) return;
-    throw errorWithHint("FAILED", "some objects were not converted", "kelp check lists damaged objects.");
+    if (
+      flags.detach ||
+      flags.cancel ||
+      rows.every(({ conversion }) => conversion?.state === "done")
+    )
+      return;
+    throw errorWithHint(
+      "FAILED",
+      "some objects were not converted",
+      "kelp check lists damaged objects.",
+    );
   });
 }
 
-async function convert(context: OperationContext, name: string | undefined, flags: FlagsOf<typeof declareConvert>) {
+async function convert(
+  context: OperationContext,
+  name: string | undefined,
+  flags: FlagsOf<typeof declareConvert>,
+) {
   const rows = [];
   for await (const bucket of name === undefined ? listBucketNames(context) : [name]) {
     const request = flags.cancel
@@ -49,16 +73,21 @@ async function convert(context: OperationContext, name: string | undefined, flag
   }
   if (flags.detach || flags.cancel) return rows;
   context.caller.progress?.printLine("The gateways continue if you interrupt this command.");
-  for (const row of rows) row.conversion = await watchConversion(context, row.bucket).catch(ignoreDeleted);
+  for (const row of rows)
+    row.conversion = await watchConversion(context, row.bucket).catch(ignoreDeleted);
   return rows;
 }
 
 async function* listBucketNames(context: OperationContext): AsyncGenerator<string> {
-  for await (const bucket of (await openIndex(context)).buckets.listAll()) yield formatBucketName(bucket);
+  for await (const bucket of (await openIndex(context)).buckets.listAll())
+    yield formatBucketName(bucket);
 }
 
 /** Returns undefined if the conversion is cancelled. */
-async function watchConversion(context: OperationContext, bucket: string): Promise<ConversionView | undefined> {
+async function watchConversion(
+  context: OperationContext,
+  bucket: string,
+): Promise<ConversionView | undefined> {
   const { progress } = context.caller;
   for (let lastProblem: string | undefined; ; await sleep(POLL_INTERVAL_MS)) {
     const view = await runOperation(context, getBucket, { bucket }).catch(ignoreUnavailable);
@@ -66,7 +95,8 @@ async function watchConversion(context: OperationContext, bucket: string): Promi
     const conversion = view.settings?.conversion;
     if (conversion?.state !== "running" && conversion?.state !== "waiting") return conversion;
     const { scanned, problem } = conversion;
-    if (problem && problem !== lastProblem) progress?.printLine(`${bucket}: ${formatConversion(conversion)}`);
+    if (problem && problem !== lastProblem)
+      progress?.printLine(`${bucket}: ${formatConversion(conversion)}`);
     lastProblem = problem;
     const total = Math.max(view.usage?.bytes ?? 0, scanned.bytes);
     const label = `${formatBytes(scanned.bytes)} of ${formatBytes(total)}`;

@@ -34,8 +34,8 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
-import { formatS3Quota } from "./user.ts";
 import { registerConvert } from "./bucket-convert.ts";
+import { formatS3Quota } from "./user.ts";
 
 /** Has no details if the bucket's record is unavailable. */
 type BucketRow = BucketEntry & Partial<BucketView>;
@@ -56,7 +56,7 @@ export function registerBucket(program: Command): void {
       print(flags, await perform(flags, getBucket, { bucket }), formatBucket),
   );
   registerSet(group);
-registerConvert(group);
+  registerConvert(group);
   registerGrants(group);
 }
 
@@ -73,7 +73,7 @@ function registerSet(group: Command): void {
     .option("--no-versioning", "suspend versioning")
     .option("--quota <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
     .option("--max-objects <n>", "maximum number of objects; 0 for no limit", parseCount)
-.option("--class <name>", "storage class of new objects that request none")
+    .option("--class <name>", "storage class of new objects that request none")
     .option(
       "--cors <origins>",
       'replace the CORS rules with one for these comma-separated origins; "" removes them',
@@ -174,7 +174,14 @@ function accessCell({ isPublic, settings }: BucketRow): Cell {
 
 function formatBucket(bucket: BucketView, options: TableOptions): string[] {
   const { usage } = bucket;
-  const { quota = {}, grants = [], cors = [], tags = [], storageClass = "-", conversion } = bucket.settings ?? {};
+  const {
+    quota = {},
+    grants = [],
+    cors = [],
+    tags = [],
+    storageClass = "-",
+    conversion,
+  } = bucket.settings ?? {};
   return formatFields(
     [
       ["bucket", sanitize(formatBucketName(bucket))],
@@ -188,8 +195,8 @@ function formatBucket(bucket: BucketView, options: TableOptions): string[] {
       ],
       ["quota", formatS3Quota({ quota })],
       ["versioning", bucket.versioning],
-["class", storageClass],
-...(conversion ? listField("conversion", [sanitize(formatConversion(conversion))]) : []),
+      ["class", storageClass],
+      ...(conversion ? listField("conversion", [sanitize(formatConversion(conversion))]) : []),
       ["public", bucket.isPublic ? { text: "yes", style: "warning" } : "no"],
       ...listField("grants", grants.map(formatGrant)),
       ...listField(

@@ -33,7 +33,11 @@ export function registerStorageClass(gateway: Command): void {
     .argument("<pool>", "an existing pool")
     .action(async (name, pool, flags) => {
       const result = await perform(flags, setStorageClass, { name, pool });
-      await printLine(flags, result, `new ${name} objects are stored in pool "${pool}"; kelp bucket convert moves existing ones`);
+      await printLine(
+        flags,
+        result,
+        `new ${name} objects are stored in pool "${pool}"; kelp bucket convert moves existing ones`,
+      );
     });
   addQueryOptions(subcommand(group, "rm", "remove a class; its objects stay readable"))
     .argument("<class>", CLASS_HELP)

@@ -6,7 +6,7 @@ import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import type { LifecycleRule } from "../../../gateway/s3/protocol/lifecycle.ts";
 import { readInput } from "../../args/map-file.ts";
-import { parsePositive, parseCount } from "../../args/parsers.ts";
+import { parseCount, parsePositive } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
 import { print, printLine, writeOut } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
@@ -67,10 +67,15 @@ function declareLifecycle(s3: Command) {
     .option("--days <n>", "delete objects after this many days", parsePositive)
     .option("--version-days <n>", "delete old versions after this many days", parsePositive)
     .option("--upload-days <n>", "abort incomplete uploads after this many days", parsePositive)
-.option("--class <name>", "move objects and old versions to this storage class")
-.option("--class-days <n>", "move them after this many days, instead of 0", parseCount)
+    .option("--class <name>", "move objects and old versions to this storage class")
+    .option("--class-days <n>", "move them after this many days, instead of 0", parseCount)
     .addOption(
-      new Option("--off", "remove the rule").conflicts(["days", "versionDays", "uploadDays", "class"]),
+      new Option("--off", "remove the rule").conflicts([
+        "days",
+        "versionDays",
+        "uploadDays",
+        "class",
+      ]),
     )
     .option(...JSON_OPTION)
     .addHelpText(
@@ -86,7 +91,7 @@ async function updateLifecycle(
   flags: FlagsOf<typeof declareLifecycle>,
 ) {
   const { prefix, days, versionDays, uploadDays, off, class: storageClass, classDays } = flags;
-if (classDays !== undefined && !storageClass) throw usageError("--class-days needs --class");
+  if (classDays !== undefined && !storageClass) throw usageError("--class-days needs --class");
   const current = (await bucketLifecycle.get(client, url)) ?? [];
   if (!(off || days || versionDays || uploadDays || storageClass)) return current;
   const rules = current.filter(
@@ -107,7 +112,13 @@ if (classDays !== undefined && !storageClass) throw usageError("--class-days nee
       noncurrentDays: versionDays,
       abortDays: uploadDays,
       removesDeleteMarkers: false,
-transitions: storageClass ? [false, true].map((isNoncurrent) => ({ storageClass, isNoncurrent, days: classDays ?? 0 })) : undefined,
+      transitions: storageClass
+        ? [false, true].map((isNoncurrent) => ({
+            storageClass,
+            isNoncurrent,
+            days: classDays ?? 0,
+          }))
+        : undefined,
     };
     if (days || versionDays)
       requireConfirmation(flags, `${describeRule(url, rule)}, including existing ones`);
@@ -132,10 +143,10 @@ function describeRule({ bucket }: S3Url, rule: LifecycleRule): string {
     !rule.isEnabled && "disabled",
     hasOtherFilters(rule) && "filtered by tag or size",
     after("abort uploads", rule.abortDays),
-...(rule.transitions ?? []).map(({ storageClass, isNoncurrent, days, atMs }) => {
-const action = `move ${isNoncurrent ? "old versions" : "objects"} to ${storageClass}`;
-return atMs === undefined ? after(action, days) : `${action} from ${formatTime(atMs)}`;
-}),
+    ...(rule.transitions ?? []).map(({ storageClass, isNoncurrent, days, atMs }) => {
+      const action = `move ${isNoncurrent ? "old versions" : "objects"} to ${storageClass}`;
+      return atMs === undefined ? after(action, days) : `${action} from ${formatTime(atMs)}`;
+    }),
     after("delete objects", rule.expirationDays),
     rule.expiresAtMs !== undefined && `delete objects from ${formatTime(rule.expiresAtMs)}`,
     after("delete old versions", rule.noncurrentDays),

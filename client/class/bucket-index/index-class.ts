@@ -7,7 +7,22 @@
  * deferred delete is an entry in the GC queue.
  */
 
-import { bool, bytes, type Codec, list, oneOf, optional, record, str, type TypeOf, u16, u32, u53, union, map } from "../../../cluster/wire/codec.ts";
+import {
+  bool,
+  bytes,
+  type Codec,
+  list,
+  map,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u16,
+  u32,
+  u53,
+  union,
+} from "../../../cluster/wire/codec.ts";
 import { boundedString, cleanup, declareClass, mutation, query } from "../class-method.ts";
 import {
   id,

@@ -21,8 +21,8 @@ import { QuotaAndTags } from "./quota-and-tags.tsx";
 import { type Bucket, hasCode, isGatewayBlocked, send } from "./s3.ts";
 import { BucketSettings, readVersioning } from "./settings.tsx";
 import { AccessBadges, SharedPrefixes, SharingTab } from "./sharing.tsx";
-import { DropTarget, UploadButtons } from "./upload-inputs.tsx";
 import { StorageClassCard } from "./storage-class.tsx";
+import { DropTarget, UploadButtons } from "./upload-inputs.tsx";
 import "./buckets.css";
 
 export function BucketsPage() {
@@ -148,9 +148,9 @@ function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
         {settings && tab === "sharing" && <SharingTab bucket={bucket} settings={settings} />}
         {settings && tab === "settings" && (
           <>
-<QuotaAndTags bucket={bucket} settings={settings} usage={usage} />
-<StorageClassCard bucket={bucket} settings={settings} />
-</>
+            <QuotaAndTags bucket={bucket} settings={settings} usage={usage} />
+            <StorageClassCard bucket={bucket} settings={settings} />
+          </>
         )}
         {tab === "settings" && !granted && (
           <BucketSettings bucket={bucket} versioning={versioning} />

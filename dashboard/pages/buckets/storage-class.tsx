@@ -34,17 +34,29 @@ export function StorageClassCard(props: SettingsProps) {
 function ConversionProgress({ bucket, settings }: SettingsProps) {
   const url = `${bucketPath(bucket)}/conversion`;
   const pollCount = usePolling(POLL_INTERVAL_MS);
-  const { data } = useQuery(url, () => readBucket(bucket), settings.conversion?.state === "done" || pollCount);
+  const { data } = useQuery(
+    url,
+    () => readBucket(bucket),
+    settings.conversion?.state === "done" || pollCount,
+  );
   const { conversion } = data?.settings ?? settings;
   if (conversion === undefined) return null;
-  if (conversion.state === "done") return <Notice tone="good">The existing objects are converted.</Notice>;
+  if (conversion.state === "done")
+    return <Notice tone="good">The existing objects are converted.</Notice>;
   const stop = () => void change("Stopped the conversion.", "DELETE", url).catch(showError);
   return (
     <>
-      <Notice tone={conversion.problem ? "warning" : "moving"} action={<ChangeButton onClick={stop}>Stop converting</ChangeButton>}>
+      <Notice
+        tone={conversion.problem ? "warning" : "moving"}
+        action={<ChangeButton onClick={stop}>Stop converting</ChangeButton>}
+      >
         The conversion is {printable(formatConversion(conversion))}
       </Notice>
-      <Meter label="Conversion" tone="moving" fraction={conversion.scanned.bytes / (data?.usage?.bytes ?? 0)} />
+      <Meter
+        label="Conversion"
+        tone="moving"
+        fraction={conversion.scanned.bytes / (data?.usage?.bytes ?? 0)}
+      />
     </>
   );
 }
@@ -59,7 +71,12 @@ function ClassDialog({ bucket, settings, onClose }: SettingsDialogProps) {
       ? change("Started the conversion.", "POST", `${bucketPath(bucket)}/conversion`, body)
       : change("Saved the storage class.", "PATCH", bucketPath(bucket), body);
   return (
-    <FormDialog title={`Storage class of ${bucket.name}`} submitLabel={converts ? "Convert" : "Save"} onSubmit={submit} onClose={onClose}>
+    <FormDialog
+      title={`Storage class of ${bucket.name}`}
+      submitLabel={converts ? "Convert" : "Save"}
+      onSubmit={submit}
+      onClose={onClose}
+    >
       <Loaded query={options}>
         {({ storageClasses }) => (
           <Field label="Class" hint="An operator defines classes with kelp gateway class set.">
@@ -71,7 +88,11 @@ function ClassDialog({ bucket, settings, onClose }: SettingsDialogProps) {
           </Field>
         )}
       </Loaded>
-      <Checkbox label="Also move the existing objects, in the background" checked={converts} onChange={setConverts} />
+      <Checkbox
+        label="Also move the existing objects, in the background"
+        checked={converts}
+        onChange={setConverts}
+      />
     </FormDialog>
   );
 }

@@ -127,6 +127,7 @@ const READERS: Partial<Record<Operation, readonly Reader[]>> = {
 /** Throws an S3Error if a parameter is malformed. */
 export function readParameters(routed: RoutedRequest, defaultClass: string): OperationParameters {
   const parameters = {};
-  for (const read of READERS[routed.route.operation] ?? []) Object.assign(parameters, read(routed, defaultClass));
+  for (const read of READERS[routed.route.operation] ?? [])
+    Object.assign(parameters, read(routed, defaultClass));
   return parameters;
 }

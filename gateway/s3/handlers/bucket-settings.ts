@@ -126,7 +126,8 @@ export const bucketLifecycle = settingHandlers({
   codec: storedLifecycle,
   read(body, _, { gateway }) {
     const rules = readLifecycle(body);
-    for (const { storageClass } of rules.flatMap(({ transitions = [] }) => transitions)) gateway.objects.resolveStorageClass(storageClass);
+    for (const { storageClass } of rules.flatMap(({ transitions = [] }) => transitions))
+      gateway.objects.resolveStorageClass(storageClass);
     return rules;
   },
   write: lifecycleXml,

@@ -16,6 +16,7 @@ import { encodeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.
 import { assert } from "../../../cluster/base/assert.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
+import { getClassSetting, STANDARD } from "../../service/storage-classes.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { RequestDetails } from "../../store/notification-rules.ts";
 import type { Ticket } from "../../ticket.ts";
@@ -56,7 +57,6 @@ import {
 import type { Route } from "../protocol/route.ts";
 import type { Gateway } from "./gateway.ts";
 import { getAccessSettings } from "./stored-settings.ts";
-import { getClassSetting, STANDARD } from "../../service/storage-classes.ts";
 
 /** Default size limit of a document that is parsed within one event-loop turn. */
 const MAX_SMALL_DOCUMENT_BYTES = 256 << 10;
@@ -143,7 +143,10 @@ export class ApiCall implements CommitGuard {
 
   /** The values that policy conditions test, and that the handler must execute (invariant G21). */
   get parameters(): OperationParameters {
-    this.#parameters ??= readParameters(this.options, this.#bucket === undefined ? STANDARD : getClassSetting(this.#bucket).name);
+    this.#parameters ??= readParameters(
+      this.options,
+      this.#bucket === undefined ? STANDARD : getClassSetting(this.#bucket).name,
+    );
     return this.#parameters;
   }
 

@@ -148,7 +148,14 @@ function toTarget(
   // Some clients repeat the encryption headers in every request of an encrypted upload.
   if (envelope === undefined) rejectEncryptionRequest(call.headers);
   const { storageClass, createdMs } = record;
-  return { key: call.key, storageClass, createdMs, upload: id, envelope, customerKey: readCustomerKey(call) };
+  return {
+    key: call.key,
+    storageClass,
+    createdMs,
+    upload: id,
+    envelope,
+    customerKey: readCustomerKey(call),
+  };
 }
 
 export async function uploadPart(call: ApiCall): Promise<S3Response> {

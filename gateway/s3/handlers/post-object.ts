@@ -42,6 +42,8 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
   rejectUnsupportedHeaders(call.options.request);
   const tagging = fields.get("tagging");
   const tags = tagging === undefined ? [] : readTagging(tagging, MAX_OBJECT_TAGS);
+  // The parameters include the bucket's default storage class.
+  await call.bucket();
   call.addParameters({ tags });
   const bucket = await call.authorizeBucket();
   const settings = readObjectSettings(call, bucket);

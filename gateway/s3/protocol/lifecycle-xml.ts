@@ -14,7 +14,13 @@ import {
   type XmlSource,
 } from "../../../client/s3/protocol/xml-reader.ts";
 import { optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
-import { type LifecycleFilter, type LifecycleRule, MAX_LIFECYCLE_RULES, type LifecycleTransition, MAX_RULE_TRANSITIONS } from "./lifecycle.ts";
+import {
+  type LifecycleFilter,
+  type LifecycleRule,
+  type LifecycleTransition,
+  MAX_LIFECYCLE_RULES,
+  MAX_RULE_TRANSITIONS,
+} from "./lifecycle.ts";
 import { MAX_BUCKET_TAGS, readTag, tagXml, validateTags } from "./tagging.ts";
 
 const MAX_ID_LENGTH = 255;
@@ -72,7 +78,7 @@ function readRule(rule: XmlElement, id: string): LifecycleRule {
     ...readExpiration(optionalChild(rule, "Expiration")),
     ...readNoncurrent(optionalChild(rule, "NoncurrentVersionExpiration")),
     abortDays: readAbort(optionalChild(rule, "AbortIncompleteMultipartUpload")),
-transitions: readTransitions(rule),
+    transitions: readTransitions(rule),
   };
   if (!parsed.transitions && !ACTIONS.some((name) => optionalChild(rule, name) !== undefined)) {
     throw new S3Error("InvalidRequest", "At least one action needs to be specified in a rule.");
@@ -157,16 +163,19 @@ function readTransitions(rule: XmlElement): LifecycleRule["transitions"] {
     ...childrenNamed(rule, "Transition").map(readTransition),
     ...childrenNamed(rule, "NoncurrentVersionTransition").map(readNoncurrentTransition),
   ];
-  if (transitions.length > MAX_RULE_TRANSITIONS) throw invalid(`A rule can have at most ${MAX_RULE_TRANSITIONS} transitions.`);
+  if (transitions.length > MAX_RULE_TRANSITIONS)
+    throw invalid(`A rule can have at most ${MAX_RULE_TRANSITIONS} transitions.`);
   const targets = new Set(transitions.map((each) => `${each.isNoncurrent} ${each.storageClass}`));
-  if (targets.size < transitions.length) throw invalid("'StorageClass' must be different for the transitions of a rule.");
+  if (targets.size < transitions.length)
+    throw invalid("'StorageClass' must be different for the transitions of a rule.");
   return transitions.length === 0 ? undefined : transitions;
 }
 
 function readTransition(element: XmlElement): LifecycleTransition {
   checkChildren(element, "Days", "Date", "StorageClass");
   const [days, date] = [optionalText(element, "Days"), optionalText(element, "Date")];
-  if ((days === undefined) === (date === undefined)) throw malformedXml("Transition must have exactly one of Days and Date.");
+  if ((days === undefined) === (date === undefined))
+    throw malformedXml("Transition must have exactly one of Days and Date.");
   return {
     storageClass: requiredText(element, "StorageClass"),
     isNoncurrent: false,
@@ -182,7 +191,8 @@ function readNoncurrentTransition(element: XmlElement): LifecycleTransition {
     storageClass: requiredText(element, "StorageClass"),
     isNoncurrent: true,
     days: readInteger(requiredText(element, "NoncurrentDays"), "NoncurrentDays"),
-    retainedVersions: retained === undefined ? undefined : readInteger(retained, "NewerNoncurrentVersions"),
+    retainedVersions:
+      retained === undefined ? undefined : readInteger(retained, "NewerNoncurrentVersions"),
   };
 }
 
@@ -243,7 +253,7 @@ function ruleXml(rule: LifecycleRule): XmlNode {
     ["ID", rule.id],
     rule.hasLegacyPrefix ? ["Prefix", rule.filter.prefix ?? ""] : filterXml(rule.filter),
     ["Status", rule.isEnabled ? "Enabled" : "Disabled"],
-...(rule.transitions ?? []).map(transitionXml),
+    ...(rule.transitions ?? []).map(transitionXml),
     ...optionalNode("Expiration", unlessEmpty(expiration)),
     ...optionalNode("NoncurrentVersionExpiration", unlessEmpty(noncurrent)),
     ...optionalNode("AbortIncompleteMultipartUpload", unlessEmpty(abort)),

@@ -11,7 +11,7 @@ import {
   type TypeOf,
   u53,
 } from "../../../cluster/wire/codec.ts";
-import { versioned, extended } from "../../../cluster/wire/versioned.ts";
+import { extended, versioned } from "../../../cluster/wire/versioned.ts";
 import { cachePerBucket, readSetting } from "../../store/buckets.ts";
 import { type Tags, tagList } from "./tagging.ts";
 
@@ -53,10 +53,17 @@ const ruleFields = {
   retainedVersions: optional(u53),
   abortDays: optional(u53),
 } as const;
-const lifecycleRule = record({ ...ruleFields, transitions: optional(list(transition, { max: MAX_RULE_TRANSITIONS })) });
+const lifecycleRule = record({
+  ...ruleFields,
+  transitions: optional(list(transition, { max: MAX_RULE_TRANSITIONS })),
+});
 export type LifecycleRule = TypeOf<typeof lifecycleRule>;
 export const lifecycleRules = list(lifecycleRule, { max: MAX_LIFECYCLE_RULES });
-export const storedLifecycle = extended(versioned(1, list(record(ruleFields), { max: MAX_LIFECYCLE_RULES })), lifecycleRules, (rules) => rules.some(({ transitions }) => transitions !== undefined));
+export const storedLifecycle = extended(
+  versioned(1, list(record(ruleFields), { max: MAX_LIFECYCLE_RULES })),
+  lifecycleRules,
+  (rules) => rules.some(({ transitions }) => transitions !== undefined),
+);
 
 export const getLifecycleRules = cachePerBucket(
   (bucket) => readSetting(bucket, "lifecycle", storedLifecycle) ?? [],
@@ -122,7 +129,8 @@ export function isVersionExpired(
  */
 export function selectTransition(
   enabledRules: readonly LifecycleRule[],
-  version: LifecycleObject & Pick<LifecycleVersion, "noncurrent"> & { readonly storageClass: string },
+  version: LifecycleObject &
+    Pick<LifecycleVersion, "noncurrent"> & { readonly storageClass: string },
   { nowMs, dayMs }: LifecycleClock,
 ): string | undefined {
   const { noncurrent, modifiedAtMs } = version;
@@ -130,11 +138,19 @@ export function selectTransition(
   const object = { isDeleteMarker: false, ...version };
   const schedule = enabledRules
     .flatMap(({ filter, transitions = [] }) => (matchesFilter(filter, object) ? transitions : []))
-    .filter(({ isNoncurrent, retainedVersions = 0 }) => isNoncurrent === (noncurrent !== undefined) && newerCount >= retainedVersions)
-    .map(({ storageClass, days = 0, atMs = expiryTime(startAtMs, days, dayMs) }) => ({ storageClass, atMs }))
+    .filter(
+      ({ isNoncurrent, retainedVersions = 0 }) =>
+        isNoncurrent === (noncurrent !== undefined) && newerCount >= retainedVersions,
+    )
+    .map(({ storageClass, days = 0, atMs = expiryTime(startAtMs, days, dayMs) }) => ({
+      storageClass,
+      atMs,
+    }))
     .sort((left, right) => left.atMs - right.atMs);
   if (!schedule.some(({ atMs }) => atMs <= nowMs)) return undefined;
-  return schedule.findLast(({ storageClass, atMs }) => atMs <= nowMs || storageClass === version.storageClass)?.storageClass;
+  return schedule.findLast(
+    ({ storageClass, atMs }) => atMs <= nowMs || storageClass === version.storageClass,
+  )?.storageClass;
 }
 
 export interface LifecycleUpload {

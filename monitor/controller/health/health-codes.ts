@@ -308,7 +308,8 @@ export const HEALTH_CODES = {
   },
   TRANSITION_FAILED: {
     severity: WARN,
-    explanation: "Some objects could not be moved to another storage class. They stay where they are, and the gateways retry.",
+    explanation:
+      "Some objects could not be moved to another storage class. They stay where they are, and the gateways retry.",
     command: "kelp health --detail",
   },
   NOTIFICATIONS_DELAYED: {

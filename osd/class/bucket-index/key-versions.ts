@@ -186,13 +186,21 @@ export class KeyVersions {
     {
       stored,
       extras = version.extras,
-storageClass = version.summary.storageClass,
-    }: { stored?: StoredDetails; storageClass?: string | undefined } & Pick<IndexedVersion, "extras">,
+      storageClass = version.summary.storageClass,
+    }: { stored?: StoredDetails; storageClass?: string | undefined } & Pick<
+      IndexedVersion,
+      "extras"
+    >,
   ): void {
     const { sequence, detailsSize: oldSize } = version;
     const detailsSize =
       stored === undefined ? oldSize : this.#setDetails(sequence, stored, oldSize);
-    const amended = { ...version, summary: { ...version.summary, storageClass }, detailsSize, extras };
+    const amended = {
+      ...version,
+      summary: { ...version.summary, storageClass },
+      detailsSize,
+      extras,
+    };
     this.#updateExpiry(sequence, version, amended);
     const entry = assertDefined(this.#entry, "the key's current entry");
     if (sequence === entry.version.sequence) this.#setEntry({ ...entry, version: amended });
@@ -272,7 +280,11 @@ export function deferSegments(
  * Queues the segments that a transition has replaced. A read pins only the first segment of its
  * manifest, so the entry also names that segment, with no stripes to delete (invariant G31).
  */
-export function deferMovedSegments(omap: KeyOmap, moved: readonly Segment[], [first]: readonly Segment[]): void {
+export function deferMovedSegments(
+  omap: KeyOmap,
+  moved: readonly Segment[],
+  [first]: readonly Segment[],
+): void {
   if (first === undefined || moved.length === 0) return;
   deferSegments(omap, [{ stripes: first.stripes, size: 0 }, ...moved]);
 }

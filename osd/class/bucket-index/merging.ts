@@ -71,7 +71,7 @@ export const mergingMethods = {
       const acl = equalBytes(ownAcl, stored.details.acl) ? ownAcl : fallbackAcl;
       versions.amend(copy, {
         stored: { ...stored, details: { ...stored.details, acl } },
-storageClass: version.summary.storageClass,
+        storageClass: version.summary.storageClass,
         extras: version.extras && { ...version.extras, lock },
       });
     }

@@ -15,7 +15,7 @@ import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { recordEvent } from "./events.ts";
-import { deleteMarkerSummary, KeyVersions, deferMovedSegments } from "./key-versions.ts";
+import { deferMovedSegments, deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
 import { changeLock, checkDeletable } from "./object-lock.ts";
 import { checkReservation } from "./reservations.ts";
 import {
@@ -172,7 +172,10 @@ export const objectMethods = {
       return stripes === undefined ? segment : { stripes, size: segment.size, part: segment.part };
     });
     const data = { type: "striped", segments } as const;
-    versions.amend(version, { storageClass, ...(moved.size > 0 && { stored: { ...stored, data } }) });
+    versions.amend(version, {
+      storageClass,
+      ...(moved.size > 0 && { stored: { ...stored, data } }),
+    });
     omap.shard.save();
     return {};
   },

@@ -8,7 +8,12 @@ import {
   RESERVATION_EXPIRY_MS,
 } from "../../../client/class/bucket-index/index-class.ts";
 import { afterEntry } from "../../../client/class/bucket-index/index-keys.ts";
-import { detailsCodec, MAX_PAGE_ITEMS, type ObjectData, originalStripesId } from "../../../client/class/bucket-index/index-values.ts";
+import {
+  detailsCodec,
+  MAX_PAGE_ITEMS,
+  type ObjectData,
+  originalStripesId,
+} from "../../../client/class/bucket-index/index-values.ts";
 import { prefixEnd } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
@@ -60,5 +65,5 @@ export const reservationMethods = {
 /** A reserved stripe is always the only stripe of its version. A transition queues it itself. */
 function firstStripeId(data: ObjectData): string | undefined {
   const first = data.type === "striped" ? data.segments[0] : undefined;
-return first && originalStripesId(first.stripes);
+  return first && originalStripesId(first.stripes);
 }

@@ -11,12 +11,12 @@ import { objectMetadata } from "../../../gateway/service/object-metadata.ts";
 import { PROGRESS_XATTR } from "../../../gateway/store/bucket-class.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { NOTIFICATION_RULES, WEBHOOK } from "../../sim/gateway/notifications.ts";
 import { customerKeyHeaders, SSE } from "../s3/handlers/customer-key.ts";
 import { DAY_MS, ENABLE_VERSIONING, startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
 import { completionXml, type S3Caller, startOnePartUpload } from "../s3/handlers/s3-caller.ts";
 import { DATA_POOL, INDEX_POOL } from "../store/fake-cluster.ts";
 import { md5 } from "../swift/swift-caller.ts";
-import { configurationXml, ruleXml } from "../webhooks/events.ts";
 
 const [COLD_POOL, FROZEN_POOL] = [poolId(8), poolId(9)];
 const NAME = { tenant: "", name: "bucket" };
@@ -24,7 +24,8 @@ const BODY = "x".repeat(20_000);
 const LARGE = randomBytes(5 << 20);
 const HOUR_MS = 3_600_000;
 const TAGGING = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
-const ENABLE_LOCK = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+const ENABLE_LOCK =
+  "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
 
 async function start(...keys: readonly string[]) {
   const fixture = await startShardedBucket("k");
@@ -33,21 +34,34 @@ async function start(...keys: readonly string[]) {
   cluster.erasurePools.add(COLD_POOL);
   const alice = fixture.caller();
   for (const key of keys) await alice.put(`/bucket/${key}`, BODY);
-  const countStripes = () => [DATA_POOL, COLD_POOL, FROZEN_POOL].map((pool) => cluster.namesIn(pool).length);
+  const countStripes = () =>
+    [DATA_POOL, COLD_POOL, FROZEN_POOL].map((pool) => cluster.namesIn(pool).length);
   return {
     fixture,
     alice,
     countStripes,
     listClasses: async () => (await alice.get("/bucket?versions")).all("StorageClass").join(),
     isMarked: () => cluster.markOf(INDEX_POOL, "bucket.bucket", "transitions") !== undefined,
-    convert: async (name = "COLD", keepsClasses = false) => gateway.buckets.setStorageClass(await gateway.buckets.get(NAME), name, { keepsClasses }),
+    convert: async (name = "COLD", keepsClasses = false) =>
+      gateway.buckets.setStorageClass(await gateway.buckets.get(NAME), name, { keepsClasses }),
     /** Returns the number of stripes in each pool that survive garbage collection. */
     collect: () => fixture.collectAfter(DAY_MS, 3).then(countStripes),
     /** Runs the job once, and returns the codes of its alerts. */
     async run(worker = fixture.startGateway(), overrides: Partial<TransitionRunOptions> = {}) {
       const alerts = new JobAlerts();
       await runTransitions(
-        { gateway: worker, client: worker.client, pool: INDEX_POOL, alerts, dayMs: DAY_MS, scanIntervalMs: HOUR_MS, batchBytes: 1, findPoolProblem: () => undefined, rest: async () => {}, ...overrides },
+        {
+          gateway: worker,
+          client: worker.client,
+          pool: INDEX_POOL,
+          alerts,
+          dayMs: DAY_MS,
+          scanIntervalMs: HOUR_MS,
+          batchBytes: 1,
+          findPoolProblem: () => undefined,
+          rest: async () => {},
+          ...overrides,
+        },
         new AbortController().signal,
       );
       return alerts.all.map(({ code }) => code);
@@ -61,7 +75,12 @@ async function start(...keys: readonly string[]) {
   };
 }
 
-async function putParts(caller: S3Caller, path: string, bodies: readonly (string | Buffer)[], headers = {}) {
+async function putParts(
+  caller: S3Caller,
+  path: string,
+  bodies: readonly (string | Buffer)[],
+  headers = {},
+) {
   const upload = `${path}?uploadId=${(await caller.post(`${path}?uploads`, "", headers)).one("UploadId")}`;
   const parts = [];
   for (const [index, body] of bodies.entries()) {
@@ -71,7 +90,8 @@ async function putParts(caller: S3Caller, path: string, bodies: readonly (string
   expect((await caller.post(upload, completionXml(parts), headers)).status).toBe(200);
 }
 
-const calls = (method: string) => (steps: readonly ObjectStep[]) => steps.some((step) => step.type === "call" && step.method === method);
+const calls = (method: string) => (steps: readonly ObjectStep[]) =>
+  steps.some((step) => step.type === "call" && step.method === method);
 
 describe("conversion", () => {
   test.each([
@@ -81,7 +101,10 @@ describe("conversion", () => {
   ])("changes only the class of %s versions, there and back", async (_, headers, readHeaders) => {
     const { alice, convert, run, collect, listClasses, isMarked } = await start();
     await alice.put("/bucket?versioning", ENABLE_VERSIONING);
-    const { versionId } = await alice.put("/bucket/old", BODY, { ...headers, "x-amz-tagging": "a=b" });
+    const { versionId } = await alice.put("/bucket/old", BODY, {
+      ...headers,
+      "x-amz-tagging": "a=b",
+    });
     await alice.delete("/bucket/old");
     await alice.put("/bucket/inline", "small", headers);
     await putParts(alice, "/bucket/parts", [LARGE, "end"], headers);
@@ -92,10 +115,17 @@ describe("conversion", () => {
       return { ...headers, "x-amz-storage-class": "", body: md5(bytes) };
     };
     const before = await Promise.all(paths.map(read));
-    for (const [name, stripes] of [["COLD", [0, 4, 0]], ["STANDARD", [4, 0, 0]]] as const) {
+    for (const [name, stripes] of [
+      ["COLD", [0, 4, 0]],
+      ["STANDARD", [4, 0, 0]],
+    ] as const) {
       await convert(name);
       expect(await run()).toEqual([]);
-      expect([await listClasses(), await collect(), isMarked()]).toEqual([`${name},${name},${name}`, stripes, false]);
+      expect([await listClasses(), await collect(), isMarked()]).toEqual([
+        `${name},${name},${name}`,
+        stripes,
+        false,
+      ]);
       expect(await Promise.all(paths.map(read))).toEqual(before);
     }
   });
@@ -109,7 +139,10 @@ describe("conversion", () => {
     await convert();
     await run();
     expect(await listClasses()).toBe("COLD");
-    expect(await buckets.usage(await buckets.get(NAME))).toMatchObject({ objects: 1, bytes: BODY.length });
+    expect(await buckets.usage(await buckets.get(NAME))).toMatchObject({
+      objects: 1,
+      bytes: BODY.length,
+    });
     expect(fixture.post).not.toHaveBeenCalled();
   });
 
@@ -166,7 +199,9 @@ describe("conversion", () => {
     await run(beforeCommit(async () => fixture.clock.advance(60_000)));
     expect([await listClasses(), countStripes()]).toEqual(["STANDARD", [3, 2, 0]]);
     const attributes = new Map([[PROGRESS_XATTR, Uint8Array.of(1, 2)]]);
-    await fixture.gateway.client.operate({ pool: INDEX_POOL, object: "bucket.bucket" }, [{ type: "setAttributes", attributes }]);
+    await fixture.gateway.client.operate({ pool: INDEX_POOL, object: "bucket.bucket" }, [
+      { type: "setAttributes", attributes },
+    ]);
     await run();
     expect([await listClasses(), countStripes()]).toEqual(["COLD", [3, 3, 0]]);
   });
@@ -175,16 +210,32 @@ describe("conversion", () => {
     const { fixture, convert, run } = await start("a");
     await convert();
     await run();
-    const [suffix] = assertDefined(/~[^.]+/.exec(fixture.cluster.namesIn(COLD_POOL).join()) ?? undefined, "a copy");
-    const segments = Array(MAX_PARTS).fill({ stripes: `${"i".repeat(25)}@99${suffix}9`, size: 1, part: 1 });
+    const [suffix] = assertDefined(
+      /~[^.]+/.exec(fixture.cluster.namesIn(COLD_POOL).join()) ?? undefined,
+      "a copy",
+    );
+    const segments = Array(MAX_PARTS).fill({
+      stripes: `${"i".repeat(25)}@99${suffix}9`,
+      size: 1,
+      part: 1,
+    });
     const upload = { id: "", checksums: Array(MAX_PARTS).fill(randomBytes(32).toString("base64")) };
-    const details = { metadata: encode(objectMetadata, { headers: new Map(), upload }), acl: randomBytes(8_192), tags: randomBytes(8_192) };
-    expect(encode(detailsCodec, { details, data: { type: "striped", segments } }).byteLength).toBeLessThan(MAX_OMAP_VALUE_SIZE);
+    const details = {
+      metadata: encode(objectMetadata, { headers: new Map(), upload }),
+      acl: randomBytes(8_192),
+      tags: randomBytes(8_192),
+    };
+    expect(
+      encode(detailsCodec, { details, data: { type: "striped", segments } }).byteLength,
+    ).toBeLessThan(MAX_OMAP_VALUE_SIZE);
   });
 });
 
 describe("races", () => {
-  test.each([["PUT", "new", 200], ["DELETE", "", 404]])("a concurrent %s wins", async (method, body, status) => {
+  test.each([
+    ["PUT", "new", 200],
+    ["DELETE", "", 404],
+  ])("a concurrent %s wins", async (method, body, status) => {
     const { alice, convert, run, collect, beforeCommit } = await start("a");
     await convert();
     expect(await run(beforeCommit(() => alice.send(method, "/bucket/a", body)))).toEqual([]);
@@ -196,9 +247,20 @@ describe("races", () => {
     await alice.put("/bucket?versioning", ENABLE_VERSIONING);
     await alice.put("/bucket?object-lock", ENABLE_LOCK);
     await convert();
-    const retention = "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>";
-    await run(beforeCommit(() => alice.put("/bucket/a?tagging", TAGGING).then(() => alice.put("/bucket/a?retention", retention))));
-    expect((await alice.get("/bucket/a")).headers).toMatchObject({ "x-amz-storage-class": "COLD", "x-amz-tagging-count": "1", "x-amz-object-lock-mode": "COMPLIANCE" });
+    const retention =
+      "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>";
+    await run(
+      beforeCommit(() =>
+        alice
+          .put("/bucket/a?tagging", TAGGING)
+          .then(() => alice.put("/bucket/a?retention", retention)),
+      ),
+    );
+    expect((await alice.get("/bucket/a")).headers).toMatchObject({
+      "x-amz-storage-class": "COLD",
+      "x-amz-tagging-count": "1",
+      "x-amz-object-lock-mode": "COMPLIANCE",
+    });
   });
 
   test("two gateways leave one copy", async () => {
@@ -232,7 +294,10 @@ describe("races", () => {
       const body = await fixture.read("/bucket/a");
       await convert(name);
       await run();
-      await collectUnpinned({ ...gateway, pool: INDEX_POOL }, async () => new Set(await gateway.readers.pinnedStripes()));
+      await collectUnpinned(
+        { ...gateway, pool: INDEX_POOL },
+        async () => new Set(await gateway.readers.pinnedStripes()),
+      );
       expect((await buffer(body)).byteLength).toBe(LARGE.byteLength + 3);
     }
     expect(await collect()).toEqual([0, 0, 3]);
@@ -245,7 +310,10 @@ describe("failures", () => {
       const { fixture, alice, convert, run, collect } = await start("a");
       await convert();
       const worker = fixture.startGateway();
-      hasCrashed = await Promise.race([worker.client.pauseAfter(count).then(() => true), run(worker).then(() => false)]);
+      hasCrashed = await Promise.race([
+        worker.client.pauseAfter(count).then(() => true),
+        run(worker).then(() => false),
+      ]);
       await run();
       expect([await collect(), (await alice.get("/bucket/a")).text]).toEqual([[0, 1, 0], BODY]);
     }
@@ -260,11 +328,19 @@ describe("failures", () => {
     expect([await collect(), (await alice.get("/bucket/a")).text]).toEqual([[0, 1, 0], BODY]);
   });
 
-  test.each([["missing", 0], ["truncated", 5], ["altered", BODY.length]])("skips a version whose stripe is %s, and retries it later", async (_, length) => {
+  test.each([
+    ["missing", 0],
+    ["truncated", 5],
+    ["altered", BODY.length],
+  ])("skips a version whose stripe is %s, and retries it later", async (_, length) => {
     const { fixture, convert, run, listClasses } = await start("a", "z");
     const [object = ""] = fixture.cluster.namesIn(DATA_POOL);
     const restore = fixture.cluster.saveObject(DATA_POOL, object);
-    await fixture.cluster.operate({ pool: DATA_POOL, object }, [length === 0 ? { type: "remove" } : { type: "writeFull", length }], new Uint8Array(length));
+    await fixture.cluster.operate(
+      { pool: DATA_POOL, object },
+      [length === 0 ? { type: "remove" } : { type: "writeFull", length }],
+      new Uint8Array(length),
+    );
     await convert();
     await run();
     restore();
@@ -279,7 +355,10 @@ describe("failures", () => {
     fixture.cluster.isReadOnly = () => state === "read-only";
     if (state === "deleted") fixture.classPools.clear();
     const findPoolProblem = () => (state === "full" ? state : undefined);
-    expect([await run(undefined, { findPoolProblem }), countStripes()]).toEqual([["TRANSITION_FAILED"], [1, 0, 0]]);
+    expect([await run(undefined, { findPoolProblem }), countStripes()]).toEqual([
+      ["TRANSITION_FAILED"],
+      [1, 0, 0],
+    ]);
     fixture.cluster.isReadOnly = () => false;
     fixture.classPools.set("COLD", COLD_POOL);
     fixture.clock.advance(60_000);
@@ -297,8 +376,10 @@ describe("failures", () => {
 });
 
 describe("lifecycle rules", () => {
-  const rule = (actions: string, filter = "") => `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter>${filter}</Filter>${actions}</Rule></LifecycleConfiguration>`;
-  const after = (days: number, name: string) => `<Transition><Days>${days}</Days><StorageClass>${name}</StorageClass></Transition>`;
+  const rule = (actions: string, filter = "") =>
+    `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter>${filter}</Filter>${actions}</Rule></LifecycleConfiguration>`;
+  const after = (days: number, name: string) =>
+    `<Transition><Days>${days}</Days><StorageClass>${name}</StorageClass></Transition>`;
 
   test("move versions through their classes, and never back", async () => {
     const { fixture, alice, run, listClasses, collect } = await start("a");
@@ -316,7 +397,8 @@ describe("lifecycle rules", () => {
   test("count from when a version became noncurrent, and spare the newest", async () => {
     const { fixture, alice, run, listClasses } = await start("a");
     await alice.put("/bucket?versioning", ENABLE_VERSIONING);
-    const action = "<NoncurrentVersionTransition><NoncurrentDays>1</NoncurrentDays><NewerNoncurrentVersions>1</NewerNoncurrentVersions><StorageClass>COLD</StorageClass></NoncurrentVersionTransition>";
+    const action =
+      "<NoncurrentVersionTransition><NoncurrentDays>1</NoncurrentDays><NewerNoncurrentVersions>1</NewerNoncurrentVersions><StorageClass>COLD</StorageClass></NoncurrentVersionTransition>";
     await alice.put("/bucket?lifecycle", rule(action));
     expect((await alice.get("/bucket?lifecycle")).text).toContain(action);
     fixture.clock.advance(9 * DAY_MS);
@@ -331,7 +413,10 @@ describe("lifecycle rules", () => {
   test("filter by tag, override a conversion, and cost nothing between scans", async () => {
     const { fixture, alice, convert, run, listClasses } = await start("a", "b");
     await alice.put("/bucket/a?tagging", TAGGING);
-    await alice.put("/bucket?lifecycle", rule(after(0, "FROZEN"), "<Tag><Key>a</Key><Value>b</Value></Tag>"));
+    await alice.put(
+      "/bucket?lifecycle",
+      rule(after(0, "FROZEN"), "<Tag><Key>a</Key><Value>b</Value></Tag>"),
+    );
     fixture.clock.advance(DAY_MS);
     await convert();
     await run();
@@ -343,6 +428,8 @@ describe("lifecycle rules", () => {
 
   test("must name a class that exists", async () => {
     const { alice } = await start();
-    expect((await alice.put("/bucket?lifecycle", rule(after(1, "GLACIER")))).outcome).toBe("400 InvalidStorageClass");
+    expect((await alice.put("/bucket?lifecycle", rule(after(1, "GLACIER")))).outcome).toBe(
+      "400 InvalidStorageClass",
+    );
   });
 });

@@ -3,6 +3,7 @@ import { poolId } from "../../../cluster/base/ids.ts";
 import { DAY_MS, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { startOnePartUpload } from "../s3/handlers/s3-caller.ts";
 import { DATA_POOL } from "../store/fake-cluster.ts";
+import { logIn } from "../swift/swift-caller.ts";
 
 const COLD_POOL = poolId(9);
 const COLD = { "x-amz-storage-class": "COLD" };
@@ -53,4 +54,27 @@ test("accepts only defined classes and Amazon's classes with immediate access", 
     "200",
     "400 InvalidStorageClass",
   ]);
+});
+
+test("a bucket's default class applies to S3, Swift and policy conditions", async () => {
+  const { fixture, alice, countStripes } = await start();
+  const { buckets } = fixture.gateway;
+  await buckets.setStorageClass(await buckets.get({ tenant: "", name: "bucket" }), "COLD");
+  const swift = await logIn(fixture.gateway, "alice");
+  await alice.put("/bucket/a", BODY, { "x-amz-storage-class": "STANDARD" });
+  await alice.put("/bucket/b", BODY);
+  await alice.put("/bucket/c", "", { "x-amz-copy-source": "bucket/a" });
+  await startOnePartUpload(alice, "/bucket/d");
+  await swift.put("/bucket/e", BODY);
+  expect(countStripes()).toEqual([1, 4]);
+  const Condition = { StringEquals: { "s3:x-amz-storage-class": "COLD" } };
+  const Statement = {
+    Effect: "Deny",
+    Principal: "*",
+    Action: "s3:PutObject",
+    Resource: "arn:aws:s3:::bucket/*",
+    Condition,
+  };
+  await alice.put("/bucket?policy", JSON.stringify({ Version: "2012-10-17", Statement }));
+  for (const caller of [alice, swift]) expect((await caller.put("/bucket/f")).status).toBe(403);
 });

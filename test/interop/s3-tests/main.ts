@@ -1,9 +1,10 @@
 /**
- * BOTO=trixie npm run s3tests -- --suite DIR [TEST...]
+ * BOTO=trixie npm run s3tests -- --suite DIR [--erasure] [TEST...]
  *
  * Runs ceph/s3-tests (checked out in DIR) against a temporary cluster, and exits with 1 if a test
  * of passing.tsv fails. Without TEST arguments it runs all tests that not-run.tsv does not list, and
- * records the results in outcomes.tsv.
+ * records the results in outcomes.tsv. With --erasure, two of the three storage classes, including
+ * STANDARD, use 2+1 pools.
  */
 
 import { execFileSync, spawn } from "node:child_process";
@@ -13,6 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
+import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { TestCluster } from "../../support/cluster/test-cluster.ts";
 import {
   collectedTests,
@@ -26,7 +28,7 @@ import {
 } from "./outcomes.ts";
 
 const { values, positionals } = parseArgs({
-  options: { suite: { type: "string" } },
+  options: { suite: { type: "string" }, erasure: { type: "boolean" } },
   allowPositionals: true,
 });
 const { suite } = values;
@@ -78,15 +80,18 @@ const USERS = [
 /** Starts a gateway with a short lifecycle day, and creates what suite.conf.in refers to. */
 async function startSuiteCluster() {
   const cluster = await TestCluster.start({ osds: 3 });
+  const layout = values.erasure ? ["--erasure", "2+1"] : [];
+  for (const name of [GATEWAY_POOL_NAMES.data, "frozen"])
+    await cluster.kelp("pool", "create", name, "8", ...layout);
   const { port } = await cluster.addGateway("--region", "default", "--lifecycle-day", "10s");
   for (const { name, ...user } of USERS) {
     const flags = Object.entries(user).flatMap(([flag, value]) => [`--${flag}`, value]);
     await cluster.createUser(name, ...flags);
   }
   for (const key of ["testkey-1", "testkey-2"]) await cluster.kelp("kms", "create", key);
-  await cluster.createPool({ name: "cold", pgNum: 8 });
+  await cluster.createPool({ name: "lukewarm", pgNum: 8 });
   for (const name of ["LUKEWARM", "FROZEN"])
-    await cluster.kelp("gateway", "class", "set", name, "cold");
+    await cluster.kelp("gateway", "class", "set", name, name.toLowerCase());
   return { port: `${port}`, close: () => cluster.close() };
 }
 

@@ -7,7 +7,11 @@ import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { usageOfUpload } from "../../../client/class/bucket-index/index-values.ts";
 import { ledgerClass } from "../../../client/class/bucket-index/usage-ledger.ts";
 import { parseVersionId } from "../../../gateway/s3/protocol/names.ts";
+import { getClassSetting } from "../../../gateway/service/storage-classes.ts";
+import { poolOfClass } from "../../../gateway/service/transition.ts";
+import { readProgress } from "../../../gateway/store/bucket-class.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
+import { poolOfStripes } from "../../../gateway/store/stripes.ts";
 import { LEDGER_OBJECT } from "../../../gateway/store/usage-ledger.ts";
 import type { ClientResponse } from "../../gateway/s3/handlers/s3-caller.ts";
 import { listNames } from "../cluster/client.ts";
@@ -15,6 +19,7 @@ import { withRetry } from "../controller/daemons.ts";
 import { type SimEnv, sleep } from "../engine/process.ts";
 import {
   collectOnce,
+  convertToOtherClass,
   createBucket,
   type GatewayOptions,
   type RunningGateway,
@@ -22,11 +27,12 @@ import {
   retryUntil,
   startGateway,
   sweepOnce,
+  transitionOnce,
   tryAction,
   VERSIONED_BUCKET,
 } from "./gateway-node.ts";
 import { WEBHOOK } from "./notifications.ts";
-import { S3Workload, type WorkloadContext } from "./workload.ts";
+import { computeEtag, S3Workload, type WorkloadContext } from "./workload.ts";
 
 /** OSDs accept a clock jump once heartbeats show it on the other hosts (invariant G20). */
 const CLOCK_EXCHANGE_MS = 1_500;
@@ -98,6 +104,7 @@ class Audit {
     }
     for (const bucket of buckets) await createBucket(this.#env, this.#running.caller, bucket);
     await this.#readAll();
+    if (this.#running.pools.erasure !== undefined) await this.#convertAll();
     await this.#collectAll();
     await this.#readAll();
     const stripes: string[] = [];
@@ -114,6 +121,28 @@ class Audit {
     const names = await remaining();
     if (names.length > 0)
       this.#options.reportViolation(`index objects of deleted buckets remain: ${names}`);
+  }
+
+  /** Without faults, a conversion must finish. `#check` then verifies where the stripes are. */
+  async #convertAll(): Promise<void> {
+    const { gateway, pools } = this.#running;
+    for (const name of this.#options.buckets) {
+      await withRetry(this.#env, () => convertToOtherClass(this.#running, name));
+      const runOnce = async () => {
+        await transitionOnce(this.#env, this.#running);
+        const bucket = await gateway.buckets.get({ tenant: "", name });
+        return readProgress(
+          { ...gateway, pool: pools.index },
+          bucket,
+          getClassSetting(bucket).conversion,
+        );
+      };
+      while (!(await withRetry(this.#env, runOnce)).progress?.isConverted) {
+        // Skips the delay before a retry.
+        this.#options.jumpClocks(DAY_MS);
+        await sleep(this.#env, CLOCK_EXCHANGE_MS);
+      }
+    }
   }
 
   /** Reads every key into the history, and checks that the listing agrees. */
@@ -159,14 +188,15 @@ class Audit {
     }
     // Delete markers have no ETag.
     const objects = versions.filter(({ etag }) => etag !== "");
-    const { index } = await this.#running.gateway.buckets.get({ tenant: "", name: bucket });
+    const record = await this.#running.gateway.buckets.get({ tenant: "", name: bucket });
+    const { index } = record;
     for await (const _ of index.shards()) history.count("shards");
     const stripes: string[] = [];
     let bytes = 0;
     for (const { key, versionId, etag, size } of objects) {
       bytes += size;
       const response = await this.#send("GET", `/${bucket}/${key}?versionId=${versionId}`);
-      if (response.etag !== etag)
+      if (response.etag !== etag || computeEtag(response.bytes, etag) !== etag)
         reportViolation(
           `version ${versionId} of ${bucket}/${key} does not have the listed ETag ${etag}`,
         );
@@ -178,6 +208,11 @@ class Audit {
         stripes.push(...stored.data.segments.map((segment) => segment.stripes));
       }
     }
+    const pool = poolOfClass(this.#running, getClassSetting(record).name);
+    const misplaced = stripes.filter(
+      (id) => (poolOfStripes(id) ?? this.#running.pools.data) !== pool,
+    );
+    if (misplaced.length > 0) reportViolation(`unconverted stripes in ${bucket}: ${misplaced}`);
     const uploads = await this.#listUploads(bucket);
     for (const [key, upload] of uploads) {
       const found = await withRetry(this.#env, () =>
@@ -277,7 +312,7 @@ class Audit {
   /** Objects in this scenario are small enough to have a single stripe each. */
   async #expectStripes(ids: readonly string[]): Promise<void> {
     const expected = ids.map((id) => `${id}.0`);
-    const names = await this.#listPool("data");
+    const names = [...(await this.#listPool("data")), ...(await this.#listPool("erasure"))];
     const extra = names.filter((name) => !expected.includes(name));
     const missing = expected.filter((name) => !names.includes(name));
     if (extra.length > 0) this.#options.reportViolation(`leaked stripes: ${extra}`);
@@ -289,8 +324,10 @@ class Audit {
     return retryUntil(this.#env, () => caller.send(method, path), "200", "204");
   }
 
-  #listPool(pool: "index" | "data"): Promise<readonly string[]> {
+  #listPool(name: keyof RunningGateway["pools"]): Promise<readonly string[]> {
     const { gateway, pools } = this.#running;
-    return withRetry(this.#env, () => listNames(gateway.client, pools[pool], PAGE_SIZE));
+    const pool = pools[name];
+    if (pool === undefined) return Promise.resolve([]);
+    return withRetry(this.#env, () => listNames(gateway.client, pool, PAGE_SIZE));
   }
 }

@@ -15,14 +15,14 @@ import {
   FakeCluster,
   INDEX_POOL,
 } from "../../gateway/store/fake-cluster.ts";
-import { connect, waitForPool } from "../cluster/client.ts";
+import { type ClientGroup, connect, waitForPool } from "../cluster/client.ts";
 import {
   CONTROLLER,
   type OsdNode,
   SINGLE_MONITOR,
   startSingleMonitorCluster,
 } from "../cluster/daemons.ts";
-import { createPools } from "../cluster/operator.ts";
+import { createPools, runOperator } from "../cluster/operator.ts";
 import { type OsdFault, OsdNemesis } from "../cluster/osd-nemesis.ts";
 import { poolCreateCommand } from "../controller/daemons.ts";
 import { type SimEnv, type SimNode, sleepRandom } from "../engine/process.ts";
@@ -30,6 +30,7 @@ import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 
 const OSD_FAULTS: readonly OsdFault[] = ["osdPartition", "outage", "staggeredCrash", "isolation"];
+const ERASURE_POOL = "erasure";
 const LATENCY_MS_MEAN = 2;
 /** Mean of the occasional long delay that lets other operations overtake a request or response. */
 const LONG_DELAY_MS_MEAN = 1_500;
@@ -37,7 +38,7 @@ const LONG_DELAY_CHANCE = 0.02;
 
 export interface ObjectPools {
   readonly client: Pick<ClusterClient, "list" | "mayHaveReverted"> & DataClient;
-  readonly pools: { readonly index: PoolId; readonly data: PoolId };
+  readonly pools: { readonly index: PoolId; readonly data: PoolId; readonly erasure?: PoolId };
 }
 
 export interface Backend {
@@ -52,6 +53,7 @@ export interface Backend {
 export class FullCluster implements Backend {
   readonly #simulation: Simulation;
   readonly #streams: SimStreamNetwork;
+  #hasErasurePool = false;
   readonly #osds: ReadonlyMap<OsdNode, SimNode>;
 
   constructor(simulation: Simulation, streams: SimStreamNetwork) {
@@ -65,11 +67,34 @@ export class FullCluster implements Backend {
     simulation.process<never>({ name: peerName("client.operator"), streams, boot });
   }
 
+  /** Adds an erasure-coded pool, and an operator that splits its PGs and remaps all pools. */
+  addErasurePool(clients: ClientGroup): this {
+    const simulation = this.#simulation;
+    const erasure = { k: 2, m: simulation.choose("parity fragments", 1, 2) };
+    const options = {
+      coordinator: SINGLE_MONITOR,
+      osds: Array.from(this.#osds.keys(), ({ osd }) => osd),
+      pools: [
+        { ...poolCreateCommand(ERASURE_POOL, 2), size: undefined, minSize: undefined, erasure },
+      ],
+      maxPgNum: 8,
+      thinkMsMean: simulation.choose("operator think ms", 1_000, 4_000),
+      isOver: simulation.isHealed,
+    };
+    clients.start("client.remapper", (env, onFinished) =>
+      runOperator(env, { ...options, onFinished }),
+    );
+    this.#hasErasurePool = true;
+    return this;
+  }
+
   async open(env: SimEnv<never>): Promise<ObjectPools> {
     const client = connect(env, SINGLE_MONITOR);
     const index = await waitForPool(env, client, GATEWAY_POOL_NAMES.index);
     const data = await waitForPool(env, client, GATEWAY_POOL_NAMES.data);
-    return { client, pools: { index, data } };
+    if (!this.#hasErasurePool) return { client, pools: { index, data } };
+    const erasure = await waitForPool(env, client, ERASURE_POOL);
+    return { client, pools: { index, data, erasure } };
   }
 
   setClockOffset(offsetMs: number): void {

@@ -3,14 +3,18 @@
  * process and crash with it.
  */
 
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { isClusterError, RequestError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { randomBytes, randomPick } from "../../../cluster/base/prng.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
 import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
 import { sweepReservations } from "../../../gateway/jobs/reservation-sweep.ts";
+import { runTransitions } from "../../../gateway/jobs/transition-run.ts";
 import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
+import { getClassSetting } from "../../../gateway/service/storage-classes.ts";
 import { collectGarbage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { IndexError } from "../../../gateway/store/operation.ts";
@@ -31,6 +35,8 @@ import { S3Workload, SPARSE_BUCKET, type WorkloadContext } from "./workload.ts";
 
 const RETRY_MS = 200;
 const RESHARD_MS_MEAN = 300;
+const CONVERT_MS_MEAN = 2_500;
+const TRANSITION_MS_MEAN = 500;
 const SWEEP_MS_MEAN = 3_000;
 /**
  * Age at which an intent (the record of an uncommitted upload) expires. It is short enough to hit
@@ -80,8 +86,22 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
       await tryAction(env, action);
     }
   };
+  const startConversions = () => [
+    repeat(TRANSITION_MS_MEAN, () => transitionOnce(env, running)),
+    repeat(CONVERT_MS_MEAN, async () => {
+      await convertToOtherClass(
+        running,
+        randomPick(
+          env.prng,
+          buckets.filter((bucket) => bucket !== SPARSE_BUCKET),
+        ),
+      );
+    }),
+  ];
+  if (running.pools.erasure !== undefined) countMoves(running, options);
   await Promise.all([
     ...clients,
+    ...(running.pools.erasure === undefined ? [] : startConversions()),
     repeat(collectMsMean, () => collectOnce(running)),
     repeat(SWEEP_MS_MEAN, () => sweepOnce(running)),
     repeat(SWEEP_MS_MEAN, () => reportUsageOnce(running)),
@@ -117,6 +137,7 @@ export async function startGateway(
     log,
     pools,
     name,
+    classPools: new Map(pools.erasure === undefined ? [] : [["ERASURE", pools.erasure]]),
     users: createUserIndex({ [USER]: "" }),
     post: (_, message) => webhook.post(env, message),
   });
@@ -134,6 +155,52 @@ export async function collectOnce({ gateway, pools }: RunningGateway): Promise<v
     { client, stripes, clock, pool: pools.index, intentExpiryMs: INTENT_EXPIRY_MS },
     new AbortController().signal,
   );
+}
+
+export async function convertToOtherClass({ gateway: { buckets } }: RunningGateway, name: string) {
+  const bucket = await buckets.get({ tenant: "", name });
+  const isStandard = getClassSetting(bucket).name === "STANDARD";
+  await buckets.setStorageClass(bucket, isStandard ? "ERASURE" : "STANDARD", {
+    keepsClasses: false,
+  });
+}
+
+/** Every gateway scans every bucket and ignores the state of the target, to provoke failures. */
+export async function transitionOnce(
+  env: SimEnv<never>,
+  { gateway, pools }: RunningGateway,
+): Promise<void> {
+  const { client, dayMs } = gateway;
+  const alerts = new JobAlerts();
+  const rest = (durationMs: number) => sleep(env, durationMs);
+  await runTransitions(
+    {
+      gateway,
+      client,
+      dayMs,
+      alerts,
+      rest,
+      pool: pools.index,
+      scanIntervalMs: TRANSITION_MS_MEAN,
+      findPoolProblem: () => undefined,
+    },
+    new AbortController().signal,
+  );
+  for (const { details } of alerts.all) env.log.debug(`transitions failed: ${details}`);
+}
+
+/** Counts the committed transitions that copied stripes. */
+function countMoves({ gateway: { client } }: RunningGateway, { history }: WorkloadContext): void {
+  const operate = client.operate.bind(client);
+  client.operate = async (...args) => {
+    const result = await operate(...args);
+    const [, [step]] = args;
+    if (result.type === "done" && step?.type === "call" && step.method === "transition") {
+      const { moved, storageClass } = decode(indexClass.transition.input, step.input);
+      if (moved.size > 0) history.count(`moves to ${storageClass}`);
+    }
+    return result;
+  };
 }
 
 export async function reportUsageOnce({ gateway, pools }: RunningGateway): Promise<void> {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
 import { gatewayAccess } from "./access.ts";
-import { gateway, gatewayInMemory } from "./gateway.ts";
+import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway.ts";
 
 const SCALE = IS_LONG_RUN ? 10 : 1;
 
@@ -10,6 +10,12 @@ describe("gateway simulations", () => {
     const summaries = await runSeeds(gateway, seedsUpTo(3 * SCALE));
     expect(sumCounter(summaries, "write")).toBeGreaterThan(100 * SCALE);
     expect(sumCounter(summaries, "shards")).toBeGreaterThan(4 * SCALE);
+  });
+
+  test("the gateway-erasure scenario passes its first seeds", async () => {
+    const summaries = await runSeeds(gatewayWithConversions, seedsUpTo(2 * SCALE));
+    for (const name of ["ERASURE", "STANDARD"])
+      expect(sumCounter(summaries, `moves to ${name}`)).toBeGreaterThan(SCALE);
   });
 
   test("the gateway-memory scenario passes its first seeds", async () => {

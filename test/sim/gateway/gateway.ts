@@ -1,5 +1,5 @@
 /**
- * The `gateway` and `gateway-memory` scenarios. S3 clients contend for a few keys while gateways
+ * The `gateway` scenario and its variants. S3 clients contend for a few keys while gateways
  * and OSDs crash, index shards split and merge, and garbage collection runs. They check that:
  *
  * - the history of each key is linearizable, including listings and conditional writes
@@ -61,6 +61,18 @@ export function gateway(): Scenario {
   };
 }
 
+export function gatewayWithConversions(): Scenario {
+  return {
+    ...FAULT_SETTINGS,
+    name: "gateway-erasure",
+    description: "S3 gateways that convert buckets to and from an erasure-coded pool",
+    build: (simulation) =>
+      new GatewayWorkload(simulation, (streams, clients) =>
+        new FullCluster(simulation, streams).addErasurePool(clients),
+      ),
+  };
+}
+
 export function gatewayInMemory(): Scenario {
   return {
     ...FAULT_SETTINGS,
@@ -82,12 +94,15 @@ class GatewayWorkload implements Workload {
   #hasStartedFaults = false;
   #isDone = false;
 
-  constructor(simulation: Simulation, createBackend: (streams: SimStreamNetwork) => Backend) {
+  constructor(
+    simulation: Simulation,
+    createBackend: (streams: SimStreamNetwork, clients: ClientGroup) => Backend,
+  ) {
     this.#simulation = simulation;
     const { reportViolation } = simulation;
     this.#streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10, resetsOnReboot: true });
     this.#clients = new ClientGroup(simulation, this.#streams);
-    this.#backend = createBackend(this.#streams);
+    this.#backend = createBackend(this.#streams, this.#clients);
     const keyCount = simulation.choose("keys", 3, 12);
     this.#context = {
       buckets: [SPARSE_BUCKET, "plain", VERSIONED_BUCKET, TRANSIENT_BUCKET].slice(

@@ -304,7 +304,7 @@ function isBucketDeletedError(bucket: string | undefined, outcome: string): bool
  * Computes the expected ETag: of a one-part multipart upload if `etag` has that form, otherwise the
  * MD5.
  */
-function computeEtag(bytes: Uint8Array, etag: string): string {
+export function computeEtag(bytes: Uint8Array, etag: string): string {
   const digest = md5(bytes);
   return etag.endsWith('-1"')
     ? `"${md5(digest).toString("hex")}-1"`

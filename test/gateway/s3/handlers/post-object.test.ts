@@ -218,3 +218,12 @@ test("limits the number of parts, including parts that are not fields", async ()
     code: "MaxPostPreDataLengthExceededError",
   });
 });
+
+test("uses the bucket's default storage class", async () => {
+  const fixture = await startBucket();
+  const [alice, { buckets }] = [fixture.caller(), fixture.gateway];
+  await alice.put("/bucket?acl", "", { "x-amz-acl": "public-read-write" });
+  await buckets.setStorageClass(await buckets.get({ tenant: "", name: "bucket" }), "STANDARD_IA");
+  await fixture.caller("").post("/bucket", formOf({ key: "a" }, "text"), FORM);
+  expect((await alice.get("/bucket")).all("StorageClass")).toEqual(["STANDARD_IA"]);
+});

@@ -240,7 +240,11 @@ test.each([
     "InvalidArgument",
     bodyOf(transition("1970-08-22T19:08:21Z")),
   ],
-  ["a transition", "NotImplemented", bodyOf(transition("2022-09-27"))],
+  [
+    "a transition with days and a date",
+    "MalformedXML",
+    bodyOf(transition("2022-09-27").replace("<Date>", "<Days>1</Days><Date>")),
+  ],
 ])("rejects %s with %s", (_, code, body) => {
   expect(() => readLifecycle(body)).toThrow(withCode(code));
 });
