@@ -3,7 +3,6 @@
  * data; a deep scrub does that.
  */
 
-import { isDeepStrictEqual } from "node:util";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   afterEntry,
@@ -13,16 +12,12 @@ import {
   rangeOfKind,
   suffixOfEntry,
 } from "../../client/class/bucket-index/index-keys.ts";
-import {
-  detailsCodec,
-  isExpired,
-  MAX_PAGE_ITEMS,
-} from "../../client/class/bucket-index/index-values.ts";
+import { detailsCodec, isExpired, MAX_PAGE_ITEMS, objectData } from "../../client/class/bucket-index/index-values.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { Location, Problem } from "../../client/damage.ts";
-import { compareBytes, readU53BE } from "../../cluster/base/bytes.ts";
+import { compareBytes, readU53BE, equalBytes } from "../../cluster/base/bytes.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
-import { decode } from "../../cluster/wire/codec.ts";
+import { decode, encode } from "../../cluster/wire/codec.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
 import { encryptedSize } from "../service/data-key.ts";
 import { type Envelope, objectMetadata } from "../service/object-metadata.ts";
@@ -165,11 +160,8 @@ export class VersionCheck {
         key,
         selector,
       });
-      if (
-        stored?.data.type === "striped" &&
-        !isDeepStrictEqual(stored.data, decode(detailsCodec, checked.value).data)
-      )
-        return undefined;
+      const manifest = encode(objectData, decode(detailsCodec, checked.value).data);
+if (stored && !equalBytes(encode(objectData, stored.data), manifest)) return undefined;
       if (versioning === "off" && isExpired(version, clock.wallMs())) return undefined;
       return {
         type: "key",

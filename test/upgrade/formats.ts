@@ -22,6 +22,7 @@ import { providerList } from "../../gateway/oidc/provider.ts";
 import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
 import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
+import { storedClass, transitionProgress } from "../../gateway/store/bucket-class.ts";
 import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
 import { masterKeyRecord } from "../../gateway/store/key-store.ts";
 import { reservationRecord } from "../../gateway/store/reservations.ts";
@@ -77,9 +78,11 @@ const RECORDS: Record<string, Codec<unknown>> = {
   registeredDaemon,
   reservationRecord,
   shardHeader,
+  storedClass,
   storedLifecycle,
   stripeOwner,
   tokenRecord,
+  transitionProgress,
   undoRecord,
   uploadMetadata,
   uploadCodec,

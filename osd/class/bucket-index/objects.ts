@@ -156,10 +156,10 @@ export const objectMethods = {
   },
 
   /** Amends the version as it is now, so that concurrent changes to its tags or lock survive. */
-  async transition(context, { sequence, moved, storageClass, ...request }) {
+  async transition(context, { moved, storageClass, ...request }) {
     const omap = openForMutation(context, request);
     const versions = await KeyVersions.read(omap);
-    const version = await versions.find({ type: "sequence", sequence });
+    const version = await versions.find({ type: "sequence", sequence: request.sequence });
     const stored = version && (await versions.details(version));
     if (version === undefined || stored === undefined) return failWith(context, "NO_VERSION");
     const manifest = stored.data.type === "striped" ? stored.data.segments : [];

@@ -4,10 +4,12 @@ import { LAST_POSITION, positionOfKey } from "../../../client/class/bucket-index
 import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
 import { RESTORING } from "../../../client/required-object.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { poolId } from "../../../cluster/base/ids.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
 import { continueAudit } from "../../../gateway/jobs/index-audit.ts";
 import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
+import { transitionVersion } from "../../../gateway/service/transition.ts";
 import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
 import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
@@ -757,6 +759,30 @@ describe("stripes", () => {
     for (const object of reserved) await removeObject(client, { pool: DATA_POOL, object });
     expect(await check()).toEqual(["damaged bucket b"]);
     expect((await alice.get("/bucket/b")).outcome).toBe(FAILED);
+  });
+
+  test("a transition at any step of a check causes no false finding", async () => {
+    for (let count = 0, isPaused = true; isPaused; count++) {
+      const { fixture, client, alice, check } = await start();
+      const { gateway } = fixture;
+      fixture.classPools.set("COLD", poolId(9));
+      await alice.put("/bucket/a", LARGE.subarray(0, 20_000));
+      const paused = client.pauseAfter(count).then(() => true);
+      const findings = check();
+      isPaused = await Promise.race([paused, findings.then(() => false)]);
+      await transitionVersion(
+        { gateway, findPoolProblem: () => undefined, pace: async () => {} },
+        {
+          bucket: await gateway.buckets.get(NAME),
+          key: "a",
+          sequence: 1,
+          selectClass: () => "COLD",
+        },
+      );
+      await fixture.collectAfter(DAY_MS);
+      client.resume();
+      expect([await findings, fixture.cluster.namesIn(DATA_POOL)]).toEqual([[], []]);
+    }
   });
 
   test("names what depends on the selected objects", async () => {

@@ -12,6 +12,7 @@ import { PROGRESS_XATTR } from "../../../gateway/store/bucket-class.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { NOTIFICATION_RULES, WEBHOOK } from "../../sim/gateway/notifications.ts";
+import { REQUEST_IDS } from "../http/assembled-gateway.ts";
 import { customerKeyHeaders, SSE } from "../s3/handlers/customer-key.ts";
 import { DAY_MS, ENABLE_VERSIONING, startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
 import { completionXml, type S3Caller, startOnePartUpload } from "../s3/handlers/s3-caller.ts";
@@ -128,6 +129,34 @@ describe("conversion", () => {
       ]);
       expect(await Promise.all(paths.map(read))).toEqual(before);
     }
+  });
+
+  test("joins the small stripes of an upload that was short of memory", async () => {
+    const { alice, convert, run, collect, countStripes } = await start();
+    const borrow = vi.spyOn(REQUEST_IDS.ticket, "borrow").mockReturnValue(0);
+    await alice.put("/bucket/a", LARGE, { [SSE]: "AES256", "x-amz-storage-class": "COLD" });
+    borrow.mockRestore();
+    expect(countStripes()).toEqual([0, 20, 0]);
+    await convert("FROZEN");
+    await run();
+    expect([await collect(), md5((await alice.get("/bucket/a")).bytes)]).toEqual([
+      [0, 0, 2],
+      md5(LARGE),
+    ]);
+  });
+
+  test("renews the intents of a slow batch", async () => {
+    const { fixture, alice, convert, run, listClasses } = await start();
+    await putParts(alice, "/bucket/a", [LARGE, "end"]);
+    await convert();
+    const wait = () => fixture.collectAfter(HOUR_MS / 4);
+    const worker = fixture.startGateway();
+    worker.client.before("intend", async () => fixture.clock.advance(1_000));
+    const rest = () => wait().then(() => worker.client.before("transition", wait));
+    expect([await run(worker, { rest, batchBytes: Infinity }), await listClasses()]).toEqual([
+      [],
+      "COLD",
+    ]);
   });
 
   test("sends no notification, and leaves the usage unchanged", async () => {
@@ -333,8 +362,9 @@ describe("failures", () => {
     ["truncated", 5],
     ["altered", BODY.length],
   ])("skips a version whose stripe is %s, and retries it later", async (_, length) => {
-    const { fixture, convert, run, listClasses } = await start("a", "z");
+    const { fixture, alice, convert, run, listClasses } = await start("a");
     const [object = ""] = fixture.cluster.namesIn(DATA_POOL);
+    await alice.put("/bucket/z", BODY);
     const restore = fixture.cluster.saveObject(DATA_POOL, object);
     await fixture.cluster.operate(
       { pool: DATA_POOL, object },
@@ -378,13 +408,13 @@ describe("failures", () => {
 describe("lifecycle rules", () => {
   const rule = (actions: string, filter = "") =>
     `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter>${filter}</Filter>${actions}</Rule></LifecycleConfiguration>`;
-  const after = (days: number, name: string) =>
+  const transition = (days: number, name: string) =>
     `<Transition><Days>${days}</Days><StorageClass>${name}</StorageClass></Transition>`;
 
   test("move versions through their classes, and never back", async () => {
     const { fixture, alice, run, listClasses, collect } = await start("a");
     await alice.put("/bucket/z", BODY, { "x-amz-storage-class": "FROZEN" });
-    const actions = after(3, "FROZEN") + after(1, "COLD");
+    const actions = transition(3, "FROZEN") + transition(1, "COLD");
     await alice.put("/bucket?lifecycle", rule(actions));
     expect((await alice.get("/bucket?lifecycle")).text).toContain(actions);
     for (const expected of ["STANDARD", "COLD", "FROZEN", "FROZEN"]) {
@@ -415,7 +445,7 @@ describe("lifecycle rules", () => {
     await alice.put("/bucket/a?tagging", TAGGING);
     await alice.put(
       "/bucket?lifecycle",
-      rule(after(0, "FROZEN"), "<Tag><Key>a</Key><Value>b</Value></Tag>"),
+      rule(transition(0, "FROZEN"), "<Tag><Key>a</Key><Value>b</Value></Tag>"),
     );
     fixture.clock.advance(DAY_MS);
     await convert();
@@ -428,7 +458,7 @@ describe("lifecycle rules", () => {
 
   test("must name a class that exists", async () => {
     const { alice } = await start();
-    expect((await alice.put("/bucket?lifecycle", rule(after(1, "GLACIER")))).outcome).toBe(
+    expect((await alice.put("/bucket?lifecycle", rule(transition(1, "GLACIER")))).outcome).toBe(
       "400 InvalidStorageClass",
     );
   });

@@ -49,7 +49,7 @@ export const ENCRYPTION_MUTANTS: readonly Mutant[] = [
     name: "encryption/attempts-share-a-key",
     invariant: "G15: each upload attempt of a part has its own key.",
     file: "gateway/service/data-key.ts",
-    find: '"segment", [stripes, part]',
+    find: '"segment", [originalStripesId(stripes), part]',
     replace: '"segment", [typeof stripes, part]',
     killedBy: { test: DATA_TESTS, title: "valid only in its own segment" },
   },

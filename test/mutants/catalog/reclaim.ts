@@ -7,7 +7,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     name: "reclaim/deletes-pinned-stripes",
     invariant: "G7: gc --now keeps the stripes that a read is using.",
     file: "gateway/store/collector.ts",
-    find: "pinned.has(id)",
+    find: "pinned.has(originalStripesId(id))",
     replace: "pinned.has(id.slice(1))",
     killedBy: {
       test: "test/gateway/store/collector.test.ts",

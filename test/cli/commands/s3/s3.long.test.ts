@@ -411,6 +411,9 @@ test("policy prints, removes and restores a bucket policy", async () => {
 
 test("lifecycle changes only the rule for its prefix", async () => {
   const lifecycle = (...args: string[]) => json("lifecycle", "bucket", ...args);
+  await lifecycle("--class", "STANDARD_IA", "--class-days", "3");
+  const transition = { storageClass: "STANDARD_IA", days: 3 };
+  expect(await lifecycle()).toMatchObject([{ transitions: [transition, transition] }]);
   await lifecycle("--upload-days", "7");
   await lifecycle("--prefix", "logs/", "--days", "1", "--yes");
   await lifecycle("--prefix", "logs/", "--days", "30", "--version-days", "2", "--yes");
