@@ -359,6 +359,68 @@ components:
           maximum: 4294967295
         mayRebalance:
           type: boolean
+        erasure:
+          type: object
+          properties:
+            profile:
+              type: object
+              properties:
+                k:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+                m:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+              required:
+                - k
+                - m
+              additionalProperties: false
+            failureDomain:
+              type: string
+            fragmentsPerDomain:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            usableBytes:
+              type: number
+            placedCount:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            readHosts:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            writeHosts:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            hasSpareOsd:
+              type: boolean
+            alternative:
+              type: object
+              properties:
+                k:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+                m:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+              required:
+                - k
+                - m
+              additionalProperties: false
+          required:
+            - profile
+            - placedCount
+            - readHosts
+            - writeHosts
+            - hasSpareOsd
+          additionalProperties: false
       required:
         - text
         - pgs
@@ -433,6 +495,7 @@ components:
             - quota
             - cors
             - tags
+            - storageClass
           description: Omitted for a caller who only has a grant.
           properties:
             grants:
@@ -531,6 +594,51 @@ components:
                     type: string
                   value:
                     type: string
+            storageClass:
+              type: string
+              description: The class of new objects that request none.
+            conversion:
+              type: object
+              required:
+                - state
+                - startedAtMs
+                - keepsClasses
+                - scanned
+                - failures
+              properties:
+                state:
+                  enum:
+                    - running
+                    - waiting
+                    - incomplete
+                    - done
+                startedAtMs:
+                  type: integer
+                  description: Milliseconds since 1970-01-01 UTC.
+                keepsClasses:
+                  type: boolean
+                  description: Each object moves to the pool of its own class.
+                scanned:
+                  type: object
+                  required:
+                    - objects
+                    - bytes
+                  properties:
+                    objects:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    bytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                failures:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+                problem:
+                  type: string
+                  description: Why the conversion waits, or its first failure.
     FileSystem:
       type: object
       required:
@@ -3401,7 +3509,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     patch:
-      summary: Set a bucket's versioning, quota, CORS rules or tags
+      summary: Set a bucket's versioning, quota, default class, CORS rules or tags
       requestBody:
         required: true
         content:
@@ -3479,6 +3587,8 @@ paths:
                         type: string
                       value:
                         type: string
+                storageClass:
+                  type: string
       parameters:
         - schema:
             type: string
@@ -3488,6 +3598,69 @@ paths:
           required: true
           description: NAME, or TENANT:NAME for the bucket of a tenant.
       x-operation: bucket.update
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Bucket"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/buckets/{bucket}/conversion:
+    post:
+      summary: Start moving a bucket's objects to a storage class
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                storageClass:
+                  type: string
+                  description: Also becomes the default class. If omitted, each object moves to
+                    the present pool of its own class.
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.conversion.start
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Bucket"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Stop converting a bucket, and leave its objects where they are
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.conversion.cancel
       x-audience: user
       responses:
         "200":
@@ -3756,6 +3929,45 @@ paths:
                             type: integer
                             minimum: 0
                             maximum: 9007199254740991
+                        erasure:
+                          type: object
+                          properties:
+                            k:
+                              type: integer
+                              minimum: 0
+                              maximum: 4294967295
+                            m:
+                              type: integer
+                              minimum: 0
+                              maximum: 4294967295
+                          required:
+                            - k
+                            - m
+                          additionalProperties: false
+                        fragments:
+                          type: array
+                          items:
+                            type: object
+                            required:
+                              - osd
+                              - state
+                            properties:
+                              osd:
+                                type: integer
+                                minimum: 0
+                                maximum: 9007199254740991
+                              state:
+                                enum:
+                                  - stored
+                                  - missing
+                                  - corrupt
+                                  - unreachable
+                              position:
+                                type: integer
+                                minimum: 0
+                                maximum: 9007199254740991
+                          description: What each OSD of an erasure-coded stripe reports. Positions below k
+                            hold data.
         default:
           description: Default Response
           content:
@@ -4105,6 +4317,41 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 4294967295
+                  erasurePools:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        pool:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        name:
+                          type: string
+                        profile:
+                          type: object
+                          properties:
+                            k:
+                              type: integer
+                              minimum: 0
+                              maximum: 4294967295
+                            m:
+                              type: integer
+                              minimum: 0
+                              maximum: 4294967295
+                          required:
+                            - k
+                            - m
+                          additionalProperties: false
+                        degraded:
+                          type: number
+                      required:
+                        - pool
+                        - name
+                        - profile
+                        - degraded
+                      additionalProperties: false
+                    maxItems: 16384
                   pgCount:
                     type: integer
                     minimum: 0
@@ -4226,6 +4473,7 @@ paths:
                   - controller
                   - osds
                   - poolCount
+                  - erasurePools
                   - pgCount
                   - pgStates
                   - objects
@@ -4523,6 +4771,21 @@ paths:
                               maximum: 9007199254740991
                             name:
                               type: string
+                            erasure:
+                              type: object
+                              properties:
+                                k:
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 4294967295
+                                m:
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 4294967295
+                              required:
+                                - k
+                                - m
+                              additionalProperties: false
                             pgNum:
                               type: integer
                               minimum: 0
@@ -5034,6 +5297,27 @@ paths:
                       maximum: 4294967295
                     rule:
                       type: string
+                    erasure:
+                      type: object
+                      properties:
+                        k:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        m:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - k
+                        - m
+                      additionalProperties: false
+                    failureDomain:
+                      type: string
+                    fragmentsPerDomain:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
                     application:
                       type: string
                     confirm:
@@ -5095,6 +5379,12 @@ paths:
                       maximum: 4294967295
                     rule:
                       type: string
+                    failureDomain:
+                      type: string
+                    fragmentsPerDomain:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
                     application:
                       type: string
                     nodelete:
@@ -5996,6 +6286,27 @@ paths:
                       maximum: 4294967295
                     rule:
                       type: string
+                    erasure:
+                      type: object
+                      properties:
+                        k:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                        m:
+                          type: integer
+                          minimum: 0
+                          maximum: 4294967295
+                      required:
+                        - k
+                        - m
+                      additionalProperties: false
+                    failureDomain:
+                      type: string
+                    fragmentsPerDomain:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
                     application:
                       type: string
                     confirm:
@@ -6057,6 +6368,12 @@ paths:
                       maximum: 4294967295
                     rule:
                       type: string
+                    failureDomain:
+                      type: string
+                    fragmentsPerDomain:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
                     application:
                       type: string
                     nodelete:

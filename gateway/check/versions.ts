@@ -12,10 +12,15 @@ import {
   rangeOfKind,
   suffixOfEntry,
 } from "../../client/class/bucket-index/index-keys.ts";
-import { detailsCodec, isExpired, MAX_PAGE_ITEMS, objectData } from "../../client/class/bucket-index/index-values.ts";
+import {
+  detailsCodec,
+  isExpired,
+  MAX_PAGE_ITEMS,
+  objectData,
+} from "../../client/class/bucket-index/index-values.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { Location, Problem } from "../../client/damage.ts";
-import { compareBytes, readU53BE, equalBytes } from "../../cluster/base/bytes.ts";
+import { compareBytes, equalBytes, readU53BE } from "../../cluster/base/bytes.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { formatVersionId } from "../s3/protocol/names.ts";
@@ -161,7 +166,7 @@ export class VersionCheck {
         selector,
       });
       const manifest = encode(objectData, decode(detailsCodec, checked.value).data);
-if (stored && !equalBytes(encode(objectData, stored.data), manifest)) return undefined;
+      if (stored && !equalBytes(encode(objectData, stored.data), manifest)) return undefined;
       if (versioning === "off" && isExpired(version, clock.wallMs())) return undefined;
       return {
         type: "key",
