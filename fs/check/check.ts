@@ -18,7 +18,7 @@ import { type FileExtent, type Metadata, type MetadataProblem, VERIFIED } from "
 import { confirmFaults, type FaultyExtent, findFaultyExtents } from "./objects.ts";
 import { classifyFault, type Fault } from "./snapshot.ts";
 
-const STATE_BITS = { damaged: 1, unavailable: 2, degraded: 0, dependent: 4 };
+const STATE_BITS = { damaged: 1, unavailable: 2, dependent: 4, degraded: 8 };
 
 function describeFault(object: string, fault: FaultyExtent["fault"]): Problem {
   const advice = fault === "unfound" ? "; see kelp health" : "";

@@ -34,6 +34,7 @@ import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SHARING_MUTANTS } from "./catalog/sharing.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
+import { STRIPE_MUTANTS } from "./catalog/stripes.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
 import { TRANSFER_MUTANTS } from "./catalog/transfer.ts";
 import { TRANSITION_MUTANTS } from "./catalog/transitions.ts";
@@ -55,6 +56,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COLLECTOR_MUTANTS,
   ...RESERVATION_MUTANTS,
   ...TRANSITION_MUTANTS,
+  ...STRIPE_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
   ...ADMISSION_MUTANTS,

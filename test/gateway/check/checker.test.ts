@@ -824,3 +824,25 @@ describe("stripes", () => {
     await expect(write).rejects.toMatchObject({ code: "INTENT_EXPIRED" });
   });
 });
+
+test.each([
+  { found: 6, isReadable: true, findings: [] },
+  { found: 4, isReadable: true, findings: ["degraded bucket key"] },
+  { found: 3, isReadable: true, findings: ["degraded bucket key"] },
+  { found: 3, isReadable: false, findings: ["unavailable bucket key"] },
+])(
+  "reports a stripe with $found of 4+2 fragments as $findings",
+  async ({ found, isReadable, findings }) => {
+    const s = await start();
+    await s.alice.put("/bucket/key", LARGE);
+    const client: CheckContext["client"] = {
+      ...createCheckContext(s.client).client,
+      countFragments: async () => ({ found, k: 4, m: 2 }),
+      operate: (at, steps) =>
+        at.pool === DATA_POOL && steps[0]?.type === "read" && !isReadable
+          ? Promise.reject(new ClusterError("UNAVAILABLE", "the object is unfound"))
+          : s.client.operate(at, steps),
+    };
+    expect(await s.check(s.client, { client })).toEqual(findings);
+  },
+);

@@ -1,4 +1,5 @@
 /** Objects that are one stripe with a reserved ID (invariant G26). */
+
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import {
@@ -11,6 +12,7 @@ import { poolId } from "../../../cluster/base/ids.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { sweepReservations } from "../../../gateway/jobs/reservation-sweep.ts";
 import { bucketObjectName } from "../../../gateway/store/bucket-record.ts";
+import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
 import { RESERVATIONS_OBJECT } from "../../../gateway/store/reservations.ts";
 import { firstShardName } from "../../../gateway/store/shard-directory.ts";
@@ -304,4 +306,24 @@ describe("a paused gateway writes a new stripe", () => {
     expect(await resume()).toBe("200");
     await s.expectOnly("key");
   });
+});
+
+test("a sweep continues past an unfound stripe, and keeps its reservation", async () => {
+  const s = await start();
+  for (const key of ["a", "b"]) {
+    s.writer.client.dropResponseTo((steps) => nameOf(steps) === "writeFull");
+    await s.put(key);
+  }
+  const [unfound] = s.stripes();
+  const sweeper = s.fixture.startGateway();
+  const operate = sweeper.client.operate.bind(sweeper.client);
+  const failure = { code: "UNFOUND", step: 0, detail: "" } as const;
+  sweeper.client.operate = async (at, ...rest) =>
+    at.object === unfound ? { type: "failed", failure } : await operate(at, ...rest);
+  for (let pass = 0; pass < 3; pass++) {
+    s.fixture.clock.advance(DAY_MS);
+    await s.fixture.collect(sweeper, new JobAlerts());
+  }
+  expect(s.stripes()).toEqual([unfound]);
+  await s.expectOnly();
 });
