@@ -53,7 +53,9 @@ export async function runGc(flags: ControllerFlags & { readonly now?: true }): P
   const { errors, ...result } = await perform(flags, runGarbageCollection, input);
   const { collectedBytes, pendingBytes, silentGateways } = result;
   const isImmediate = flags.now === true && silentGateways.length === 0;
-  const reason = isImmediate ? "being read, or deleted during this run" : "in the grace period";
+  const reason = isImmediate
+    ? "being read, in a read-only PG, or deleted during this run"
+    : "in the grace period";
   await print(flags, result, () => [
     `collected ${formatBytes(collectedBytes)}\n`,
     pendingBytes > 0 && errors.length === 0 ? `kept ${formatBytes(pendingBytes)}: ${reason}\n` : "",
