@@ -342,7 +342,7 @@ async function executeDeletes(
     deletes.flatMap(({ stripes }) => stripes),
     slots,
   );
-  const executed = omitPinned(deletes, postponed);
+  const executed = deletes.filter(({ stripes }) => stripes.every(({ id }) => !postponed.has(id)));
   for (const { bytes } of executed) onDeleted?.(bytes);
   const address = { pool, object };
   // Remove the deferred deletes only after their stripes, so that a crash leaks nothing.

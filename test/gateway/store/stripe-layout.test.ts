@@ -1,8 +1,10 @@
 /** Uploads to an erasure-coded pool, where each chunk is a whole stripe (invariant G28). */
+
 import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   detailsCodec,
   findStripe,
@@ -18,6 +20,7 @@ import { encode } from "../../../cluster/wire/codec.ts";
 import { MAX_UPLOAD_BYTES } from "../../../gateway/s3/handlers/put-object.ts";
 import { CopyReader, storeStripes } from "../../../gateway/service/object-data.ts";
 import { WholeStripes } from "../../../gateway/store/stripe-layout.ts";
+import { writeStripe } from "../../../gateway/store/stripes.ts";
 import { toSwiftError } from "../../../gateway/swift/swift-error.ts";
 import { MIN_TRANSFER_BYTES, type Ticket } from "../../../gateway/ticket.ts";
 import { DAY_MS, startBucket } from "../s3/handlers/gateway-fixture.ts";
@@ -185,4 +188,18 @@ test("a read-only PG fails uploads with 503, and delays only its own garbage", a
   fixture.cluster.isReadOnly = () => false;
   await fixture.collectAfter(DAY_MS);
   expect(sizes()).toEqual([3]);
+});
+
+test("a read-only PG also delays the garbage of a segment that was moved", async () => {
+  const { fixture, sizes } = await start();
+  const { buckets, stripes } = fixture.gateway;
+  const { index } = await buckets.get({ tenant: "", name: "bucket" });
+  const id = `original~copy@${DATA_POOL}`;
+  await index.callByKey(indexClass.intend, "key", { stripes: { id, count: 1 }, isRenewal: false });
+  await writeStripe(stripes, { id, index: 0, offset: 0 }, [DATA]);
+  fixture.cluster.isReadOnly = () => true;
+  await fixture.collectAfter(DAY_MS, 4);
+  fixture.cluster.isReadOnly = () => false;
+  await fixture.collectAfter(DAY_MS);
+  expect(sizes()).toEqual([]);
 });
