@@ -20,6 +20,7 @@ import {
   type Scenario,
   type SimulationResult,
 } from "./engine/simulation.ts";
+import { erasureInMemory } from "./erasure/erasure.ts";
 import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
@@ -40,6 +41,8 @@ const SCENARIOS: readonly Scenario[] = [
   controllers(),
   cluster(),
   cluster({ hasSplits: true }),
+  cluster({ hasSplits: true, isErasureCoded: true }),
+  erasureInMemory(),
   grayFailure(),
   gateway(),
   gatewayInMemory(),

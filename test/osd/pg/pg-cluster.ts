@@ -15,6 +15,8 @@ import {
   peerName,
   poolId,
 } from "../../../cluster/base/ids.ts";
+import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
+import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
 import { diffMaps, nextEpoch, toIncremental } from "../../../cluster/map/incremental.ts";
@@ -22,6 +24,7 @@ import type { Fullness, OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import { formatPgState } from "../../../cluster/map/pg-state.ts";
 import { pgTable, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../../cluster/map/pool.ts";
@@ -42,6 +45,7 @@ import { virtualClock } from "../../support/virtual-clock.ts";
 import { FakeDisk, type OsdEnvironment, PgOsd, type WireMessage } from "./pg-osd.ts";
 
 const POOL = poolId(1);
+const INDEP_RULE = ["take default", "chooseleaf indep 0 type host", "emit"];
 const LATENCY_MS = 1;
 const WAIT_TIMEOUT_MS = 60_000;
 const REQUEST_TIMEOUT_MS = 5_000;
@@ -61,6 +65,8 @@ export interface PgClusterOptions {
   readonly pgNum?: number;
   readonly size?: number;
   readonly minSize?: number;
+  /** Makes the pool erasure-coded, which determines `size` and `minSize`. */
+  readonly erasure?: ErasureProfile;
   readonly logEntries?: number;
   readonly settings?: Partial<OsdSettings>;
 }
@@ -76,8 +82,8 @@ interface RestartOptions extends Partial<Pick<OsdInfo, "nonce" | "upFrom">> {
 }
 
 export class PgCluster implements OsdEnvironment {
-  readonly scheduler = new Scheduler();
-  readonly clock = virtualClock(this.scheduler);
+  readonly scheduler: Scheduler;
+  readonly clock: ReturnType<typeof virtualClock>;
   readonly options: PgClusterOptions;
   /** The running OSDs. */
   readonly osds = new Map<OsdId, PgOsd>();
@@ -95,15 +101,22 @@ export class PgCluster implements OsdEnvironment {
   #lastRequestNumber = 0;
   readonly #errors: unknown[] = [];
 
-  private constructor(options: PgClusterOptions) {
+  protected constructor(options: PgClusterOptions, scheduler = new Scheduler()) {
+    this.scheduler = scheduler;
+    this.clock = virtualClock(scheduler);
     this.options = options;
-    const { osds = 4, pgNum = 1, size = 3, minSize = Math.min(2, size) } = options;
+    const { osds = 4, pgNum = 1, size = 3, minSize = Math.min(2, size), erasure } = options;
+    const redundancy = erasure
+      ? ({ type: "erasure", size: erasure.k + erasure.m, minSize: erasure.k + 1 } as const)
+      : { size, minSize };
     const first = buildOsdMap(
       { racks: 1, hosts: osds, osds: 1 },
       {
-        pools: [{ pgNum, size, minSize }],
+        ...(erasure && { steps: INDEP_RULE }),
+pools: [{ pgNum, ...redundancy }],
         edit: (map) => ({
           ...map,
+erasureProfiles: new Map(erasure && [[POOL, erasure]]),
           creating: pgTable(this.#pgs(pgNum).map((pg) => [pg, epoch(1)])),
         }),
       },
@@ -113,9 +126,17 @@ export class PgCluster implements OsdEnvironment {
 
   static async start(options: PgClusterOptions = {}): Promise<PgCluster> {
     const cluster = new PgCluster(options);
-    for (const id of cluster.map.osds.keys()) await cluster.#startOsd(id);
-    await cluster.untilClean();
+    await cluster.boot();
     return cluster;
+  }
+
+  async boot(): Promise<void> {
+    for (const id of this.map.osds.keys()) await this.#startOsd(id);
+    await this.untilClean();
+  }
+
+  createLog(_osd: OsdId): Log {
+    return SILENT_LOG;
   }
 
   get map(): OsdMap {
@@ -132,7 +153,7 @@ export class PgCluster implements OsdEnvironment {
 
   /** The acting set of the first PG in the newest map. */
   get acting(): readonly OsdId[] {
-    return placementOf(this.map).pgToActing(this.pg).osds as OsdId[];
+    return membersOf(placementOf(this.map).pgToActing(this.pg));
   }
 
   get primary(): Primary | undefined {
@@ -165,6 +186,11 @@ export class PgCluster implements OsdEnvironment {
   /** Gives all children their own placement. */
   moveChildren(): void {
     this.publish((map) => movePgs(map, POOL, this.pgs.length));
+  }
+
+  /** Sets a PG's upmap, or removes it. */
+  remap(osds: readonly OsdId[] | undefined, pg = this.pg): void {
+    this.publish((map) => ({ ...map, pgUpmap: updatePgTable(map.pgUpmap, [[pg, osds]]) }));
   }
 
   /** Discards all epochs before the current one (invariant C7). */
@@ -460,13 +486,13 @@ export class PgCluster implements OsdEnvironment {
         controller.abort();
         resolve(undefined);
       });
-      this.scheduler.after(LATENCY_MS, () => {
+      this.transmit(from, `osd.${to}`, () => {
         const target = this.osds.get(to);
         if (target === undefined || this.#isDropped(request.message, from, to)) return;
         const context = { signal: controller.signal, deadlineMs: this.clock.nowMs() + timeoutMs };
         target.handleRequest({ from, ...request }, context).then(
           (response) => {
-            this.scheduler.after(LATENCY_MS, () => {
+            this.transmit(`osd.${to}`, from, () => {
               if (!target.isAlive || this.#isDropped(response.message, from, to)) return;
               timer.cancel();
               resolve(response);
@@ -482,7 +508,7 @@ export class PgCluster implements OsdEnvironment {
   }
 
   send(from: PeerName, to: OsdId, { message, payload }: WireMessage): void {
-    this.scheduler.after(LATENCY_MS, () => {
+    this.transmit(from, `osd.${to}`, () => {
       if (!this.#isDropped(message, from, to))
         this.osds.get(to)?.receive({ from, message, payload });
     });
@@ -500,7 +526,7 @@ export class PgCluster implements OsdEnvironment {
   requestPgTemp(pg: PgId, osds: readonly OsdId[]): void {
     this.#later(() =>
       this.publish((map) => {
-        const { osds: up } = placementOf(map).pgToUp(pg);
+        const up = membersOf(placementOf(map).pgToUp(pg));
         const isUpSet = osds.length === 0 || `${osds}` === `${up}`;
         return { ...map, pgTemp: updatePgTable(map.pgTemp, [[pg, isUpSet ? undefined : osds]]) };
       }),
@@ -514,6 +540,10 @@ export class PgCluster implements OsdEnvironment {
         creating: updatePgTable(map.creating, [[pg, undefined]]),
       })),
     );
+  }
+
+  protected transmit(_from: string, _to: string, deliver: () => void): void {
+    this.scheduler.after(LATENCY_MS, deliver);
   }
 
   #isDropped(message: OsdMessage, from: PeerName, to: OsdId): boolean {
@@ -546,7 +576,7 @@ export class PgCluster implements OsdEnvironment {
         osd.advanceMap(map, map.epoch === osd.receivedEpoch + 1 ? record : undefined);
       }
     };
-    this.scheduler.after(LATENCY_MS, () => osd.incarnation.run(deliver));
+    this.transmit("monitor", `osd.${osd.id}`, () => osd.incarnation.run(deliver));
   }
 }
 

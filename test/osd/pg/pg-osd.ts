@@ -4,7 +4,7 @@
 
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type Epoch, type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
-import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
@@ -92,6 +92,11 @@ class SlowStore extends MemoryStore {
     });
   }
 
+  /** Changes a record at once, as damage to the disk would. */
+  damage(write: Write): Promise<void> {
+    return super.batch([write]);
+  }
+
   dropInFlight(): void {
     this.#generation += 1;
   }
@@ -103,6 +108,7 @@ export interface OsdEnvironment {
   readonly options: { readonly logEntries?: number; readonly settings?: Partial<OsdSettings> };
   /** Resolves when the scheduler admits background work (recovery, backfill or scrub). */
   admit(): Promise<void>;
+  createLog(osd: OsdId): Log;
   send(from: PeerName, to: OsdId, request: WireMessage): void;
   /** Resolves to undefined on a timeout, including when a message is dropped. */
   request(
@@ -307,12 +313,12 @@ export class PgOsd {
     return {
       self,
       clock: this.incarnation,
-      log: SILENT_LOG,
+      log: cluster.createLog(self),
       store,
       settings,
       planner: {
-        plan: (object, steps, payload, client) =>
-          plan(object, steps, payload, { ...planContext, client }),
+        plan: (object, steps, payload, client, decoded) =>
+          plan(object, steps, payload, { ...planContext, client, decoded }),
         isMutation: (steps) => isMutation(steps, classes),
       },
       get unblockedEpoch() {

@@ -6,7 +6,7 @@
 
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { PoolId } from "../../../cluster/base/ids.ts";
+import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
@@ -19,11 +19,12 @@ import type { ListedObject, ObjectStore, OpenObject } from "../../../osd/store/o
 import { positionsOfPg } from "../../../osd/store/position.ts";
 import { pgsOf, withRetry } from "../controller/daemons.ts";
 import { type SimEnv, sleep } from "../engine/process.ts";
+import { findWrongFragment } from "../erasure/fragments.ts";
 import { connect, listNames, type PoolContext, performOperation, waitForPool } from "./client.ts";
 import type { OsdNode } from "./daemons.ts";
 import type { ObjectHistory } from "./object-history.ts";
 import { asciiOf, describeContent, toOmap } from "./object-model.ts";
-import { FULL_READ } from "./random-operation.ts";
+import { FULL_READ, READ_WITHOUT_OMAP } from "./random-operation.ts";
 
 const MAX_OBJECTS = 1_000;
 const MAX_OMAP_ENTRIES = 1_000;
@@ -35,6 +36,7 @@ const SEARCH_MS = 3_000;
 export interface AuditOptions {
   readonly coordinator: string;
   readonly poolName: string;
+  readonly isErasureCoded?: boolean;
   readonly objects: readonly string[];
   readonly osdNodes: readonly OsdNode[];
   readonly history: ObjectHistory;
@@ -118,11 +120,12 @@ async function checkAccounting(
 async function readAll(
   env: SimEnv<never>,
   context: PoolContext,
-  { objects, reportViolation }: AuditOptions,
+  { objects, isErasureCoded, reportViolation }: AuditOptions,
 ): Promise<void> {
   const found: string[] = [];
+  const operation = isErasureCoded ? READ_WITHOUT_OMAP : FULL_READ;
   for (const object of objects) {
-    const outcome = await performOperation(env, context, { object, operation: FULL_READ });
+    const outcome = await performOperation(env, context, { object, operation });
     if (outcome === undefined) reportViolation(`${object} cannot be read although every OSD is up`);
     if (outcome?.type === "done") found.push(object);
   }
@@ -224,12 +227,14 @@ async function findReplicaDifference(
   map: OsdMap,
   osdNodes: readonly OsdNode[],
 ): Promise<string | undefined> {
+  const storeOf = (osd: OsdId) => osdNodes.find((each) => each.osd === osd)?.running?.store;
+  if (map.erasureProfiles.size > 0) return await findWrongFragment(map, storeOf);
   for (const pg of pgsOf(map)) {
     const mapping = pgMappingOf(map, pg);
     if (mapping === undefined) continue;
     let first: { readonly osd: number; readonly objects: ReadonlyMap<string, string> } | undefined;
     for (const osd of membersOf(mapping.acting)) {
-      const store = osdNodes.find((osdNode) => osdNode.osd === osd)?.running?.store;
+      const store = storeOf(osd);
       if (store === undefined) return `osd.${osd} is not running`;
       const objects = await readPgObjects(store, pg, mapping.pgNum);
       first ??= { osd, objects };

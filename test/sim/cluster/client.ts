@@ -20,7 +20,7 @@ import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import type { ObjectHistory } from "./object-history.ts";
 import { type ModelOperation, type ModelOutcome, objectModel } from "./object-model.ts";
-import { findWriter, type LastSeen, randomOperation } from "./random-operation.ts";
+import { findWriter, type LastSeen, randomImmutableOperation, randomOperation } from "./random-operation.ts";
 
 const SHORT_TIMEOUT_CHANCE = 0.05;
 const SHORT_TIMEOUT_MS_MEAN = 2_000;
@@ -29,6 +29,7 @@ const POOL_POLL_MS = 100;
 export interface ClientOptions {
   readonly coordinator: string;
   readonly poolName: string;
+  readonly isErasureCoded?: boolean;
   readonly objects: readonly string[];
   readonly workerCount: number;
   readonly thinkMsMean: number;
@@ -138,7 +139,8 @@ class ClientWorkload {
     const { prng } = this.#env;
     this.#count += 1;
     const lastSeen = this.#lastSeen.get(object) ?? { version: undefined, writer: undefined };
-    const operation = randomOperation(prng, `${this.#tokenPrefix}.${this.#count}`, lastSeen);
+    const draw = this.#options.isErasureCoded ? randomImmutableOperation : randomOperation;
+    const operation = draw(prng, `${this.#tokenPrefix}.${this.#count}`, lastSeen);
     const hasShortTimeout = randomChance(prng, SHORT_TIMEOUT_CHANCE);
     const timeout = hasShortTimeout
       ? { timeoutMs: randomExponential(prng, SHORT_TIMEOUT_MS_MEAN) }

@@ -9,7 +9,8 @@
  * - no stale primary serves reads (primary-checker.ts);
  * - after healing, every PG becomes active and clean, with identical replicas (audit.ts).
  *
- * In the `splits` scenario, the operator also raises pg_num several times.
+ * In the `splits` scenario, the operator also raises pg_num several times. The `erasure` scenario
+ * does the same with an erasure-coded pool.
  */
 
 import { peerName } from "../../../cluster/base/ids.ts";
@@ -42,10 +43,12 @@ const COUNTED_REQUESTS = ["activate", "push", "backfillProgress", "scrub"] as co
 
 const SCRUB_INTERVAL_MS = 4_000;
 
-export function cluster({ hasSplits = false } = {}): Scenario {
+export function cluster({ hasSplits = false, isErasureCoded = false } = {}): Scenario {
+  const name = hasSplits ? "splits" : "cluster";
+  const pgs = isErasureCoded ? "erasure-coded PGs" : "PGs";
   return {
-    name: hasSplits ? "splits" : "cluster",
-    description: `a full cluster with OSDs and clients${hasSplits ? ", whose PGs split" : ""}`,
+    name: isErasureCoded ? "erasure" : name,
+    description: `a full cluster with OSDs and clients${hasSplits ? `, whose ${pgs} split` : ""}`,
     // OsdNemesis corrupts a single OSD, and the `monitors` scenario covers monitor disks.
     tolerates: FAULTS_EXCEPT_CORRUPTION,
     faultPhaseMs: { min: 10_000, max: 24_000 },
@@ -53,7 +56,7 @@ export function cluster({ hasSplits = false } = {}): Scenario {
     intervalMs: { min: hasSplits ? 3_000 : 1_000, max: 12_000 },
     // The 10% margin on read leases is designed for clock rates that differ by at most 2%.
     driftPpm: [100, 1_000, 10_000],
-    build: (simulation) => new Cluster(simulation, hasSplits),
+    build: (simulation) => new Cluster(simulation, hasSplits, isErasureCoded),
   };
 }
 
@@ -70,7 +73,7 @@ class Cluster implements Workload {
   readonly #clients: ClientGroup;
   #isAudited = false;
 
-  constructor(simulation: Simulation, hasSplits: boolean) {
+  constructor(simulation: Simulation, hasSplits: boolean, isErasureCoded: boolean) {
     this.#hasSplits = hasSplits;
     this.#simulation = simulation;
     const { reportViolation } = simulation;
@@ -92,7 +95,7 @@ class Cluster implements Workload {
     // With size 2 and min_size 1, an acknowledged write may be on one disk only, so disk loss is
     // not injected.
     const size = simulation.choose("replicas", 1, 3) === 1 ? 2 : 3;
-    const kinds = this.#drawOsdFaults(size === 2);
+    const kinds = this.#drawOsdFaults(size === 2 && !isErasureCoded);
     this.#osdNodes = this.#startOsds(kinds);
     this.#durability = new DurabilityChecker(this.#osdNodes, reportViolation);
     const clientCount = simulation.choose("clients", 1, 3);
@@ -106,10 +109,10 @@ class Cluster implements Workload {
       coordinators: [...monitors.map(monitorName), CONTROLLER],
     });
     this.#nemesis.start();
-    this.#startOperator(
-      poolCreateCommand(POOL, simulation.choose("PGs", 1, hasSplits ? 3 : 8), size),
-    );
-    this.#startClients(clients);
+    const pool = poolCreateCommand(POOL, simulation.choose("PGs", 1, hasSplits ? 3 : 8), size);
+    const erasure = isErasureCoded && { k: 2, m: simulation.choose("m", 1, 2) };
+    this.#startOperator(erasure ? { ...pool, size: undefined, minSize: undefined, erasure } : pool);
+    this.#startClients(clients, isErasureCoded);
   }
 
   finish(): void {
@@ -192,7 +195,7 @@ class Cluster implements Workload {
     );
   }
 
-  #startClients(clients: readonly string[]): void {
+  #startClients(clients: readonly string[], isErasureCoded: boolean): void {
     const simulation = this.#simulation;
     const objectCount = simulation.choose("objects", this.#hasSplits ? 8 : 2, 24);
     const objects = Array.from({ length: objectCount }, (_, index) => `object${index}`);
@@ -202,6 +205,7 @@ class Cluster implements Workload {
     const shared = {
       coordinator: this.#coordinator,
       poolName: POOL,
+      isErasureCoded,
       objects,
       history: this.#history,
     };

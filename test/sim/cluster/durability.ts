@@ -20,6 +20,8 @@ import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { type Codec, decode } from "../../../cluster/wire/codec.ts";
 import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { blobKey } from "../../../osd/blob/kv-blob-store.ts";
+import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
+import { isMutation } from "../../../osd/op/plan.ts";
 import type { OsdMessage, OsdMessageOf } from "../../../osd/message/peer-messages.ts";
 import { type PgInfo, pgInfo } from "../../../osd/pg/state/pg-info.ts";
 import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
@@ -122,7 +124,8 @@ export class DurabilityChecker {
     const { since, mapping } = pg.primary.interval;
     const event = `osd.${osd} responded to ${client}`;
     const acting = membersOf(mapping.acting);
-    if (acting.length < mapping.minSize) {
+    const isRead = !isMutation(request.steps, OBJECT_CLASSES);
+    if (acting.length < (isRead && mapping.erasure ? mapping.erasure.k : mapping.minSize)) {
       this.#reportViolation(`${event} with PG ${pg.local.name} below min_size`);
     }
     const committed = this.#committed.get(pg.local.name);

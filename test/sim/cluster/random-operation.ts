@@ -36,6 +36,28 @@ const READ_ALL: readonly ObjectStep[] = [
 
 export const FULL_READ: ModelOperation = { steps: READ_ALL, payload: "", isMutation: false };
 
+export const READ_WITHOUT_OMAP: ModelOperation = {
+  ...FULL_READ,
+  steps: READ_ALL.filter(({ type }) => type !== "getRange"),
+};
+export const REMOVAL: ModelOperation = { steps: [{ type: "remove" }], payload: "", isMutation: true };
+
+/** Returns an operation that an erasure-coded pool supports. */
+export function randomImmutableOperation(prng: Prng, token: string): ModelOperation {
+  if (randomChance(prng, READ_CHANCE)) return READ_WITHOUT_OMAP;
+  return randomChance(prng, 0.4) ? REMOVAL : randomCreate(prng, token, false);
+}
+
+export function randomCreate(prng: Prng, token: string, isNewName: boolean): ModelOperation {
+  const length = randomChance(prng, LARGE_CHANCE) ? 70_001 : randomBetween(prng, 0, MAX_OFFSET);
+  const steps: ObjectStep[] = [
+    { type: "writeFull", length, isNewName },
+    { type: "setAttributes", attributes: new Map([[WRITER, utf8(token)]]) },
+  ];
+  if (!isNewName) steps.unshift({ type: "assertAbsent" });
+  return { steps, payload: "".padEnd(length, `<${token}>`), isMutation: true };
+}
+
 /** `token` must be unique to this operation. */
 export function randomOperation(prng: Prng, token: string, lastSeen: LastSeen): ModelOperation {
   if (randomChance(prng, READ_CHANCE))
