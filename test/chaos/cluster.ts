@@ -40,6 +40,7 @@ import { ControllerClient } from "../../cluster/coordination/controller-client.t
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
@@ -78,6 +79,8 @@ const START_TIMEOUT_MS = 240_000;
 
 export interface ChaosClusterOptions {
   readonly directory: string;
+  /** The profile of the S3 data pool, which is otherwise replicated. */
+  readonly erasure?: ErasureProfile | undefined;
   readonly print: (text: string) => void;
 }
 
@@ -133,8 +136,8 @@ export class ChaosCluster {
 
   /** Resolves when S3 is available and every PG is active and clean. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
-    const { directory, print } = options;
-    const requested = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS };
+    const { directory, erasure, print } = options;
+    const requested = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS, erasure };
     const baseLayout = await withServers(await prepareDirectory(directory, requested, print));
     const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
     const layout = net === undefined ? baseLayout : assignAddresses(baseLayout, net);

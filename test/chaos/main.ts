@@ -120,6 +120,7 @@ interface Arguments {
   readonly seed?: number;
   readonly out: string;
   readonly faults?: readonly string[];
+  readonly erasure?: true;
   readonly keep?: true;
 }
 
@@ -133,6 +134,7 @@ async function main(argv: readonly string[]): Promise<number> {
       "--faults <kinds...>",
       'inject only faults whose name contains one of these strings; "gray" selects gray failures',
     )
+    .option("--erasure", "store S3 and Swift data in a 2+2 erasure-coded pool")
     .option("--keep", "keep the cluster's directory and logs")
     .exitOverride();
   try {
@@ -148,6 +150,7 @@ async function chaos({
   minutes,
   out,
   keep,
+  erasure,
   faults: selection = [],
   seed = randomSeed(),
 }: Arguments): Promise<number> {
@@ -155,6 +158,7 @@ async function chaos({
   print(`seed ${seed}; logs in ${join(directory, "log")}`);
   const cluster = await ChaosCluster.start({
     directory,
+    erasure: erasure && { k: 2, m: 2 },
     print: (text) => print(`          ${text}`),
   });
   const unmatched = selection.find((text) => !new Schedule(seed, [text]).next(cluster.topology));

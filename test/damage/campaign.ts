@@ -1,4 +1,4 @@
-/** Three OSD processes, one of which has its files damaged again and again. */
+/** A few OSD processes, one of which has its files damaged again and again. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -36,17 +36,17 @@ export class Campaign {
     this.#cluster = cluster;
     this.#client = client;
     this.#pool = pool;
-    this.#victim = cluster.osd(2);
+    this.#victim = cluster.osd(cluster.osds.size - 1);
     this.#prng = prng;
   }
 
-  /** Runs `body` on a new cluster, and finally reads everything from the other two OSDs alone. */
+  /** Runs `body` on a new cluster, and finally reads everything from the other OSDs alone. */
   static async run(
-    blobStore: BlobStoreKind,
+    { blobStore, isErasureCoded }: { blobStore: BlobStoreKind; isErasureCoded: boolean },
     prng: Prng,
     body: (campaign: Campaign) => Promise<void>,
   ): Promise<void> {
-    const cluster = await TestCluster.start({ osds: 2, blobStores: [blobStore] });
+    const cluster = await TestCluster.start({ osds: isErasureCoded ? 3 : 2, blobStores: [blobStore] });
     try {
       await cluster.set("controller", "markdown-count-max", "1000");
       await cluster.set("osd", "pg-log-entries", "50");
@@ -54,7 +54,8 @@ export class Campaign {
       await cluster.set("osd", "backfills-max", "8");
       const env = { NODE_OPTIONS: `--import ${compiledPath("test/damage/preload.js")}` };
       const victim = await cluster.addOsd({ env });
-      const pool = await cluster.createPool({ name: "data", pgNum: 4, size: 3, minSize: 2 });
+      const redundancy = isErasureCoded ? { erasure: { k: 2, m: 2 } } : { size: 3, minSize: 2 };
+const pool = await cluster.createPool({ name: "data", pgNum: 4, ...redundancy });
       const campaign = new Campaign(cluster, await cluster.client(), pool, prng);
       for (let pass = 0; pass < 4; pass++) await campaign.workload.write(1);
       await campaign.#addTablesAndLogs();
@@ -66,7 +67,7 @@ export class Campaign {
     }
   }
 
-  /** Injects one fault. Rejects unless all three replicas end up identical. */
+  /** Injects one fault. Rejects unless a deep scrub finally finds all copies correct. */
   async runFault(name: FaultName, isLive: boolean): Promise<Outcome> {
     const [victim, prng, { workload }] = [this.#victim, this.#prng, this];
     const outcome: Outcome = { verdict: "healed", detail: "" };

@@ -7,7 +7,7 @@ import { Campaign, type Outcome } from "./campaign.ts";
 import { FAULT_KINDS, type FaultName } from "./faults.ts";
 import type { Workload } from "./workload.ts";
 
-const { seed, faults, clusters } = new Command("npm run damage --")
+const { seed, faults, clusters, erasure } = new Command("npm run damage --")
   .description("Damages the files of one OSD, and checks that clients never notice.")
   .option("--seed <n>", "selects the faults and the workload", parseCount, 1)
   .option("--faults <n>", "number of faults", parseCount, 1_000)
@@ -17,8 +17,9 @@ const { seed, faults, clusters } = new Command("npm run damage --")
     parseCount,
     4,
   )
+  .option("--erasure", "use a 2+2 erasure-coded pool on four OSDs", false)
   .parse()
-  .opts<{ seed: number; faults: number; clusters: number }>();
+  .opts<{ seed: number; faults: number; clusters: number; erasure: boolean }>();
 
 const print = (text: string) => process.stdout.write(`${text}\n`);
 const NAMES = Object.keys(FAULT_KINDS) as FaultName[];
@@ -34,7 +35,7 @@ async function runShare(first: number): Promise<void> {
   let index = first;
   let name = randomPick(prng, NAMES);
   while (index < faults) {
-    await Campaign.run(blobStore, prng, async (campaign) => {
+    await Campaign.run({ blobStore, isErasureCoded: erasure }, prng, async (campaign) => {
       workloads.push(campaign.workload);
       for (; index < faults; index += clusters) {
         name = randomPick(prng, NAMES);

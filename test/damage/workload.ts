@@ -24,6 +24,13 @@ const READ_ALL: readonly ObjectStep[] = [
   { type: "getRange", from: EMPTY_BYTES, until: undefined, limit: 1_000 },
 ];
 
+interface Change {
+  readonly steps: readonly ObjectStep[];
+  readonly data: Uint8Array;
+}
+
+const REMOVAL: Change = { steps: [{ type: "remove" }], data: EMPTY_BYTES };
+
 interface Content {
   data: Uint8Array;
   readonly omap: Map<string, Uint8Array>;
@@ -36,12 +43,14 @@ export class Workload {
   readonly #client: ClusterClient;
   readonly #pool: PoolId;
   readonly #prng: Prng;
+  readonly #isErasureCoded: boolean;
   readonly #model = new Map<string, Content>();
 
   constructor(client: ClusterClient, pool: PoolId, prng: Prng) {
     this.#client = client;
     this.#pool = pool;
     this.#prng = prng;
+    this.#isErasureCoded = client.isErasureCoded(pool);
   }
 
   /** Changes about this share of the objects. Rejects unless every write is acknowledged. */
@@ -49,10 +58,12 @@ export class Workload {
     const names = NAMES.filter(() => randomChance(this.#prng, share));
     await Promise.all(
       names.map(async (object) => {
-        const { steps, data } = this.#change(object);
+const changes = this.#isErasureCoded ? this.#replace(object) : [this.#change(object)];
+for (const { steps, data } of changes) {
         const result = await this.#client.operate({ pool: this.#pool, object }, steps, { data });
         if (result.type === "failed")
           throw new Error(`cannot write ${object}: ${JSON.stringify(result.failure)}`);
+}
       }),
     );
   }
@@ -65,7 +76,9 @@ export class Workload {
     await Promise.all(
       NAMES.map(async (object) => {
         const expected = this.#model.get(object);
-        const result = await this.#client.operate({ pool: this.#pool, object }, READ_ALL);
+        const steps = this.#isErasureCoded ? READ_ALL.slice(0, 1) : READ_ALL;
+if (this.#isErasureCoded && expected) await this.#readDirectly(object, expected);
+const result = await this.#client.operate({ pool: this.#pool, object }, steps);
         if (result.type === "failed") {
           const { code } = result.failure;
           return this.#record(code === "NOT_FOUND" && !expected, `${object}: ${code}`);
@@ -79,16 +92,33 @@ export class Workload {
     );
   }
 
+  /** Names are reused here, but one damaged OSD cannot supply all fragments of an old version. */
+  async #readDirectly(object: string, { data }: Content): Promise<void> {
+    const range = { size: data.length, offset: 0, length: data.length };
+    const result = await this.#client.readImmutable({ pool: this.#pool, object }, range);
+    const isSame = result.type !== "failed" && Buffer.concat(result.parts).equals(data);
+    this.#record(isSame, `${object}: wrong direct read`);
+  }
+
+  /** Deletes an erasure-coded object, and usually creates it again. Updates the model. */
+  #replace(object: string): Change[] {
+    const removal = this.#model.delete(object) ? [REMOVAL] : [];
+    if (randomChance(this.#prng, 0.15)) return removal;
+    const data = randomBytes(this.#prng, 2 * randomPick(this.#prng, DATA_SIZES));
+    this.#model.set(object, { data, omap: new Map() });
+    return [...removal, { steps: [{ type: "writeFull", length: data.length }], data }];
+  }
+
   #record(isCorrect: boolean, problem: string): void {
     this.readCount += 1;
     if (!isCorrect) this.wrongReads.push(problem);
   }
 
   /** Updates the model. The changes are partial, so a write on top of a wrong state shows. */
-  #change(object: string): { steps: ObjectStep[]; data: Uint8Array } {
+  #change(object: string): Change {
     const prng = this.#prng;
     if (randomChance(prng, 0.15) && this.#model.delete(object))
-      return { steps: [{ type: "remove" }], data: EMPTY_BYTES };
+      return REMOVAL;
     const content = this.#model.get(object) ?? { data: EMPTY_BYTES, omap: new Map() };
     this.#model.set(object, content);
     const removed = randomPick(prng, OMAP_KEYS);

@@ -67,6 +67,8 @@ export interface PgClusterOptions {
   readonly minSize?: number;
   /** Makes the pool erasure-coded, which determines `size` and `minSize`. */
   readonly erasure?: ErasureProfile;
+  /** The initial up set of the first PG. */
+  readonly upmap?: readonly OsdId[];
   readonly logEntries?: number;
   readonly settings?: Partial<OsdSettings>;
 }
@@ -117,6 +119,7 @@ pools: [{ pgNum, ...redundancy }],
         edit: (map) => ({
           ...map,
 erasureProfiles: new Map(erasure && [[POOL, erasure]]),
+pgUpmap: pgTable(options.upmap ? [[this.pg, options.upmap]] : []),
           creating: pgTable(this.#pgs(pgNum).map((pg) => [pg, epoch(1)])),
         }),
       },
@@ -164,6 +167,10 @@ erasureProfiles: new Map(erasure && [[POOL, erasure]]),
   /** Returns a running OSD. */
   osd(id: OsdId): PgOsd {
     return assertDefined(this.osds.get(id), "a running OSD");
+  }
+
+  diskOf(id: OsdId): FakeDisk {
+    return assertDefined(this.disks.get(id), "a disk");
   }
 
   /** The first PG as stored on one OSD. */
@@ -419,7 +426,7 @@ erasureProfiles: new Map(erasure && [[POOL, erasure]]),
   async corruptExtents(id: OsdId): Promise<void> {
     this.hasInjectedDamage = true;
     await this.flushJournal(id);
-    const { extents } = assertDefined(this.disks.get(id), "a disk");
+    const { extents } = this.diskOf(id);
     const zeroed: Write[] = [];
     for await (const [key, value] of extents.iterate({})) {
       zeroed.push({ type: "put", key, value: new Uint8Array(value.byteLength) });
@@ -431,7 +438,7 @@ erasureProfiles: new Map(erasure && [[POOL, erasure]]),
   /** Flips a bit in the object's stored metadata. Cached copies are unaffected. */
   async corruptMetadata(id: OsdId, object: string): Promise<void> {
     this.hasInjectedDamage = true;
-    const { meta } = assertDefined(this.disks.get(id), "a disk");
+    const { meta } = this.diskOf(id);
     const { pool, ...named } = this.keyOf(object);
     const key = objectKey(pool, positionOf(named));
     const value = Uint8Array.from(assertDefined(await meta.get(key), "the object's metadata"));
