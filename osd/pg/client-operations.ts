@@ -463,6 +463,8 @@ class RunningOperation {
     const version = { epoch: host.map.epoch, number: local.log.head.number + 1 };
     const change = { version, ...plan.change };
     const lost = local.missing.get(operation.object);
+    const lostBytes = lost && this.#context.backend.findUnfoundBytes(operation.object);
+    const priorBytes = lostBytes ?? (head === undefined ? 0 : totalBytes(head));
     const entry: LogEntry = {
       version,
       prior: lost?.need ?? head?.version ?? VERSION_ZERO,
@@ -474,8 +476,7 @@ class RunningOperation {
       results: results.slice(),
       omapKeys: changedOmapKeys,
       objectCountDelta: Number(change.exists) - Number((lost ?? head) !== undefined),
-      sizeDelta:
-        (change.exists ? totalBytes(change) : 0) - (head === undefined ? 0 : totalBytes(head)),
+      sizeDelta: (change.exists ? totalBytes(change) : 0) - priorBytes,
     };
     const committed = replication.submit({ object, entry, change, payload, changeFor });
     if (lost !== undefined) recovery.unfound.delete(operation.object);

@@ -271,12 +271,13 @@ export class Primary {
   }
 
   /**
-   * OSDs that may have an unfound object: those probed in peering and members of past intervals.
+   * OSDs that may have an unfound object: those probed in peering, members of past intervals, and
+   * strays that have returned since.
    */
   #mightHaveUnfound(): OsdId[] {
     const { host, local } = this.#context;
     const pastMembers = local.info.pastIntervals.flatMap(({ acting }) => acting);
-    return [...new Set([...this.#probedOsds, ...pastMembers])].filter(
+    return [...new Set([...this.#probedOsds, ...pastMembers, ...this.#notifiers])].filter(
       (osd) => osd !== host.self && host.map.osds.get(osd)?.up === true,
     );
   }

@@ -19,7 +19,7 @@ import type { PgWriter } from "./backend/pg-writer.ts";
 import { fetchLog, mergeFetchedLog } from "./peering/peering.ts";
 import { PushReceiver } from "./recovery/push-receiver.ts";
 import type { LocalPg } from "./state/local-pg.ts";
-import { isUnverified } from "./state/pg-damage.ts";
+import { isUnverified, mayHaveLostObjects } from "./state/pg-damage.ts";
 import { mergeHistory, NOTHING_BACKFILLED } from "./state/pg-info.ts";
 
 /** Delay between requests for a deep scrub. */
@@ -242,7 +242,7 @@ export class Replica {
       await this.#writer.flush();
       return { type: "done" };
     }
-    const isUnwritten = !isUnverified(this.#local.damage);
+    const isUnwritten = !mayHaveLostObjects(this.#local.damage);
     const records = missing.map((object) =>
       this.#local.markMissing(object, object.need, isUnwritten),
     );

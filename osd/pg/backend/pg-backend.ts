@@ -67,6 +67,8 @@ export interface PgBackend {
   restoreOlderVersion(missing: MissingObject): Promise<boolean>;
   /** Returns undefined if the unfound object may have been acknowledged. */
   findInterruptedCreate(object: string): InterruptedCreate | undefined;
+  /** The bytes that the PG's counts include for an unfound object, if they are known. */
+  findUnfoundBytes(object: string): number | undefined;
 
   /** Converts a scrub's summaries so that those of correct copies are equal. */
   toComparable(copies: ObjectCopies): ObjectCopies;

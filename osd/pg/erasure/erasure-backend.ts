@@ -50,7 +50,9 @@ const REMOVE_STEPS: readonly StepType[] = [...GUARD_STEPS, "remove"];
 
 interface FailedSearch {
   readonly epoch: Epoch;
+  readonly sourceCount: number;
   readonly need: ObjectVersion;
+  readonly fragmentBytes: number | undefined;
   readonly interruptedCreate: InterruptedCreate | undefined;
 }
 
@@ -115,15 +117,24 @@ export class ErasureBackend implements PgBackend {
     const need = (local.missing.get(name) ?? listTargets()[0]?.missing.get(name))?.need;
     if (need === undefined) return "recovered";
     const { epoch } = host.map;
-    // A search transfers up to k - 1 fragments, and only a new map can change its result.
-    const isRepeat = this.#findFailedSearch(name)?.epoch === epoch;
+    const sourceCount = this.#context.mightHaveUnfound().length;
+    // A search transfers up to k - 1 fragments, and only a new map or stray can change its result.
+    const last = this.#findFailedSearch(name);
+    const isRepeat = last?.epoch === epoch && last.sourceCount === sourceCount;
     if (isRepeat && cause === "recovery") return "unfound";
     const search = new FragmentSearch(this.#context, object, need);
     const encoded =
       (await this.#decode(search, object, need)) ?? (await this.#encodeRetry(retry, need));
     if (encoded === undefined) {
       const interruptedCreate = search.findInterruptedCreate();
-      this.#failedSearches.set(name, { epoch, need, interruptedCreate });
+      const { fragmentBytes } = search;
+      this.#failedSearches.set(name, {
+        epoch,
+        sourceCount,
+        need,
+        fragmentBytes,
+        interruptedCreate,
+      });
       if (interruptedCreate === "abandoned") this.#context.rollBack(object);
       return "unfound";
     }
@@ -158,6 +169,10 @@ export class ErasureBackend implements PgBackend {
 
   findInterruptedCreate(object: string): InterruptedCreate | undefined {
     return this.#findFailedSearch(object)?.interruptedCreate;
+  }
+
+  findUnfoundBytes(object: string): number | undefined {
+    return this.#findFailedSearch(object)?.fragmentBytes;
   }
 
   /**

@@ -8,7 +8,7 @@ import type { OsdMessageOf, ScannedObject } from "../../message/peer-messages.ts
 import type { ObjectStore } from "../../store/object-store.ts";
 import { HEADER_ONLY, readFragment, WHOLE_FRAGMENT } from "../backend/stored-fragment.ts";
 import type { LocalPg } from "../state/local-pg.ts";
-import { isUnverified } from "../state/pg-damage.ts";
+import { mayHaveLostObjects } from "../state/pg-damage.ts";
 
 export interface PulledFragment {
   readonly message: OsdMessageOf<"pulledFragment">;
@@ -40,7 +40,7 @@ function explainsAbsence(
   const { object, need } = request;
   const { log, damage } = local;
   if (damage.lostLog !== undefined && damage.lostLog.epoch >= need.epoch) return false;
-  if (!local.isBackfilled(request)) return !isUnverified(damage);
+  if (!local.isBackfilled(request)) return !mayHaveLostObjects(damage);
   const missing = local.missing.get(object);
   if (missing !== undefined && isSameVersion(missing.need, need))
     return missing.isUnwritten === true;

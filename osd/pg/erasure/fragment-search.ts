@@ -114,6 +114,15 @@ export class FragmentSearch {
     return classifyCreate({ map, history, intervals }, this.#version.epoch, this.#isUnwrittenOn);
   }
 
+  /** Undefined if no fragment has been found, and the log no longer has the create. */
+  get fragmentBytes(): number | undefined {
+    const { log } = this.#context.local;
+    const { number } = this.#version;
+    const [fragment] = this.#distinct;
+    if (fragment !== undefined) return fragment.data.byteLength;
+    return number > log.tail.number ? log.after({ number: number - 1 })[0]?.sizeDelta : undefined;
+  }
+
   /** One fragment for each position that has been found, in position order. */
   get #distinct(): StoredFragment[] {
     const byPosition: StoredFragment[] = [];

@@ -90,6 +90,8 @@ export class ReplicatedBackend implements PgBackend {
   /** A replica that has logged a write also has all of its data. */
   findInterruptedCreate(): undefined {}
 
+  findUnfoundBytes(): undefined {}
+
   toComparable(copies: ObjectCopies): ObjectCopies {
     return copies;
   }

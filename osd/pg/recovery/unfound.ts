@@ -58,13 +58,8 @@ export async function rollBackCreate(context: ActiveContext, object: ObjectRef):
     await writeBlocker.withWritesBlocked(rangeOfObject(object), async () => {
       const missing = local.missing.get(name);
       if (missing === undefined || backend.findInterruptedCreate(name) !== "abandoned") return;
-      const { need } = missing;
-      const create = local.log.contains(need)
-        ? local.log.after({ number: need.number - 1 })[0]
-        : undefined;
-      const sizeDelta = create?.object === name ? -create.sizeDelta : 0;
       recovery.unfound.delete(name);
-      await logLostObject(context, missing, false, { request: rollbackRequestId(need), sizeDelta });
+      await logLostObject(context, missing, false, rollbackRequestId(missing.need));
       host.log.info(`PG ${local.name}: rolled back the unacknowledged create of ${name}`);
     });
   } finally {
@@ -123,10 +118,10 @@ async function markLost(
 
 /** Logs and replicates the write that reverts or deletes the object. */
 async function logLostObject(
-  { host, local, interval, replication, peers }: ActiveContext,
+  { host, local, interval, backend, replication, peers }: ActiveContext,
   { object: name, hash, need }: MissingObject,
   isReverted: boolean,
-  { request, sizeDelta } = { request: giveUpRequestId(name), sizeDelta: 0 },
+  request = giveUpRequestId(name),
 ): Promise<void> {
   const key = { pool: local.pg.pool, hash, name };
   const object: OpenObject =
@@ -156,7 +151,7 @@ async function logLostObject(
       results: [],
       omapKeys: undefined,
       objectCountDelta: change.exists ? 0 : -1,
-      sizeDelta,
+      sizeDelta: 0 - (backend.findUnfoundBytes(name) ?? 0),
     };
     for (const peer of isReverted ? peers : []) {
       peer.missing.set({ object: name, hash, need: version, have: undefined, omapKeys: [] });

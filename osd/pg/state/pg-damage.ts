@@ -87,6 +87,14 @@ export const NO_DAMAGE: PgDamage = {
   scrubErrors: { listed: [], unlistedCount: 0 },
 };
 
+/**
+ * Whether an object may be absent from this copy because its disk lost it. A deep scrub does not
+ * rule that out, because it cannot restore unfound objects (invariant E4).
+ */
+export function mayHaveLostObjects({ faults }: PgDamage): boolean {
+  return faults > 0;
+}
+
 /** Whether a copy of a PG needs a deep scrub before it can be relied on. */
 export function isUnverified(copy: Pick<PgDamage, "faults" | "scrubbedFaults">): boolean {
   return copy.faults > copy.scrubbedFaults;
