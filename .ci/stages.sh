@@ -74,6 +74,8 @@ stage_simulations() {
   xargs --max-lines=1 --max-procs="$(nproc)" node dist/test/sim/main.js <<EOF
 --scenario cluster --seed 13 --seeds $(sampled 5 200)
 --scenario splits --seed 13 --seeds $(sampled 4 100)
+--scenario erasure --seed 1 --seeds $(sampled 1 100)
+--scenario erasure-memory --seed 1 --seeds $(sampled 10 1000)
 --scenario gateway-access --seed 1 --seeds $(sampled 4 100)
 --scenario volumes-memory --seed 101 --seeds $(sampled 4 100)
 --scenario fs-memory --seed 101 --seeds $(sampled 4 100)

@@ -46,7 +46,10 @@ export class Campaign {
     prng: Prng,
     body: (campaign: Campaign) => Promise<void>,
   ): Promise<void> {
-    const cluster = await TestCluster.start({ osds: isErasureCoded ? 3 : 2, blobStores: [blobStore] });
+    const cluster = await TestCluster.start({
+      osds: isErasureCoded ? 3 : 2,
+      blobStores: [blobStore],
+    });
     try {
       await cluster.set("controller", "markdown-count-max", "1000");
       await cluster.set("osd", "pg-log-entries", "50");
@@ -55,7 +58,7 @@ export class Campaign {
       const env = { NODE_OPTIONS: `--import ${compiledPath("test/damage/preload.js")}` };
       const victim = await cluster.addOsd({ env });
       const redundancy = isErasureCoded ? { erasure: { k: 2, m: 2 } } : { size: 3, minSize: 2 };
-const pool = await cluster.createPool({ name: "data", pgNum: 4, ...redundancy });
+      const pool = await cluster.createPool({ name: "data", pgNum: 4, ...redundancy });
       const campaign = new Campaign(cluster, await cluster.client(), pool, prng);
       for (let pass = 0; pass < 4; pass++) await campaign.workload.write(1);
       await campaign.#addTablesAndLogs();

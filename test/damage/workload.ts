@@ -58,12 +58,12 @@ export class Workload {
     const names = NAMES.filter(() => randomChance(this.#prng, share));
     await Promise.all(
       names.map(async (object) => {
-const changes = this.#isErasureCoded ? this.#replace(object) : [this.#change(object)];
-for (const { steps, data } of changes) {
-        const result = await this.#client.operate({ pool: this.#pool, object }, steps, { data });
-        if (result.type === "failed")
-          throw new Error(`cannot write ${object}: ${JSON.stringify(result.failure)}`);
-}
+        const changes = this.#isErasureCoded ? this.#replace(object) : [this.#change(object)];
+        for (const { steps, data } of changes) {
+          const result = await this.#client.operate({ pool: this.#pool, object }, steps, { data });
+          if (result.type === "failed")
+            throw new Error(`cannot write ${object}: ${JSON.stringify(result.failure)}`);
+        }
       }),
     );
   }
@@ -77,8 +77,8 @@ for (const { steps, data } of changes) {
       NAMES.map(async (object) => {
         const expected = this.#model.get(object);
         const steps = this.#isErasureCoded ? READ_ALL.slice(0, 1) : READ_ALL;
-if (this.#isErasureCoded && expected) await this.#readDirectly(object, expected);
-const result = await this.#client.operate({ pool: this.#pool, object }, steps);
+        if (this.#isErasureCoded && expected) await this.#readDirectly(object, expected);
+        const result = await this.#client.operate({ pool: this.#pool, object }, steps);
         if (result.type === "failed") {
           const { code } = result.failure;
           return this.#record(code === "NOT_FOUND" && !expected, `${object}: ${code}`);
@@ -96,7 +96,7 @@ const result = await this.#client.operate({ pool: this.#pool, object }, steps);
   async #readDirectly(object: string, { data }: Content): Promise<void> {
     const range = { size: data.length, offset: 0, length: data.length };
     const result = await this.#client.readImmutable({ pool: this.#pool, object }, range);
-    const isSame = result.type !== "failed" && Buffer.concat(result.parts).equals(data);
+    const isSame = result.type !== "failed" && Buffer.concat(result.chunks).equals(data);
     this.#record(isSame, `${object}: wrong direct read`);
   }
 
@@ -117,8 +117,7 @@ const result = await this.#client.operate({ pool: this.#pool, object }, steps);
   /** Updates the model. The changes are partial, so a write on top of a wrong state shows. */
   #change(object: string): Change {
     const prng = this.#prng;
-    if (randomChance(prng, 0.15) && this.#model.delete(object))
-      return REMOVAL;
+    if (randomChance(prng, 0.15) && this.#model.delete(object)) return REMOVAL;
     const content = this.#model.get(object) ?? { data: EMPTY_BYTES, omap: new Map() };
     this.#model.set(object, content);
     const removed = randomPick(prng, OMAP_KEYS);

@@ -9,6 +9,7 @@ import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
+import { ERASURE_MUTANTS } from "./catalog/erasure.ts";
 import { EXPOSURE_MUTANTS } from "./catalog/exposure.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
@@ -64,6 +65,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CREDENTIAL_MUTANTS,
   ...DISK_MUTANTS,
   ...ENCRYPTION_MUTANTS,
+  ...ERASURE_MUTANTS,
   ...FEATURE_MUTANTS,
   ...INPUT_MUTANTS,
   ...JOURNAL_MUTANTS,

@@ -10,7 +10,9 @@ import { directoryBytes } from "../support/directory-bytes.ts";
 
 const SIZES = [1 << 20, 1 << 20, (1 << 20) + 1, 3_000_001];
 
-test("4+2 takes 1.6 times the data at most, and survives two lost disks and three stopped OSDs", { timeout: 240_000 }, async () => {
+test("4+2 takes 1.6 times the data at most, and survives two lost disks and three stopped OSDs", {
+  timeout: 240_000,
+}, async () => {
   const cluster = await TestCluster.start({ osds: 7, blobStores: BLOB_STORE_KINDS });
   onTestFinished(() => cluster.close());
   await cluster.set("osd", "backfills-max", "8");
@@ -21,13 +23,13 @@ test("4+2 takes 1.6 times the data at most, and survives two lost disks and thre
     data: randomBytes(size),
   }));
   /** Returns "intact", "wrong" or an error code for each object. */
-  const readAll = (timeoutMs = 60_000) =>
+  const readAll = () =>
     Promise.all(
       objects.map(({ address, data }) =>
-        client.readImmutable(address, { size: data.length, offset: 0, length: data.length }, { timeoutMs }).then(
+        client.readImmutable(address, { size: data.length, offset: 0, length: data.length }).then(
           (result) => {
             if (result.type === "failed") return result.failure.code;
-            return data.equals(Buffer.concat(result.parts)) ? "intact" : "wrong";
+            return data.equals(Buffer.concat(result.chunks)) ? "intact" : "wrong";
           },
           ({ code }) => code,
         ),
@@ -37,11 +39,13 @@ test("4+2 takes 1.6 times the data at most, and survives two lost disks and thre
 
   for (const { address, data } of objects)
     await client.operate(address, [{ type: "writeFull", length: data.length }], { data });
-  // A listing makes the OSDs apply their journals, which `directoryBytes` leaves out.
+  // A scrub makes the OSDs apply their journals, which `directoryBytes` leaves out.
   await deepScrub(client, pool);
-  const usedBytes = [...cluster.osds.values()].reduce((sum, osd) => sum + directoryBytes(osd.directory), 0);
+  const usedBytes = [...cluster.osds.values()].reduce(
+    (sum, osd) => sum + directoryBytes(osd.directory),
+    0,
+  );
   const overhead = usedBytes / objects.reduce((sum, { data }) => sum + data.length, 0);
-console.log("DBG",overhead);
   expect(overhead).toBeGreaterThan(1.5);
   expect(overhead).toBeLessThanOrEqual(1.6);
 
@@ -56,14 +60,18 @@ console.log("DBG",overhead);
   const expected = await Promise.all(
     objects.map(async ({ address }) => {
       const holders = (await client.locateFragments(address)).map(({ osd }) => osd);
-      return stopped.every((osd) => holders.includes(osd)) ? "PG_UNAVAILABLE" : "intact";
+      return stopped.every((osd) => holders.includes(osd)) ? "UNAVAILABLE" : "intact";
     }),
   );
   expect(expected).not.toEqual(allIntact);
   await Promise.all(stopped.map((osd) => cluster.osd(osd).kill()));
-  await cluster.until("three OSDs are down", ({ osds }) => stopped.every((osd) => !osds.get(osd)?.up));
+  await cluster.until("three OSDs are down", ({ osds }) =>
+    stopped.every((osd) => !osds.get(osd)?.up),
+  );
   expect(await readAll()).toEqual(expected);
   await cluster.osd(2).start();
-  await client.waitForEpoch((await cluster.until("osd.2 is up", ({ osds }) => osds.get(osdId(2))?.up === true)).epoch);
+  await client.waitForEpoch(
+    (await cluster.until("osd.2 is up", ({ osds }) => osds.get(osdId(2))?.up === true)).epoch,
+  );
   expect(await readAll()).toEqual(allIntact);
 });

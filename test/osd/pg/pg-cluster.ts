@@ -115,11 +115,11 @@ export class PgCluster implements OsdEnvironment {
       { racks: 1, hosts: osds, osds: 1 },
       {
         ...(erasure && { steps: INDEP_RULE }),
-pools: [{ pgNum, ...redundancy }],
+        pools: [{ pgNum, ...redundancy }],
         edit: (map) => ({
           ...map,
-erasureProfiles: new Map(erasure && [[POOL, erasure]]),
-pgUpmap: pgTable(options.upmap ? [[this.pg, options.upmap]] : []),
+          erasureProfiles: new Map(erasure && [[POOL, erasure]]),
+          pgUpmap: pgTable(options.upmap ? [[this.pg, options.upmap]] : []),
           creating: pgTable(this.#pgs(pgNum).map((pg) => [pg, epoch(1)])),
         }),
       },

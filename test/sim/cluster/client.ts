@@ -20,7 +20,12 @@ import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import type { ObjectHistory } from "./object-history.ts";
 import { type ModelOperation, type ModelOutcome, objectModel } from "./object-model.ts";
-import { findWriter, type LastSeen, randomImmutableOperation, randomOperation } from "./random-operation.ts";
+import {
+  findWriter,
+  type LastSeen,
+  randomImmutableOperation,
+  randomOperation,
+} from "./random-operation.ts";
 
 const SHORT_TIMEOUT_CHANCE = 0.05;
 const SHORT_TIMEOUT_MS_MEAN = 2_000;

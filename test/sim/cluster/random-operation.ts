@@ -40,7 +40,11 @@ export const READ_WITHOUT_OMAP: ModelOperation = {
   ...FULL_READ,
   steps: READ_ALL.filter(({ type }) => type !== "getRange"),
 };
-export const REMOVAL: ModelOperation = { steps: [{ type: "remove" }], payload: "", isMutation: true };
+export const REMOVAL: ModelOperation = {
+  steps: [{ type: "remove" }],
+  payload: "",
+  isMutation: true,
+};
 
 /** Returns an operation that an erasure-coded pool supports. */
 export function randomImmutableOperation(prng: Prng, token: string): ModelOperation {

@@ -4,7 +4,12 @@
  */
 
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { randomBetween, randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import {
+  randomBetween,
+  randomChance,
+  randomExponential,
+  randomPick,
+} from "../../../cluster/base/prng.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
 import { describePg } from "../../../osd/daemon/pg-status.ts";
 import { READ_WITHOUT_OMAP, REMOVAL } from "../cluster/random-operation.ts";
@@ -89,7 +94,9 @@ class ErasurePool implements Workload {
 
   get #primaries() {
     const pgs = [...this.#cluster.osds.values()].flatMap((osd) => [...osd.pgs]);
-    return pgs.flatMap(({ local, primary }) => (primary ? { local, primary, isCreating: false } : []));
+    return pgs.flatMap(({ local, primary }) =>
+      primary ? { local, primary, isCreating: false } : [],
+    );
   }
 
   async #untilClean(): Promise<void> {
@@ -101,7 +108,8 @@ class ErasurePool implements Workload {
       for (const pg of this.#primaries.filter(({ primary }) => !primary.isClean)) {
         cluster.record("audit", `waiting: ${JSON.stringify(describePg(pg))}`);
         for (const { object, need } of [...pg.local.missing]) {
-          if (pg.primary.unfound.includes(object)) await this.#removeUnfound(object, formatVersion(need));
+          if (pg.primary.unfound.includes(object))
+            await this.#removeUnfound(object, formatVersion(need));
         }
       }
     }
@@ -127,7 +135,9 @@ class ErasurePool implements Workload {
     const [cluster, clients] = [this.#cluster, this.#clients];
     const { reportViolation } = this.#simulation;
     for (const { primary } of this.#primaries) await primary.runCommand("deep-scrub");
-    await cluster.until("scrubs", () => this.#primaries.every(({ primary }) => !primary.scrubScheduler?.isRequested));
+    await cluster.until("scrubs", () =>
+      this.#primaries.every(({ primary }) => !primary.scrubScheduler?.isRequested),
+    );
     for (const { id, repairs } of this.#faults.rotCount > 0 ? [] : cluster.osds.values()) {
       if (repairs.count > 0) reportViolation(`osd.${id} needed repairs without corruption`);
     }
@@ -152,16 +162,22 @@ class ErasurePool implements Workload {
     const { k, m } = assertDefined(cluster.options.erasure, "the profile");
     const osds = [...cluster.osds.values()];
     cluster.record("audit", "waiting for the removal of strays");
-    await cluster.until("no strays", () => osds.flatMap(({ pgs }) => [...pgs]).length === cluster.pgs.length * (k + m));
+    await cluster.until(
+      "no strays",
+      () => osds.flatMap(({ pgs }) => [...pgs]).length === cluster.pgs.length * (k + m),
+    );
     const range = { pool: cluster.pg.pool, limit: MAX_OBJECTS };
     const stored = (await Promise.all(osds.map(({ store }) => store.list(range)))).flat();
     if (stored.length !== objectCount * (k + m))
       reportViolation(`${stored.length} fragments remain of ${objectCount} objects`);
-    await cluster.until("recounts", () => this.#primaries.every(({ local }) => !local.info.counts.isEstimate));
+    await cluster.until("recounts", () =>
+      this.#primaries.every(({ local }) => !local.info.counts.isEstimate),
+    );
     const counts = this.#primaries.map(({ local }) => local.info.counts);
     const counted = `${sum(counts.map(({ objects }) => objects))} objects of ${sum(counts.map(({ bytes }) => bytes))} bytes`;
     const actual = `${objectCount} objects of ${sum(stored.map(({ size }) => size)) / (k + m)} bytes`;
-    if (counted !== actual && this.#faults.rotCount === 0) reportViolation(`the PGs count ${counted}, but have ${actual}`);
+    if (counted !== actual && this.#faults.rotCount === 0)
+      reportViolation(`the PGs count ${counted}, but have ${actual}`);
   }
 }
 

@@ -7,7 +7,14 @@
 
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
-import { type Prng, randomBetween, randomChance, randomInt, randomPick, randomShuffle } from "../../../cluster/base/prng.ts";
+import {
+  type Prng,
+  randomBetween,
+  randomChance,
+  randomInt,
+  randomPick,
+  randomShuffle,
+} from "../../../cluster/base/prng.ts";
 import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import type { MapFlag } from "../../../cluster/map/osd-map.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
@@ -18,7 +25,17 @@ const FAULTY_OSD = osdId(0);
 const MAX_PGS = 4;
 const HEAD_RECORDS = { gte: utf8("o"), lt: utf8("p") };
 const FLAGS: readonly MapFlag[][] = [[], [], ["norecover"], ["nobackfill"]];
-const HARMLESS_FAULTS = ["crash", "reboot", "powerLoss", "partition", "loss", "reweight", "upmap", "split", "flags"] as const;
+const HARMLESS_FAULTS = [
+  "crash",
+  "reboot",
+  "powerLoss",
+  "partition",
+  "loss",
+  "reweight",
+  "upmap",
+  "split",
+  "flags",
+] as const;
 const DISK_FAULTS = [[], [], ["wipe"], ["rot", "rot"], ["wipe", "rot"], ["wipeMany"]] as const;
 type FaultKind = "rejoin" | (typeof HARMLESS_FAULTS)[number] | (typeof DISK_FAULTS)[number][number];
 
@@ -98,7 +115,8 @@ export class Faults {
       if (pgNum < MAX_PGS && randomChance(this.#prng, 0.5)) this.#cluster.split(pgNum + 1);
       else this.#cluster.moveChildren();
     },
-    flags: () => this.#cluster.publish((map) => ({ ...map, flags: new Set(randomPick(this.#prng, FLAGS)) })),
+    flags: () =>
+      this.#cluster.publish((map) => ({ ...map, flags: new Set(randomPick(this.#prng, FLAGS)) })),
     wipe: () => this.#wipe([FAULTY_OSD]),
     wipeMany: () => this.#cluster.isClean && this.#wipe(this.#pick(this.#profile.m)),
     rot: () => this.#rot(),
@@ -152,7 +170,11 @@ export class Faults {
       if (randomChance(this.#prng, 0.7)) continue;
       this.rotCount += 1;
       const flipped = value.with(0, (value[0] ?? 0) ^ 1);
-      await store.damage(randomChance(this.#prng, 0.7) ? { type: "put", key, value: flipped } : { type: "delete", key });
+      await store.damage(
+        randomChance(this.#prng, 0.7)
+          ? { type: "put", key, value: flipped }
+          : { type: "delete", key },
+      );
     }
   }
 }

@@ -9,7 +9,11 @@ import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
 import { isSameVersion } from "../../../cluster/message/object-version.ts";
-import { readFragment, type StoredFragment, WHOLE_FRAGMENT } from "../../../osd/pg/backend/stored-fragment.ts";
+import {
+  readFragment,
+  type StoredFragment,
+  WHOLE_FRAGMENT,
+} from "../../../osd/pg/backend/stored-fragment.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { positionsOfPg } from "../../../osd/store/position.ts";
 import { pgsOf } from "../controller/daemons.ts";
@@ -47,7 +51,10 @@ export async function findWrongFragment(
 function isEncoding(profile: ErasureProfile, name: string, stored: StoredFragment[]): boolean {
   const sorted = stored.toSorted((left, right) => left.header.position - right.header.position);
   const first = assertDefined(sorted[0], "a fragment");
-  const object = Buffer.concat(sorted.map(({ data }) => data), first.header.size);
+  const object = Buffer.concat(
+    sorted.map(({ data }) => data),
+    first.header.size,
+  );
   return encodeObject(profile, name, object).every(({ header, data }, position) => {
     const fragment = sorted[position];
     return (

@@ -41,7 +41,8 @@ export class SimPgCluster extends PgCluster {
         const mapping = pgMappingOf(map, pg);
         return mapping && `up [${membersOf(mapping.up)}], acting [${membersOf(mapping.acting)}]`;
       });
-      if (old !== current) this.record("map", `e${this.map.epoch} PG ${formatPgId(pg)}: ${current}`);
+      if (old !== current)
+        this.record("map", `e${this.map.epoch} PG ${formatPgId(pg)}: ${current}`);
     }
   }
 

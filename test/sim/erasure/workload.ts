@@ -14,8 +14,18 @@ import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
 import type { ClientMessage } from "../../../cluster/message/osd-op.ts";
 import { ObjectHistory } from "../cluster/object-history.ts";
-import { asciiOf, type ModelOperation, type ModelOutcome, objectModel } from "../cluster/object-model.ts";
-import { READ_WITHOUT_OMAP, REMOVAL, randomCreate, randomImmutableOperation } from "../cluster/random-operation.ts";
+import {
+  asciiOf,
+  type ModelOperation,
+  type ModelOutcome,
+  objectModel,
+} from "../cluster/object-model.ts";
+import {
+  READ_WITHOUT_OMAP,
+  REMOVAL,
+  randomCreate,
+  randomImmutableOperation,
+} from "../cluster/random-operation.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimPgCluster } from "./sim-pg-cluster.ts";
 
@@ -60,16 +70,25 @@ export class Clients {
       this.#stripes.set(token, create.payload);
       await this.perform(token, create, attempts);
     } else if (kind < 6) {
-      await this.perform(randomPick(prng, REUSED_NAMES), randomImmutableOperation(prng, token), attempts);
+      await this.perform(
+        randomPick(prng, REUSED_NAMES),
+        randomImmutableOperation(prng, token),
+        attempts,
+      );
     } else {
       const stripe = randomPick(prng, [...this.#stripes.keys()].slice(randomPick(prng, [0, -5])));
       if (kind === 6) await this.readDirectly(stripe);
-      else await this.perform(stripe, randomChance(prng, 0.5) ? REMOVAL : READ_WITHOUT_OMAP, attempts);
+      else
+        await this.perform(stripe, randomChance(prng, 0.5) ? REMOVAL : READ_WITHOUT_OMAP, attempts);
     }
   }
 
   /** Returns undefined if the outcome is unknown, or the object is unfound. */
-  async perform(object: string, operation: ModelOperation, attempts = MAX_ATTEMPTS): Promise<ModelOutcome | undefined> {
+  async perform(
+    object: string,
+    operation: ModelOperation,
+    attempts = MAX_ATTEMPTS,
+  ): Promise<ModelOutcome | undefined> {
     const { history } = this;
     const client = `client.${history.callCount}`;
     const call = history.invoke(client, object, operation);
@@ -80,7 +99,10 @@ export class Clients {
     this.pendingCount -= 1;
     if (result === undefined) history.fail(call, new ClusterError("TIMEOUT", "the client died"));
     const outcome = result && history.complete(call, result);
-    this.#cluster.record(client, `${subject} => ${outcome ? objectModel.describeOutcome(outcome) : "unknown"}`);
+    this.#cluster.record(
+      client,
+      `${subject} => ${outcome ? objectModel.describeOutcome(outcome) : "unknown"}`,
+    );
     if (outcome === undefined && operation === REMOVAL) this.partlyDeleted.add(object);
     if (outcome?.type === "done" && operation.isMutation && outcome.version !== undefined)
       this.acknowledgedVersions.add(`${object} ${formatVersion(outcome.version)}`);
@@ -105,14 +127,25 @@ export class Clients {
     return true;
   }
 
-  async #send(client: string, object: string, { steps, payload }: ModelOperation, attempts: number) {
+  async #send(
+    client: string,
+    object: string,
+    { steps, payload }: ModelOperation,
+    attempts: number,
+  ) {
     const cluster = this.#cluster;
     for (let attempt = 0; attempt < attempts; attempt++) {
       if (attempt > 0) await cluster.sleep(50 * attempt);
       const target = { pg: cluster.pgOf(object), epoch: cluster.map.epoch, object };
       const { primary } = placementOf(cluster.map).pgToActing(target.pg);
       if (primary === undefined) continue;
-      const operate = { type: "operate", ...target, sequence: 1, oldestInFlight: 1, steps } as const;
+      const operate = {
+        type: "operate",
+        ...target,
+        sequence: 1,
+        oldestInFlight: 1,
+        steps,
+      } as const;
       const request = { message: operate, payload: utf8(payload) };
       const response = await cluster.request(peerName(client), primary, request, TIMEOUT_MS);
       if (response === undefined) continue;
@@ -135,7 +168,11 @@ function createReader(cluster: SimPgCluster): FragmentReader {
         const request = { message, payload: EMPTY_BYTES };
         const response = await cluster.request(peerName("client.reader"), osd, request, TIMEOUT_MS);
         if (response === undefined) throw new ClusterError("TIMEOUT", "request timed out");
-        return { from: peer, message: response.message as ClientMessage, payload: response.payload };
+        return {
+          from: peer,
+          message: response.message as ClientMessage,
+          payload: response.payload,
+        };
       },
     },
   });

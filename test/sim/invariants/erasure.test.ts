@@ -23,7 +23,13 @@ const RETRIED = { client: "client.retrying", sequence: 1, data: DATA };
 /** Starts a PG on the first k + m of six OSDs, with A as its primary and the object "old". */
 async function start(erasure = TWO_PLUS_TWO): Promise<PgCluster> {
   const members = [A, B, C, D, E, F].slice(0, erasure.k + erasure.m);
-  const cluster = await PgCluster.start({ erasure, osds: 6, upmap: members, logEntries: 3, settings: { recoveriesMax: 1 } });
+  const cluster = await PgCluster.start({
+    erasure,
+    osds: 6,
+    upmap: members,
+    logEntries: 3,
+    settings: { recoveriesMax: 1 },
+  });
   await cluster.put("old", DATA);
   return cluster;
 }
@@ -36,7 +42,12 @@ async function expectHealed(cluster: PgCluster): Promise<void> {
 
 /** Hands a request to A, so that an error reaches the caller. */
 function dispatch(cluster: PgCluster, message: OsdMessage, principal?: Principal) {
-  const request = { from: peerName("client.b"), message, payload: EMPTY_BYTES, ...(principal && { principal }) };
+  const request = {
+    from: peerName("client.b"),
+    message,
+    payload: EMPTY_BYTES,
+    ...(principal && { principal }),
+  };
   const context = { signal: new AbortController().signal, deadlineMs: Number.POSITIVE_INFINITY };
   return cluster.waitFor(cluster.osd(A).handleRequest(request, context));
 }
@@ -53,7 +64,9 @@ async function falsify(cluster: PgCluster, osd: OsdId, name: string, fragment?: 
   const { store } = cluster.osd(osd);
   const object = await cluster.waitFor(store.open(cluster.keyOf(name)));
   const version = object.head?.version ?? VERSION_ZERO;
-  const change = fragment ? { ...fragmentChange(fragment, new Map()), version } : removalChange(version);
+  const change = fragment
+    ? { ...fragmentChange(fragment, new Map()), version }
+    : removalChange(version);
   const changes = [{ object, change, payload: fragment?.data ?? EMPTY_BYTES }];
   await cluster.waitFor(store.commit({ sequencer: "test", changes }));
   object.close();
@@ -82,7 +95,12 @@ function recordPushes(cluster: PgCluster): string[] {
 /** Cuts the power to all members once a write has reached A and `reached`, and restarts some. */
 async function interrupt(
   cluster: PgCluster,
-  { object = "new", steps = WRITE as readonly ObjectStep[], reached = [] as OsdId[], restarted = cluster.acting },
+  {
+    object = "new",
+    steps = WRITE as readonly ObjectStep[],
+    reached = [] as OsdId[],
+    restarted = cluster.acting,
+  },
 ): Promise<void> {
   cluster.shouldDrop = ({ type }, _, to) => type === "replicate" && !reached.includes(to);
   void cluster.sendOnce(A, object, steps, { ...RETRIED, data: steps === WRITE ? DATA : "" });
@@ -168,6 +186,7 @@ describe("E1: objects are immutable and acknowledged with more than k fragments"
     await replaceDisks(cluster, [B, C]);
     expect([await cluster.get("old"), await cluster.get("new")]).toEqual([DATA, "UNFOUND"]);
     await cluster.put("later", DATA);
+    await cluster.advance(100);
     await cluster.runCommand("revert-unfound");
     await expectHealed(cluster);
     expect(await cluster.get("new")).toBe("NOT_FOUND");
@@ -182,7 +201,6 @@ describe("E1: objects are immutable and acknowledged with more than k fragments"
     expect(await cluster.get("new")).toBe("UNFOUND");
     expect((await cluster.execute("new", REMOVE)).type).toBe("operationResult");
     await expectHealed(cluster);
-    await cluster.advance(1_100);
     expect(pgStatus(cluster)).toMatchObject({ objects: 1, bytes: 12 });
   });
 
@@ -237,13 +255,28 @@ describe("E2: fragments describe themselves", () => {
   test("a direct read needs the same permissions as any other", async () => {
     const cluster = await start();
     const { pg, map } = cluster;
-    const read = { type: "readFragment", pg, epoch: map.epoch, object: "old", offset: 1, length: 99 } as const;
-    const stranger = { role: "client", name: "b", pools: [], keyId: "", isSelfIssued: false } as const;
+    const read = {
+      type: "readFragment",
+      pg,
+      epoch: map.epoch,
+      object: "old",
+      offset: 1,
+      length: 99,
+    } as const;
+    const stranger = {
+      role: "client",
+      name: "b",
+      pools: [],
+      keyId: "",
+      isSelfIssued: false,
+    } as const;
     const owner = { ...stranger, pools: [pg.pool] };
     expect(`${(await dispatch(cluster, read, owner)).payload}`).toBe("ome o");
     for (const principal of [stranger, { ...stranger, role: "gateway" } as const])
       await expect(dispatch(cluster, read, principal)).rejects.toMatchObject({ code: "FORBIDDEN" });
-    expect(osdRegistry.permits(owner, { ...read, object: `${SNAPSHOT_OBJECT_PREFIX}1` })).toBe(false);
+    expect(osdRegistry.permits(owner, { ...read, object: `${SNAPSHOT_OBJECT_PREFIX}1` })).toBe(
+      false,
+    );
     cluster.publish((old) => ({ ...old, blocklist: new Map([["client.b", 1e15]]) }));
     const blocked = await dispatch(cluster, { ...read, epoch: cluster.map.epoch }, owner);
     expect(blocked.message).toMatchObject({ code: "BLOCKED" });
@@ -257,7 +290,12 @@ describe("E2: fragments describe themselves", () => {
     await cluster.restart(A);
     await cluster.untilClean();
     const target = { pg: cluster.pg, epoch: cluster.map.epoch, object: "large" };
-    const { message } = await dispatch(cluster, { type: "readFragment", ...target, offset: 0, length: 1 });
+    const { message } = await dispatch(cluster, {
+      type: "readFragment",
+      ...target,
+      offset: 0,
+      length: 1,
+    });
     expect(message).toMatchObject({ isCorrupt: true });
     await cluster.advance(2_500);
     await expectHealed(cluster);
@@ -329,20 +367,23 @@ describe("E4: an interrupted create", () => {
     expect(await cluster.get("new")).toBe(DATA);
   });
 
-  test.each([false, true])("is rolled back, and its retry runs once (trimmed: %s)", async (isTrimmed) => {
-    const cluster = await start();
-    await interrupt(cluster, {});
-    await expectHealed(cluster);
-    expect(await cluster.get("new")).toBe("NOT_FOUND");
-    if (isTrimmed) await trimLog(cluster);
-    cluster.stop(A);
-    const response = await cluster.execute("new", WRITE, RETRIED);
-    expect(await cluster.get("new")).toBe(DATA);
-    if (isTrimmed) await trimLog(cluster);
-    await cluster.restart(A);
-    await expectHealed(cluster);
-    expect(await cluster.execute("new", WRITE, RETRIED)).toEqual(response);
-  });
+  test.each([false, true])(
+    "is rolled back, and its retry runs once (trimmed: %s)",
+    async (isTrimmed) => {
+      const cluster = await start();
+      await interrupt(cluster, {});
+      await expectHealed(cluster);
+      expect(await cluster.get("new")).toBe("NOT_FOUND");
+      if (isTrimmed) await trimLog(cluster);
+      cluster.stop(A);
+      const response = await cluster.execute("new", WRITE, RETRIED);
+      expect(await cluster.get("new")).toBe(DATA);
+      if (isTrimmed) await trimLog(cluster);
+      await cluster.restart(A);
+      await expectHealed(cluster);
+      expect(await cluster.execute("new", WRITE, RETRIED)).toEqual(response);
+    },
+  );
 
   test("is retained until a member that is down is marked lost", async () => {
     const cluster = await start();
@@ -386,25 +427,28 @@ describe("E4: an acknowledged create", () => {
     expect(await cluster.get("new")).toBe(DATA);
   });
 
-  test.each(["wiped", "hidden", "hidden from a backfill target"])("stays unfound if fragments are %s", async (damage) => {
-    const cluster = await start();
-    cluster.stop(D);
-    await cluster.put("new", DATA);
-    if (damage === "wiped") await replaceDisks(cluster, [B, C]);
-    else for (const osd of [A, B]) await falsify(cluster, osd, "new");
-    await cluster.restart(D);
-    if (damage === "hidden from a backfill target") {
-      await cluster.untilUnfound(1);
-      await deepScrub(cluster);
-      cluster.stop(B);
-      await trimLog(cluster);
-      await cluster.restart(B);
-    }
-    await cluster.advance(3_000);
-    expect(await cluster.get("new")).toBe("UNFOUND");
-    expect(pgStatus(cluster).unfound).toBe(1);
-    expect((await cluster.copiesOf("new")).filter(Boolean)).toHaveLength(1);
-  });
+  test.each(["wiped", "hidden", "hidden from a backfill target"])(
+    "stays unfound if fragments are %s",
+    async (damage) => {
+      const cluster = await start();
+      cluster.stop(D);
+      await cluster.put("new", DATA);
+      if (damage === "wiped") await replaceDisks(cluster, [B, C]);
+      else for (const osd of [A, B]) await falsify(cluster, osd, "new");
+      await cluster.restart(D);
+      if (damage === "hidden from a backfill target") {
+        await cluster.untilUnfound(1);
+        await deepScrub(cluster);
+        cluster.stop(B);
+        await trimLog(cluster);
+        await cluster.restart(B);
+      }
+      await cluster.advance(3_000);
+      expect(await cluster.get("new")).toBe("UNFOUND");
+      expect(pgStatus(cluster).unfound).toBe(1);
+      expect((await cluster.copiesOf("new")).filter(Boolean)).toHaveLength(1);
+    },
+  );
 });
 
 describe("E5: a deep scrub repairs", () => {
@@ -422,12 +466,21 @@ describe("E5: a deep scrub repairs", () => {
     expect(await cluster.get("old")).toBe(DATA);
   });
 
-  test("an object that only a minority of k members has", async () => {
-    const cluster = await start({ k: 2, m: 3 });
-    await trimLog(cluster);
-    for (const osd of [A, B, C]) await falsify(cluster, osd, "old");
-    await deepScrub(cluster);
-    await expectHealed(cluster);
-    expect(await cluster.get("old")).toBe(DATA);
-  });
+  test.each([false, true])(
+    "an object that only a minority of k members has (after a vote: %s)",
+    async (hasVote) => {
+      const cluster = await start({ k: 2, m: 3 });
+      await trimLog(cluster);
+      for (const osd of [A, B, C]) await falsify(cluster, osd, "old");
+      if (hasVote) {
+        cluster.remap([D, E, A, B, C]);
+        expect(await cluster.execute("old", WRITE, { data: DATA })).toMatchObject({
+          code: "EXISTS",
+        });
+      }
+      await deepScrub(cluster);
+      await expectHealed(cluster);
+      expect(await cluster.get("old")).toBe(DATA);
+    },
+  );
 });
