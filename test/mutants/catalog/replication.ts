@@ -193,8 +193,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: "replication/discarded-write-acknowledged",
     invariant: "O8: a retry does not succeed after its object was reverted or deleted as unfound.",
     file: "osd/pg/recovery/unfound.ts",
-    find: "request: giveUpRequestId(name),",
-    replace: "request: undefined,",
+    find: "request = giveUpRequestId(name),",
+    replace: "request?: RequestId,",
     killedBy: {
       test: "test/osd/pg/recovery/unfound.test.ts",
       title: "a retry of a reverted write",
