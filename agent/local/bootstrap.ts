@@ -1,4 +1,5 @@
 /** Initializes a cluster: its identity, its settings, a default S3 user and daemon credentials. */
+
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
@@ -11,6 +12,7 @@ import type { ControllerAccess } from "../../cluster/coordination/client-messeng
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import { parseProfile } from "../../cluster/erasure/profile.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { createKeyPair, findUnscopedKey, newUser, type User } from "../../gateway/users/user.ts";
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
@@ -36,14 +38,20 @@ export interface InitialSetting {
 /**
  * Settings for interactive use: recovery starts after 20 seconds instead of 10 minutes and keeps a
  * minimum bandwidth under client load. With fewer than three hosts the pool size is reduced,
- * because PGs could otherwise never become clean.
+ * because PGs could otherwise never become clean. With two parity fragments it is raised, so that the
+ * bucket index also stays available without two OSDs.
  */
-function localSettings(hostCount: number): InitialSetting[] {
-  const size = { who: "controller", name: "pool-default-size", text: `${hostCount}` } as const;
+function localSettings(hostCount: number, erasure = ""): InitialSetting[] {
+  const needsFour = (parseProfile(erasure)?.m ?? 0) >= 2 && hostCount > 4;
+  const size = {
+    who: "controller",
+    name: "pool-default-size",
+    text: `${needsFour ? 4 : hostCount}`,
+  } as const;
   return [
     { who: "controller", name: "down-out-interval", text: "20s" },
     { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" },
-    ...(hostCount < DEFAULT_REPLICAS ? [size] : []),
+    ...(needsFour || hostCount < DEFAULT_REPLICAS ? [size] : []),
   ];
 }
 
@@ -65,7 +73,7 @@ export async function bootstrapCluster(
   { id, keyring, hostCount, erasure, settings = [] }: BootstrapOptions,
 ): Promise<KeyHolder> {
   // Store the settings first, or a waiting gateway could create its pools with the wrong size.
-  const defaults = hostCount === undefined ? [] : localSettings(hostCount);
+  const defaults = hostCount === undefined ? [] : localSettings(hostCount, erasure);
   if (erasure) defaults.push({ who: "controller", name: "gateway-data-erasure", text: erasure });
   const prepare = () => applySettings(client, [...defaults, ...settings]);
   const { type } = await initCluster(client, { id, wallMs: Date.now(), prepare });
