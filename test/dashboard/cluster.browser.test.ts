@@ -115,6 +115,25 @@ describeInBrowser("the dashboard", () => {
     const { rows } = await query<OsdDf>("osd", "df");
     expect(rows[4]).toMatchObject({ host: "spare", crushWeight: 0, reweight: 1 });
   });
+
+  test("Pools previews and creates an erasure-coded pool", async () => {
+    const page = await open("#/pools", { expectedErrors: /status of 4.*\/previews\/command/ });
+    await page.getByRole("button", { name: "Create pool" }).click();
+    await page.getByLabel("Use erasure coding").check();
+    await page.getByLabel("Name", { exact: true }).fill("coded");
+    await page.getByRole("alert").filter({ hasText: "4+2" }).waitFor();
+    await page.getByLabel("Data fragments").fill("2");
+    await page.getByLabel("Parity fragments").fill("1");
+    await page.getByRole("region", { name: "Preview" }).getByText(/^67%/).waitFor();
+    await expectPresentable(page, "pools-erasure");
+    await confirm(page, "Create");
+    await chooseAction(page, "coded", "Edit");
+    await page.getByLabel("Failure domain").selectOption("osd");
+    await confirm(page, "Save");
+    expect(await query("pool", "ls", "--detail")).toContainEqual(
+      expect.objectContaining({ name: "coded", erasure: { k: 2, m: 1 }, failureDomain: "osd" }),
+    );
+  });
 });
 
 async function chooseAction(page: Page, osd: string, action: string): Promise<void> {

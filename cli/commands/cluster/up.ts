@@ -174,6 +174,7 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
     fail(new OperationError("FAILED", message));
   });
   notify(`starting ${describeLayout(layout)} in ${displayPath(directory)}`);
+  if (layout.erasure) notify(`S3 data uses erasure coding ${layout.erasure}`);
   const started = cluster.start();
   try {
     const connection = await started;
@@ -231,7 +232,6 @@ function describeLayout(layout: Layout): string {
     `${formatQuantity(count("osd"), "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
     formatQuantity(count("gateway"), "gateway"),
     ...(["nbd", "nfs"] as const).filter(count).map((kind) => kind.toUpperCase()),
-    ...(layout.erasure ? [`erasure coding ${layout.erasure}`] : []),
     ...(layout.tls ? ["with TLS"] : []),
   ].join(", ");
 }

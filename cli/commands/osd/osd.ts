@@ -202,7 +202,8 @@ kelp osd start. Prints one line per OSD, also with --json.`;
 const CORRUPT_HELP = `
 Works on OSDs started by kelp up. Stops the OSD, changes one stored byte of one
 object and restarts the OSD. A deep scrub then marks the PG inconsistent, and a
-second one repairs it. Requires a clean cluster and two other good replicas.`;
+second one repairs it. Requires a clean cluster, and three replicas or two
+parity fragments.`;
 
 function registerOsdAgent(osd: Command): void {
   const addCommand = (action: OsdAction, summary: string): void => {

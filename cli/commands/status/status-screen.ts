@@ -176,9 +176,13 @@ type Field = readonly [name: string, lines: readonly string[]];
 
 const NAME_WIDTH = 10;
 const MAX_BAR_WIDTH = 70;
+const MAX_KINDS_PER_LINE = 4;
 const MAX_CHECKS = 4;
 const MAX_PROGRESS_EVENTS = 2;
 const RECOVERY_STATES = ["recovery_wait", "recovering", "backfill_wait", "backfilling"] as const;
+const UNSETTLED_STATES = ["peering", "activating", "remapped"] as const;
+/** PGs may not have reported their new states until this long after an OSD changed its state. */
+const SETTLE_MS = 10_000;
 /** Lines reserved for events, regardless of the number of OSDs. */
 const MIN_EVENTS = 3;
 
@@ -300,8 +304,8 @@ function formatClientIo({ rates, pgStates }: ClusterStatus): string {
 }
 
 /**
- * While an OSD is down but still in, its data is not re-replicated, so show what the PGs are
- * waiting for instead of a stalled bar.
+ * No data is rebuilt while an OSD is down but still in, or while no other OSD can take its place.
+ * Show what the PGs are waiting for instead of a stalled bar.
  */
 function formatRecovery(
   status: ClusterStatus,
@@ -312,13 +316,22 @@ function formatRecovery(
   const downAndIn = osds.filter(({ isUp, reweight }) => !isUp && reweight > 0);
   const waitingPgCount = countInStates(status.pgStates, ["undersized"]);
   const recoveringPgCount = countInStates(status.pgStates, RECOVERY_STATES);
-  if (downAndIn.length === 0 || waitingPgCount === 0 || recoveringPgCount > 0)
+  if (waitingPgCount === 0 || recoveringPgCount > 0)
     return formatRunningEvents(status, width, paint);
+  const pgs = `${formatQuantity(waitingPgCount, "PG")} ${waitingPgCount === 1 ? "waits" : "wait"}`;
+  if (downAndIn.length === 0) {
+    const isSettled =
+      countInStates(status.pgStates, UNSETTLED_STATES) === 0 &&
+      [status.osds.upChangedAgoMs, status.osds.inChangedAgoMs].every(
+        (agoMs = SETTLE_MS) => agoMs >= SETTLE_MS,
+      );
+    if (!isSettled) return formatRunningEvents(status, width, paint);
+    return [paint("warning", `${pgs} for another OSD; add or replace a disk or host`)];
+  }
   const names =
     downAndIn.length > 3
       ? `${downAndIn.length} OSDs`
       : downAndIn.map(({ osd }) => `osd.${osd}`).join(", ");
-  const pgs = `${formatQuantity(waitingPgCount, "PG")} ${waitingPgCount === 1 ? "waits" : "wait"}`;
   return [paint("warning", `${pgs} for ${names} to return or be marked out`)];
 }
 
@@ -387,5 +400,6 @@ export function formatPgBar(kinds: PgKinds, width: number, paint: Paint = plain)
   const legend = shown.map(
     ({ name, symbol, style }) => `${paint(style, symbol)} ${formatCount(kinds[name])} ${name}`,
   );
-  return [`[${bar.join("")}]`, legend.join("  ")];
+  const lines = [legend.slice(0, MAX_KINDS_PER_LINE), legend.slice(MAX_KINDS_PER_LINE)];
+  return [`[${bar.join("")}]`, ...lines.map((line) => line.join("  ")).filter(Boolean)];
 }

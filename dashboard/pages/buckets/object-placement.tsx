@@ -180,8 +180,8 @@ function Pieces({ pieces }: { pieces: readonly ObjectPiece[] }) {
                   {state.isUp ? "up" : "down"} on {state.host}
                 </small>
               )}
+              <small>{formatQuantity(held.length, "piece")}</small>
               <small>
-                {formatQuantity(held.length, "piece")} ·{" "}
                 {formatBytes(
                   held.reduce((sum, { length, erasure }) => sum + length / (erasure?.k ?? 1), 0),
                 )}

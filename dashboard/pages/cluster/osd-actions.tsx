@@ -176,8 +176,8 @@ function CorruptDialog({ osd, onClose }: OsdDialogProps) {
       onClose={onClose}
     >
       <p>
-        This stops the OSD, damages its replica of one object and starts it again. A deep scrub then
-        marks the PG inconsistent and repairs it from the other replicas.
+        This stops the OSD, damages its replica or fragment of one object and starts it again. A
+        deep scrub then marks the PG inconsistent and repairs it from the other OSDs.
       </p>
     </FormDialog>
   );

@@ -49,10 +49,7 @@ function Recovery({ status }: { status: ClusterStatus }) {
     fragments > 0 && ["To reconstruct", withShare(fragments, "fragment")],
     misplaced > 0 && ["Misplaced", withShare(misplaced, "object")],
     unfound > 0 && ["Unfound", formatQuantity(unfound, "object")],
-    rates.recoveredObjects > 0 && [
-      fragments > 0 ? "Reconstructing" : "Copying",
-      `${formatBytes(rates.recoveredBytes)}/s`,
-    ],
+    rates.recoveredObjects > 0 && ["Rate", `${formatBytes(rates.recoveredBytes)}/s`],
   ];
   return (
     <>

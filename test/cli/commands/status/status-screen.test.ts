@@ -412,6 +412,17 @@ test("counts missing fragments separately from missing replicas", () => {
   expect(text).toMatch(/^erasure +4\+2 .* 90 fragments/m);
 });
 
+test("replaces the progress bar once undersized PGs have no OSD to move to", () => {
+  const hasBar = (inChangedAgoMs: number, ...more: PgStateName[]) => {
+    const pgStates = [{ state: pgState("active", "undersized", ...more), count: 64 }];
+    const osds = { ...RECOVERING.status.osds, inChangedAgoMs };
+    return textOf({ ...RECOVERING, status: { ...RECOVERING.status, pgStates, osds } }).includes(
+      "60/153",
+    );
+  };
+  expect([hasBar(1_000), hasBar(60_000, "remapped"), hasBar(60_000)]).toEqual([true, true, false]);
+});
+
 test("counts PGs that are in any of several states", () => {
   const states = [
     { state: pgState("active", "recovering"), count: 2 },
