@@ -47,7 +47,7 @@ const LAYERS: Layers = {
   dashboard: [
     "admin",
     "crush",
-    ...cluster("base map balancer message coordination"),
+    ...cluster("base erasure map balancer message coordination"),
     "bench/placement",
   ],
   "bench/s3-load": ["client", "cluster/base"],

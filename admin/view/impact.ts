@@ -65,8 +65,11 @@ export function describeErasure(preview: ErasurePreview): ImpactLine[] {
       : "add hosts or disks for a profile that stays writable";
     lines.push(line("One host down", `${effect}; ${advice}`, true));
   }
-  if (spareCount > 1)
-    lines.push(line("Bucket index", "stays replicated; with 3 replicas, 2 failures can block S3"));
+  if (spareCount > 1) {
+    const risk = "stays replicated; with 3 replicas, 2 failures can block S3";
+    const remedy = readHosts > 1 ? " (for 4, run kelp pool set gateway.index size 4)" : "";
+    lines.push(line("Bucket index", risk + remedy));
+  }
   if (!preview.hasSpareOsd)
     lines.push(
       line("Recovery", "a failed disk may have to be replaced before it can be rebuilt", true),
