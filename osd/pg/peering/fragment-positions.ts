@@ -36,8 +36,9 @@ export function assignPositions(
   const positions = assignUpSet(copies, mapping);
   const taken = new Set<number>();
   for (const { osd, info, isRecoverable } of copies) {
-    // A copy without a position has never been activated, so it can take any.
-    const position = positions.get(osd) ?? info.fragmentPosition ?? 0;
+    // A copy without a position has no fragments, so it can take any.
+    const vacant = listPositions(mapping.size).find((each) => !taken.has(each));
+    const position = positions.get(osd) ?? info.fragmentPosition ?? vacant ?? 0;
     positions.set(osd, position);
     const keepsPosition = position === (info.fragmentPosition ?? position);
     if (isRecoverable && keepsPosition && !taken.has(position)) taken.add(position);
@@ -63,9 +64,12 @@ function rankCopies(
   { up, acting }: PgMapping,
 ): RankedCopy[] {
   const log = assertDefined(infos.get(authoritativeOsd), "the authoritative PG info");
+  // Positions are fixed only by the first write. Otherwise the first disks of a new cluster would
+  // keep the data positions of every PG, and serve all reads.
+  const isUnwritten = log.lastUpdate.number === 0;
   const copies = Array.from(infos, ([osd, info]) => ({
     osd,
-    info,
+    info: isUnwritten ? { ...info, fragmentPosition: undefined } : info,
     isRecoverable: isComplete(info) && canRecoverFromLog(info, log) && canRecoverFromLog(log, info),
   }));
   const possiblePrimaries = copies.filter(({ isRecoverable }) => isRecoverable);

@@ -45,6 +45,14 @@ test("a new PG takes its positions from the up set", () => {
   });
 });
 
+test("positions follow the up set until the first write", () => {
+  const unwritten = [0, 1, 2].map((fragmentPosition) => ({ ...EMPTY_PG_INFO, fragmentPosition }));
+  expect(peer(unwritten, [7, 1, 8, 0])).toMatchObject({
+    upPositions: [0, 1, 2, 3],
+    acting: [0, 1, 2],
+  });
+});
+
 test("reordering the up set moves nothing", () => {
   expect(peer(CLEAN, [3, 2, 1, 0])).toMatchObject({
     upPositions: [3, 2, 1, 0],
