@@ -204,10 +204,12 @@ export class FrameDecoder {
     return bytes === undefined ? undefined : this.#readHeader(bytes);
   }
 
-  #takeControl({ controlSize, controlChecksum }: VerifiedHeader): Uint8Array | undefined {
-    const control = this.#take(controlSize);
-    if (control === undefined || xxh64(control) === controlChecksum) return control;
-    throw this.#checksumError("control part");
+  #takeControl(header: VerifiedHeader): Uint8Array | undefined {
+    const control = this.#take(header.controlSize);
+    if (control === undefined) return undefined;
+    if (xxh64(control) !== header.controlChecksum) throw this.#checksumError("control part");
+    // Decoded fields, such as xattrs, outlive the payload. As views, they would retain its chunk.
+    return header.payloadSize < MIN_DIRECT_READ_SIZE ? control : new Uint8Array(control);
   }
 
   #takePayload(header: VerifiedHeader): Uint8Array | undefined {

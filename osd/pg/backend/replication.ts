@@ -88,7 +88,8 @@ export class ReplicaStream {
     }
     const newest = this.#writes[count - 1];
     if (count > 0) {
-      this.#writes = this.#writes.slice(count);
+      // A discarded array in V8's old generation would retain the payloads until a full collection.
+      this.#writes.splice(0, count);
       this.#sentCount = Math.max(0, this.#sentCount - count);
       this.#lastProgressAtMs = nowMs;
     }

@@ -121,6 +121,12 @@ describe("FrameDecoder", () => {
     expect(frame?.payload.buffer).toBe(bytes.buffer);
   });
 
+  test("returns a control part that does not retain a large payload", () => {
+    const [frame] = decodeAll([frameOf(Uint8Array.of(9), new Uint8Array(90_000))]);
+    expect(frame?.control).toEqual(Uint8Array.of(9));
+    expect(frame?.control.buffer.byteLength).toBe(1);
+  });
+
   test("reassembles a multi-chunk payload in a buffer of its exact size", () => {
     const payload = randomBytes(createPrng(1), 90_000);
     const bytes = frameOf(Uint8Array.of(9), payload);
