@@ -11,7 +11,12 @@ import type { Clock } from "../cluster/base/clock.ts";
 import { ClusterError } from "../cluster/base/error.ts";
 import type { OsdId, PoolId } from "../cluster/base/ids.ts";
 import { Waiters } from "../cluster/base/waiters.ts";
-import { type Fragment, fragmentSize, rebuildFragments } from "../cluster/erasure/fragment.ts";
+import {
+  type Fragment,
+  fragmentSize,
+  HEADER_ONLY,
+  rebuildFragments,
+} from "../cluster/erasure/fragment.ts";
 import type { ErasureProfile } from "../cluster/erasure/profile.ts";
 import { computeFragments } from "../cluster/erasure/reed-solomon.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
@@ -23,12 +28,12 @@ import { isSameVersion } from "../cluster/message/object-version.ts";
 import type { ClientMessage } from "../cluster/message/osd-op.ts";
 import { Budget, type BudgetAccount } from "../cluster/net/budget.ts";
 import type { InboundMessage } from "../cluster/net/transport.ts";
-import { FragmentPositions } from "./fragment-positions.ts";
 import {
   type FragmentRequest,
   FragmentRequests,
   type FragmentRequestsOptions,
 } from "./fragment-requests.ts";
+import { PositionHints } from "./position-hints.ts";
 import { type ByteRange, type ObjectRange, splitRange } from "./striping.ts";
 
 const MAX_CACHED_PGS = 8_192;
@@ -37,7 +42,6 @@ const MAX_CACHED_PGS = 8_192;
  * Each PG is a principal, so that a PG whose OSDs hang leaves memory for the others.
  */
 export const DECODE_MEMORY = { resource: "decode memory", capacity: 16 << 20, share: 0.25 };
-const HEADER_ONLY: ByteRange = { offset: 0, length: 0 };
 
 export interface ImmutableRange extends ByteRange {
   /** The size of the whole object. */
@@ -59,7 +63,7 @@ interface FragmentQuery {
 
 interface ReadContext extends FragmentQuery {
   readonly profile: ErasureProfile;
-  readonly positions: FragmentPositions;
+  readonly positions: PositionHints;
   readonly requests: FragmentRequests;
   readonly memory: Budget;
   readonly clock: Clock;
@@ -67,7 +71,7 @@ interface ReadContext extends FragmentQuery {
 
 export class FragmentReader {
   readonly #shared: Pick<ReadContext, "requests" | "memory" | "clock">;
-  readonly #positions = new Map<string, FragmentPositions>();
+  readonly #positions = new Map<string, PositionHints>();
 
   constructor(options: FragmentRequestsOptions) {
     const { clock } = options;
@@ -97,7 +101,7 @@ export class FragmentReader {
     const name = formatPgId(pg);
     let positions = this.#positions.get(name);
     if (positions?.epoch !== map.epoch) {
-      positions = new FragmentPositions(map, pg, positions);
+      positions = new PositionHints(map, pg, positions);
       if (this.#positions.size >= MAX_CACHED_PGS) this.#positions.clear();
       this.#positions.set(name, positions);
     }
@@ -219,7 +223,7 @@ class DirectRead {
     this.#changed.wakeAll();
   }
 
-  /** Ensures that the piece is on its way. Returns false if it has to be decoded. */
+  /** Requests the piece unless it has been requested. Returns false if it has to be decoded. */
   #fetchPiece(piece: ObjectRange): boolean {
     const { positions, requests } = this.#context;
     if (this.#listExpected(piece).includes(piece.index)) return true;
@@ -231,7 +235,7 @@ class DirectRead {
     return holder !== undefined;
   }
 
-  /** Ensures that k fragments are on their way to decode these pieces, as far as OSDs remain. */
+  /** Requests fragments to decode these pieces, until k are expected or no OSD is left to ask. */
   #fetchSources(pieces: readonly ObjectRange[]): void {
     if (pieces.length === 0) return;
     const { positions, requests, profile } = this.#context;
@@ -373,6 +377,7 @@ function covers(outer: ByteRange, inner: ByteRange): boolean {
   return outer.offset <= inner.offset && inner.offset + inner.length <= outer.offset + outer.length;
 }
 
+/** Returns the smallest range that covers all of `ranges`. */
 function hullOf(ranges: readonly ByteRange[]): ByteRange {
   const offset = Math.min(...ranges.map((each) => each.offset));
   return { offset, length: Math.max(...ranges.map((each) => each.offset + each.length)) - offset };

@@ -8,7 +8,7 @@ import { placementOf } from "../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../cluster/map/pg-id.ts";
 import { membersOf } from "../cluster/map/pg-interval.ts";
 
-export class FragmentPositions {
+export class PositionHints {
   readonly pg: PgId;
   readonly epoch: Epoch;
   /** The acting set, then the backfill targets. */
@@ -17,7 +17,7 @@ export class FragmentPositions {
   readonly #observed: Map<OsdId, number>;
 
   /** Keeps the observations of `previous` for the OSDs that are still members. */
-  constructor(map: OsdMap, pg: PgId, previous: FragmentPositions | undefined) {
+  constructor(map: OsdMap, pg: PgId, previous: PositionHints | undefined) {
     const placement = placementOf(map);
     const up = placement.pgToUp(pg);
     this.pg = pg;

@@ -29,6 +29,9 @@ export interface Fragment {
   readonly data: Uint8Array;
 }
 
+/** The range to read for a fragment's header without its data. */
+export const HEADER_ONLY = { offset: 0, length: 0 } as const;
+
 type ChecksummedData = Pick<Fragment, "data"> & Pick<FragmentHeader, "checksum">;
 
 export function fragmentSize({ k }: ErasureProfile, objectSize: number): number {
@@ -92,7 +95,7 @@ export function rebuildFragments(
   const absent = [...new Set([...listPositions(profile.k), ...wanted])].filter(
     (position) => !known.has(position),
   );
-  const computed = absent.length === 0 ? [] : computeFragments(profile, known, absent);
+  const computed = computeFragments(profile, known, absent);
   for (const [index, position] of absent.entries()) {
     const { data, checksum } = withChecksum(computed[index] as Uint8Array);
     all[position] = { header: { size, position, checksum, objectChecksum }, data };

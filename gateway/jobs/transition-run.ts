@@ -84,9 +84,11 @@ export async function runTransitions(
   signal: AbortSignal,
 ): Promise<void> {
   const { gateway, alerts, scanIntervalMs } = options;
-  // A mark that is more than one interval ahead was written by a wrong clock.
-  const isDue = (markMs: number) =>
-    Math.abs(gateway.clock.wallMs() - (markMs - scanIntervalMs)) >= scanIntervalMs || markMs === 0;
+  const isDue = (markMs: number): boolean => {
+    const aheadMs = markMs - gateway.clock.wallMs();
+    // A mark that is two intervals ahead was written by a wrong clock.
+    return aheadMs <= 0 || aheadMs >= 2 * scanIntervalMs;
+  };
   for await (const object of listMarked(options, "transitions", isDue)) {
     const name = parseBucketObjectName(object);
     if (signal.aborted) return;

@@ -1,8 +1,7 @@
 /** Decides from the cluster map whether a background job should add data to a pool. */
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { pgMappingOf } from "../../cluster/map/pg-interval.ts";
-import { isOsd } from "../../cluster/map/placement.ts";
+import { membersOf, pgMappingOf } from "../../cluster/map/pg-interval.ts";
 
 const problems = new WeakMap<OsdMap, Map<PoolId, string | undefined>>();
 
@@ -20,7 +19,7 @@ function examinePool(map: OsdMap, pool: PoolId): string | undefined {
   for (let seed = 0; ; seed++) {
     const mapping = pgMappingOf(map, { pool, seed });
     if (mapping === undefined) return undefined;
-    const osds = mapping.acting.osds.filter(isOsd);
+    const osds = membersOf(mapping.acting);
     if (osds.length < mapping.minSize) return "too few OSDs of its pool are up";
     for (const osd of osds) {
       const fullness = map.osds.get(osd)?.fullness;

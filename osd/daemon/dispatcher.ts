@@ -29,7 +29,7 @@ import { IntervalEnded } from "../pg/backend/interval.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
 import { readFragment } from "../pg/backend/stored-fragment.ts";
 import { checkBlocklist } from "../pg/client-operations.ts";
-import { serveFragmentPull } from "../pg/erasure/fragment-requests.ts";
+import { serveFragmentPull } from "../pg/erasure/fragment-queries.ts";
 import { respondWithoutPg } from "../pg/peer-queries.ts";
 import type { Pg } from "../pg/pg.ts";
 import type { Primary } from "../pg/primary.ts";

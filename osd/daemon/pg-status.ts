@@ -171,9 +171,10 @@ export function describePg(pg: PrimaryPg): object {
     state: formatPgState(stat.state),
     up: stat.up,
     acting: stat.acting,
-    positions: Array.from(primary.positions, ([osd, position]) => ({ osd, position })).filter(
-      ({ osd }) => stat.up.includes(osd) || stat.acting.includes(osd),
-    ),
+    positions: Array.from(primary.fragmentPositions, ([osd, position]) => ({
+      osd,
+      position,
+    })).filter(({ osd }) => stat.up.includes(osd) || stat.acting.includes(osd)),
     intervalSince: info.sameIntervalSince,
     lastStarted: info.history.lastIntervalStarted,
     lastClean: info.history.lastIntervalClean,

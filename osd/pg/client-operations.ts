@@ -301,14 +301,14 @@ class RunningOperation {
    * an OSD that is down may have the object, and otherwise "lost".
    */
   async #waitForRecovery(): Promise<"unfound" | "lost" | undefined> {
-    const { host, recovery, interval } = this.#context;
+    const { host, backend, recovery, interval } = this.#context;
     const retry = this.#isMutation ? this.#request : undefined;
     while (!this.#isRecovered()) {
       const { map } = host;
       if ((await recovery.recover(this.#object, "client", retry)) === "unfound") {
         // An immutable object can be deleted without knowing its contents.
         const isRemoval = this.#request.operation.steps[0]?.type === "remove";
-        if (isRemoval && interval.mapping.erasure !== undefined) return "lost";
+        if (isRemoval && !backend.allowsOverwrites) return "lost";
         // The search has skipped any OSD that came up in the meantime.
         if (host.map === map && recovery.unqueriedOsds.size === 0) return "lost";
         if (interval.ageMs >= UNFOUND_GRACE_MS) return "unfound";
@@ -339,9 +339,9 @@ class RunningOperation {
 
   /** A full write keeps xattrs and omap entries, so it qualifies only if none are known to exist. */
   async #replacesWholeObject(): Promise<boolean> {
+    const { host, local, backend } = this.#context;
     const type = this.#request.operation.steps[0]?.type;
-    if (type !== "writeFull" || this.#context.interval.mapping.erasure) return type === "remove";
-    const { host, local } = this.#context;
+    if (type !== "writeFull" || !backend.allowsOverwrites) return type === "remove";
     const { object: name, hash } = this.#object;
     const object = await openReadable(host.store, { pool: local.pg.pool, hash, name });
     const head = object?.head;

@@ -28,7 +28,7 @@ import { Interval, IntervalEnded } from "./backend/interval.ts";
 import { type PgContext, recordDamage, requestHeader } from "./backend/pg-context.ts";
 import type { PgHost } from "./backend/pg-host.ts";
 import { PgWriter } from "./backend/pg-writer.ts";
-import { withoutOtherPositions } from "./erasure/fragment-requests.ts";
+import { invalidateOtherPositions } from "./erasure/fragment-queries.ts";
 import {
   type QueryContext,
   readLogPage,
@@ -285,7 +285,7 @@ export class Pg {
       case "scan": {
         await this.#writer.flush();
         const { objects: stored, until } = await scan(context, message);
-        const objects = await withoutOtherPositions(store, this.local, stored);
+        const objects = await invalidateOtherPositions(store, this.local, stored);
         return { message: { type: "scanned", objects, until } };
       }
       case "scrub":

@@ -60,8 +60,8 @@ export class Primary {
   phase: Phase = "peering";
   /** Why peering cannot proceed. */
   blocker: PeeringBlocker | undefined;
-  /** The members' fragment positions. Empty for a replicated PG, and during peering. */
-  positions: ReadonlyMap<OsdId, number> = new Map();
+  /** Empty for a replicated PG, and during peering. */
+  fragmentPositions: ReadonlyMap<OsdId, number> = new Map();
   isClean = false;
   recoveryState: "recovery" | "backfill" | "backfill_wait" | undefined;
   readonly #context: PeeringContext;
@@ -152,7 +152,7 @@ export class Primary {
       },
     );
     this.phase = "activating";
-    this.positions = peering.positions;
+    this.fragmentPositions = peering.positions;
     const peers = await this.#activateAll(peering);
     const services = this.#createServices(peers);
     this.#services = services;
@@ -252,13 +252,13 @@ export class Primary {
     const mightHaveUnfound = () => this.#mightHaveUnfound();
     const common = { host, local, writer, interval, locks, replication, peers, mightHaveUnfound };
     const profile = interval.mapping.erasure;
-    const positionOf = (osd: OsdId) =>
-      assertDefined(this.positions.get(osd), "a member's position");
+    const fragmentPositionOf = (osd: OsdId) =>
+      assertDefined(this.fragmentPositions.get(osd), "a member's position");
     const rollBack = (object: ObjectRef): void => this.#detach(rollBackCreate(context, object));
     const recovery = new Recovery(common, (owner) =>
       profile === undefined
         ? new ReplicatedBackend(common, owner)
-        : new ErasureBackend({ ...common, profile, positionOf, rollBack }, owner),
+        : new ErasureBackend({ ...common, profile, fragmentPositionOf, rollBack }, owner),
     );
     const { backend } = recovery;
     const context = { ...common, backend, recovery, writeBlocker: new WriteBlocker(replication) };
@@ -283,7 +283,7 @@ export class Primary {
   }
 
   async #activateAll(peering: PeeringResult): Promise<PgPeer[]> {
-    const { choice, infos, duplicates } = peering;
+    const { choice, infos, displaced } = peering;
     const { host, local, writer, interval } = this.#context;
     assert(
       !choice.backfillTargets.includes(host.self),
@@ -291,7 +291,7 @@ export class Primary {
     );
     this.#probedOsds = [...infos.keys()];
     const { since } = interval;
-    const fragmentPosition = this.positions.get(host.self);
+    const fragmentPosition = this.fragmentPositions.get(host.self);
     if (fragmentPosition !== local.info.fragmentPosition)
       await interval.waitFor(writer.updateInfo({ fragmentPosition }));
     if (interval.canActivate) {
@@ -302,13 +302,13 @@ export class Primary {
       this.#activate(osd, this.#findBackfillStart(infos.get(osd)));
     const peers = await Promise.all([
       ...acting.map((osd) => this.#activate(osd, undefined)),
-      ...choice.backfillTargets.filter((osd) => !duplicates.has(osd)).map(activateTarget),
+      ...choice.backfillTargets.filter((osd) => !displaced.has(osd)).map(activateTarget),
     ]);
     await this.#untilUpThru();
-    // Below min_size, a new PG is not reported as created, because it may exist on only one disk,
-    // which could be lost.
+    // A new PG that cannot activate is not reported as created, because it may exist on only one
+    // disk, which could be lost.
     if (interval.canActivate) await this.#untilCreated();
-    const reassigned = choice.backfillTargets.filter((osd) => duplicates.has(osd));
+    const reassigned = choice.backfillTargets.filter((osd) => displaced.has(osd));
     if (reassigned.length === 0) return peers;
     // Backfill discards their logs, which peering may need until this interval has started (E3).
     await this.#untilLeasesEnd(peering);
@@ -320,7 +320,7 @@ export class Primary {
    * Advances `history.lastIntervalStarted`. Later peering then ignores earlier intervals and
    * requires an OSD that activated in this one.
    *
-   * This must not happen below min_size, or before earlier read leases have expired: if the
+   * This must not happen with too few members, or before earlier read leases have expired: if the
    * interval ends first, the next primary still needs to learn of those leases (invariant O2).
    */
   async #recordActivation(peers: readonly PgPeer[]): Promise<void> {
@@ -348,7 +348,10 @@ export class Primary {
   async #activate(osd: OsdId, backfillFrom: Uint8Array | undefined): Promise<PgPeer> {
     const { host, local, interval } = this.#context;
     const peer = new PgPeer(osd, backfillFrom);
-    const header = { ...requestHeader(this.#context), fragmentPosition: this.positions.get(osd) };
+    const header = {
+      ...requestHeader(this.#context),
+      fragmentPosition: this.fragmentPositions.get(osd),
+    };
     for (;;) {
       const message = { type: "activate", ...header, info: local.info, backfillFrom } as const;
       const response = await host.call(interval, osd, message, "activated");
@@ -436,12 +439,12 @@ export class Primary {
   /**
    * Runs one round of recovery and backfill. Returns true if no work remains for this acting set.
    */
-  async #recoverOnce({ peers, recovery, backfill }: ActiveServices): Promise<boolean> {
+  async #recoverOnce({ peers, backend, recovery, backfill }: ActiveServices): Promise<boolean> {
     const { host, local } = this.#context;
     const { flags } = host.map;
     // A full OSD with missing objects must not block the pg_temp change that moves the PG off it.
     const isRecovered = (): boolean =>
-      this.interval.mapping.erasure === undefined
+      backend.allowsOverwrites
         ? !recovery.hasMissing || (recovery.isTooFull && recovery.unfound.size === 0)
         : !recovery.hasWork;
     if (recovery.hasMissing) {
@@ -457,12 +460,7 @@ export class Primary {
     const targets = peers.filter((peer) => !peer.isComplete);
     if (targets.length === 0) return isRecovered();
     assert(!this.isClean, "a clean PG must have no backfill targets");
-    const complete = [
-      host.self,
-      ...peers.flatMap(({ osd, isComplete }) => (isComplete ? osd : [])),
-    ];
-    const distinct = new Set(complete.map((osd) => this.positions.get(osd) ?? osd));
-    const priority = backfillPriority(this.interval.mapping, distinct.size);
+    const priority = backfillPriority(this.interval.mapping, this.#countCompleteCopies(peers));
     // norebalance defers backfill only if the PG is not degraded.
     if (flags.has("nobackfill") || (flags.has("norebalance") && priority === 0)) return false;
     const targetsWithSpace = targets.filter(({ osd }) => hasBackfillSpace(host, osd));
@@ -473,25 +471,16 @@ export class Primary {
     const release = await host.reserve(this.interval, local.pg, reservation);
     try {
       this.recoveryState = "backfill";
-      const fillsVacancy = ({ osd }: PgPeer): number => Number(this.#fillsVacancy(osd));
-      for (const target of targetsWithSpace.sort(
-        (left, right) => fillsVacancy(right) - fillsVacancy(left),
-      )) {
+      const urgent = targetsWithSpace.filter(({ osd }) => this.#fillsVacancy(osd));
+      const others = targetsWithSpace.filter((target) => !urgent.includes(target));
+      for (const target of urgent) {
         if (!(await backfill.run(target))) return false;
-        // Writes can resume now, whereas the remaining targets may take hours.
-        if (
-          !this.interval.hasMinSize &&
-          fillsVacancy(target) &&
-          peers.some((peer) => !peer.isComplete)
-        ) {
-          const acting = new Set([
-            host.self,
-            ...membersOf(this.interval.mapping.acting),
-            target.osd,
-          ]);
-          host.requestPgTemp(local.pg, [...acting]);
-        }
+        if (this.interval.hasMinSize || peers.every((peer) => peer.isComplete)) continue;
+        // Add this target now so that writes can resume. The remaining targets may take hours.
+        const acting = new Set([host.self, ...membersOf(this.interval.mapping.acting), target.osd]);
+        host.requestPgTemp(local.pg, [...acting]);
       }
+      for (const target of others) if (!(await backfill.run(target))) return false;
       return targetsWithSpace.length === targets.length && isRecovered();
     } finally {
       this.recoveryState = undefined;
@@ -499,11 +488,18 @@ export class Primary {
     }
   }
 
+  /** Copies with the same fragment position count once. */
+  #countCompleteCopies(peers: readonly PgPeer[]): number {
+    const complete = peers.filter((peer) => peer.isComplete).map(({ osd }) => osd);
+    const osds = [this.#context.host.self, ...complete];
+    return new Set(osds.map((osd) => this.fragmentPositions.get(osd) ?? osd)).size;
+  }
+
   /** Whether a backfill target has a fragment position that the acting set lacks. */
   #fillsVacancy(target: OsdId): boolean {
-    const position = this.positions.get(target);
+    const position = this.fragmentPositions.get(target);
     return membersOf(this.interval.mapping.acting).every(
-      (osd) => this.positions.get(osd) !== position,
+      (osd) => this.fragmentPositions.get(osd) !== position,
     );
   }
 
@@ -511,7 +507,7 @@ export class Primary {
     const { host, local, writer, interval } = this.#context;
     const { acting, size } = interval.mapping;
     // Every member of the up set is now complete, so it can become the acting set.
-    const pgTemp = chooseFinalActing(interval.mapping, this.positions);
+    const pgTemp = chooseFinalActing(interval.mapping, this.fragmentPositions);
     if (pgTemp !== undefined) {
       host.requestPgTemp(local.pg, pgTemp);
       return;

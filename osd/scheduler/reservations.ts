@@ -78,9 +78,8 @@ export class Reservations {
       if (!isNeeded()) this.#holders.delete(holder);
     }
     const rankOf = ({ holder, priority }: Waiter) => (this.#backingOff.has(holder) ? -1 : priority);
-    for (const waiter of [...this.#waiting].toSorted(
-      (left, right) => rankOf(right) - rankOf(left),
-    )) {
+    const ordered = [...this.#waiting].toSorted((left, right) => rankOf(right) - rankOf(left));
+    for (const waiter of ordered) {
       const { holder, isNeeded, priority, respond } = waiter;
       if (!isNeeded()) respond(false);
       else if (this.#holders.has(holder) || this.#holders.size < this.#max()) {

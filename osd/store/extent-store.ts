@@ -13,10 +13,10 @@ import type { WritePacer } from "./cleaner.ts";
 import {
   type Chunk,
   type Extent,
-  type Fragment,
-  findFragments,
-  gatherFragments,
+  findRegions,
+  gatherRegions,
   type PartialExtentWrite,
+  type Region,
   setExtentBytes,
 } from "./object-data.ts";
 
@@ -66,10 +66,8 @@ export class ExtentStore {
     end: number,
     bypassCache = false,
   ): Promise<readonly Uint8Array[] | "corrupt"> {
-    const fragments = findFragments(extentMap, offset, end);
-    return (
-      (await readFragments(fragments, (extent) => this.read(extent, bypassCache))) ?? "corrupt"
-    );
+    const regions = findRegions(extentMap, offset, end);
+    return (await readRegions(regions, (extent) => this.read(extent, bypassCache))) ?? "corrupt";
   }
 
   /**
@@ -102,10 +100,10 @@ export class ExtentStore {
    * Starts a read-modify-write, which readers of the new extent wait for. If any old extent is
    * corrupt, so is the new one.
    */
-  startPartialWrite({ extent, fragments }: PartialExtentWrite, onCorrupt: () => void): void {
+  startPartialWrite({ extent, regions }: PartialExtentWrite, onCorrupt: () => void): void {
     const last = this.#lastRead;
     const read = (old: Extent) => (old === last?.extent ? last.bytes : this.read(old));
-    extent.pendingRead = readFragments(fragments, read).then((parts) => {
+    extent.pendingRead = readRegions(regions, read).then((parts) => {
       if (parts === undefined) onCorrupt();
       else setExtentBytes(extent, concatBytes(...parts));
       extent.pendingRead = undefined;
@@ -139,20 +137,20 @@ export class ExtentStore {
   }
 }
 
-/** Reads each extent once, although overlays may split it into several fragments. */
-async function readFragments(
-  fragments: readonly Fragment[],
+/** Reads each extent once, although overlays may split it into several regions. */
+async function readRegions(
+  regions: readonly Region[],
   read: (extent: Extent) => Uint8Array | Promise<Uint8Array | undefined>,
 ): Promise<Uint8Array[] | undefined> {
   const indexes = new Map<Extent, number>();
   const reads: ReturnType<typeof read>[] = [];
-  for (const { source } of fragments) {
+  for (const { source } of regions) {
     if (source === undefined || indexes.has(source.extent)) continue;
     indexes.set(source.extent, reads.length);
     reads.push(read(source.extent));
   }
   const found = await Promise.all(reads);
-  return gatherFragments(fragments, (extent) => found[indexes.get(extent) as number]);
+  return gatherRegions(regions, (extent) => found[indexes.get(extent) as number]);
 }
 
 function hasBytes(extent: Extent): extent is Extent & NumberedBlob {

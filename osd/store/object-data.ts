@@ -71,14 +71,14 @@ export type ObjectData =
 export const NO_DATA: ObjectData = Object.freeze({ inline: EMPTY_BYTES });
 
 /** A range whose bytes all come from one source, or are zeros if `source` is undefined. */
-export interface Fragment<Source = ExtentSlice> extends ByteRange {
+export interface Region<Source = ExtentSlice> extends ByteRange {
   readonly source: Source | undefined;
 }
 
-/** A read-modify-write: `extent` will hold the concatenated bytes of `fragments`. */
+/** A read-modify-write: `extent` will hold the concatenated bytes of `regions`. */
 export interface PartialExtentWrite {
   readonly extent: Extent;
-  readonly fragments: readonly Fragment[];
+  readonly regions: readonly Region[];
 }
 
 export interface ChangedData {
@@ -125,28 +125,24 @@ export function listExtents(data: ObjectData): number[] {
   return numbers;
 }
 
-/** Divides the object data in [offset, end) into fragments. */
-export function findFragments(
-  extentMap: readonly Chunk[],
-  offset: number,
-  end: number,
-): Fragment[] {
-  const fragments: Fragment[] = [];
+/** Divides the object data in [offset, end) into regions. */
+export function findRegions(extentMap: readonly Chunk[], offset: number, end: number): Region[] {
+  const regions: Region[] = [];
   for (let index = chunkIndexOf(offset); index * EXTENT_BYTES < end; index++) {
     const from = Math.max(offset, index * EXTENT_BYTES);
     const until = Math.min(end, (index + 1) * EXTENT_BYTES);
-    fragments.push(...flattenStack(extentMap[index] ?? HOLE, from, until));
+    regions.push(...flattenStack(extentMap[index] ?? HOLE, from, until));
   }
-  return fragments;
+  return regions;
 }
 
-/** Returns the bytes of each fragment, or undefined if `bytesOf` lacks one of their extents. */
-export function gatherFragments(
-  fragments: readonly Fragment[],
+/** Returns the bytes of each region, or undefined if `bytesOf` lacks one of their extents. */
+export function gatherRegions(
+  regions: readonly Region[],
   bytesOf: (extent: Extent) => Uint8Array | undefined,
 ): Uint8Array[] | undefined {
   const parts: Uint8Array[] = [];
-  for (const { offset, length, source } of fragments) {
+  for (const { offset, length, source } of regions) {
     const bytes = source === undefined ? new Uint8Array(length) : bytesOf(source.extent);
     if (bytes === undefined) return undefined;
     const from = source === undefined ? 0 : offset - source.offset;
@@ -219,8 +215,8 @@ function findVisible(chunk: Chunk, keepBytes: number, writes: readonly ByteRange
       endOf(slice) <= keepBytes ? slice : { ...slice, length: keepBytes - slice.offset },
     );
   if (truncated.length === 0) return HOLE;
-  const fragments = flattenStack([...truncated, ...writes], 0, keepBytes);
-  return truncated.filter((slice) => fragments.some(({ source }) => source === slice));
+  const regions = flattenStack([...truncated, ...writes], 0, keepBytes);
+  return truncated.filter((slice) => regions.some(({ source }) => source === slice));
 }
 
 function exceedsLimits(stack: readonly ByteRange[], maxOverlays: number): boolean {
@@ -229,13 +225,13 @@ function exceedsLimits(stack: readonly ByteRange[], maxOverlays: number): boolea
   return storedBytes > MAX_SPACE_AMPLIFICATION * spanOf(stack).length;
 }
 
-/** Divides [from, until) into fragments, each with the last range of `stack` that covers it. */
+/** Divides [from, until) into regions, each with the last range of `stack` that covers it. */
 function flattenStack<T extends ByteRange>(
   stack: readonly T[],
   from: number,
   until: number,
-): Fragment<T>[] {
-  const fragments: Fragment<T>[] = [];
+): Region<T>[] {
+  const regions: Region<T>[] = [];
   for (let offset = from; offset < until; ) {
     let source: T | undefined;
     let end = until;
@@ -245,10 +241,10 @@ function flattenStack<T extends ByteRange>(
       else if (endOf(range) > offset) source = range;
     }
     if (source !== undefined) end = Math.min(end, endOf(source));
-    fragments.push({ offset, length: end - offset, source });
+    regions.push({ offset, length: end - offset, source });
     offset = end;
   }
-  return fragments;
+  return regions;
 }
 
 class ExtentMapBuilder {
@@ -289,10 +285,10 @@ class ExtentMapBuilder {
   #merge(kept: Chunk, writes: readonly ChunkWrite[]): ExtentSlice {
     const stack = kept.concat(writes.map((each) => memorySlice(each.offset, this.#bytesOf(each))));
     const span = spanOf(stack);
-    const fragments = flattenStack(stack, span.offset, endOf(span));
-    const parts = gatherFragments(fragments, ({ bytes }) => bytes);
+    const regions = flattenStack(stack, span.offset, endOf(span));
+    const parts = gatherRegions(regions, ({ bytes }) => bytes);
     const slice = this.#createSlice(span, parts && concatBytes(...parts));
-    if (parts === undefined) this.#partialWrites.push({ extent: slice.extent, fragments });
+    if (parts === undefined) this.#partialWrites.push({ extent: slice.extent, regions });
     return slice;
   }
 

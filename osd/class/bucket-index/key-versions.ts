@@ -42,6 +42,11 @@ export const expiryCodec = versioned(1, record({ expiresAtMs: u53 }));
 const EXPIRY_ENTRY_SIZE = encode(expiryCodec, { expiresAtMs: 0 }).byteLength;
 export const deferredCodec = versioned(2, deferredDelete);
 
+interface VersionChanges extends Pick<IndexedVersion, "extras"> {
+  readonly stored?: StoredDetails;
+  readonly storageClass?: string | undefined;
+}
+
 export class KeyVersions {
   readonly #omap: KeyOmap;
   #entry: KeyEntry | undefined;
@@ -187,10 +192,7 @@ export class KeyVersions {
       stored,
       extras = version.extras,
       storageClass = version.summary.storageClass,
-    }: { stored?: StoredDetails; storageClass?: string | undefined } & Pick<
-      IndexedVersion,
-      "extras"
-    >,
+    }: VersionChanges,
   ): void {
     const { sequence, detailsSize: oldSize } = version;
     const detailsSize =

@@ -62,7 +62,10 @@ export const reservationMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-/** A reserved stripe is always the only stripe of its version. A transition queues it itself. */
+/**
+ * A reserved stripe is always the only stripe of its version. It still counts as referenced after a
+ * transition, which has already queued its deletion.
+ */
 function firstStripeId(data: ObjectData): string | undefined {
   const first = data.type === "striped" ? data.segments[0] : undefined;
   return first && originalStripesId(first.stripes);

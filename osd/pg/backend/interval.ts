@@ -38,11 +38,12 @@ export class Interval {
     return this.#clock.nowMs() - this.#startedAtMs;
   }
 
-  /** If not, the PG serves no clients, and activation does not advance `lastIntervalStarted`. */
+  /** Whether the PG has enough members to serve reads and to advance `lastIntervalStarted`. */
   get canActivate(): boolean {
     return membersOf(this.mapping.acting).length >= minActiveSize(this.mapping);
   }
 
+  /** Whether the PG has enough members to accept writes. */
   get hasMinSize(): boolean {
     return membersOf(this.mapping.acting).length >= this.mapping.minSize;
   }

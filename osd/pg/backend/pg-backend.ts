@@ -48,6 +48,8 @@ export type InterruptedCreate = "retained" | "abandoned";
 export type ObjectCopies = ReadonlyMap<OsdId, ScrubbedObject | undefined>;
 
 export interface PgBackend {
+  /** False if an object keeps its first version until it is deleted (invariant E1). */
+  readonly allowsOverwrites: boolean;
   /** Returns a failure if the pool does not support the operation. */
   checkSteps(steps: readonly ObjectStep[]): Failure | undefined;
   plan(object: OpenObject, request: ClientRequest): Promise<BackendPlan>;

@@ -23,7 +23,6 @@ export interface StoredFragment extends Fragment {
   readonly attributes: Attributes;
 }
 
-export const HEADER_ONLY = { offset: 0, length: 0 } as const;
 export const WHOLE_FRAGMENT = { offset: 0, length: MAX_OPERATION_BYTES } as const;
 
 /** Returns undefined if the head has no valid fragment header. */

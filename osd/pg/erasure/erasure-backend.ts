@@ -8,7 +8,7 @@
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
-import { encodeObject, rebuildFragments } from "../../../cluster/erasure/fragment.ts";
+import { encodeObject, HEADER_ONLY, rebuildFragments } from "../../../cluster/erasure/fragment.ts";
 import { computeFragments } from "../../../cluster/erasure/reed-solomon.ts";
 import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { type Failure, MAX_ATTRIBUTES, type ObjectStep } from "../../../cluster/message/osd-op.ts";
@@ -31,7 +31,6 @@ import type {
 import type { PgPeer } from "../backend/pg-peer.ts";
 import {
   fragmentChange,
-  HEADER_ONLY,
   HEADER_XATTR,
   parseFragmentHead,
   readFragment,
@@ -57,6 +56,7 @@ interface FailedSearch {
 }
 
 export class ErasureBackend implements PgBackend {
+  readonly allowsOverwrites = false;
   readonly #context: ErasureContext;
   readonly #recovery: Recovery;
   /** The last search for each unfound object. */
@@ -78,7 +78,7 @@ export class ErasureBackend implements PgBackend {
   }
 
   async plan(object: OpenObject, request: ClientRequest): Promise<BackendPlan> {
-    const { host, positionOf } = this.#context;
+    const { host, fragmentPositionOf } = this.#context;
     const { steps } = request.operation;
     if (!host.planner.isMutation(steps)) return await this.#planRead(object, request);
     const plan = await host.planner.plan(object, steps, request.payload, request.client);
@@ -87,14 +87,14 @@ export class ErasureBackend implements PgBackend {
     if (failure !== undefined) return { type: "failed", failure };
     const { fragments, attributes } = this.#encode(object.key.name, plan);
     const changeFor = (osd: OsdId) => {
-      const fragment = assertDefined(fragments[positionOf(osd)], "a member's fragment");
+      const fragment = assertDefined(fragments[fragmentPositionOf(osd)], "a member's fragment");
       return { change: fragmentChange(fragment, attributes), payload: fragment.data };
     };
     const { change, payload } = changeFor(host.self);
     return { ...plan, change, payload: [payload], changedOmapKeys: undefined, changeFor };
   }
 
-  /** Once a read has seen an object, no member may testify that it was never written (E4). */
+  /** All members must have an object before it is read, or it could still be rolled back (E4). */
   isReadable(object: string): boolean {
     return !this.#recovery.isDegraded(object);
   }
@@ -153,7 +153,7 @@ export class ErasureBackend implements PgBackend {
 
   async backfill({ osd }: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
     const search = new FragmentSearch(this.#context, object, version);
-    let fragment = await search.copy(this.#context.positionOf(osd));
+    let fragment = await search.copy(this.#context.fragmentPositionOf(osd));
     if (fragment === undefined) {
       const encoded = await this.#decode(search, object, version);
       if (encoded === undefined || search.damaged.size > 0) return false;
@@ -180,18 +180,18 @@ export class ErasureBackend implements PgBackend {
    * correct parity fragments are the parity of the data fragments' signatures (invariant E5).
    */
   toComparable(copies: ObjectCopies): ObjectCopies {
-    const { profile, positionOf } = this.#context;
+    const { profile, fragmentPositionOf } = this.#context;
     const signatures = new Map<number, Uint8Array>();
     const objects = new Set<bigint>();
     for (const [osd, copy] of copies) {
-      if (copy?.dataDigest === undefined || positionOf(osd) >= profile.k) continue;
-      signatures.set(positionOf(osd), encode(u64, copy.dataDigest));
+      if (copy?.dataDigest === undefined || fragmentPositionOf(osd) >= profile.k) continue;
+      signatures.set(fragmentPositionOf(osd), encode(u64, copy.dataDigest));
       objects.add(copy.metadataDigest);
     }
     const isWrongParity = (osd: OsdId, { dataDigest }: ScrubbedObject): boolean => {
-      if (signatures.size < profile.k || objects.size > 1 || positionOf(osd) < profile.k)
+      if (signatures.size < profile.k || objects.size > 1 || fragmentPositionOf(osd) < profile.k)
         return false;
-      const [expected] = computeFragments(profile, signatures, [positionOf(osd)]);
+      const [expected] = computeFragments(profile, signatures, [fragmentPositionOf(osd)]);
       return decode(u64, expected as Uint8Array) !== dataDigest;
     };
     return new Map(
@@ -246,7 +246,10 @@ export class ErasureBackend implements PgBackend {
     return await host.planner.plan(whole, steps, payload, client, data);
   }
 
-  /** Marks damaged fragments as missing. If decoding fails, so is the primary's, which is kept. */
+  /**
+   * Marks damaged fragments as missing. If decoding fails, the object also enters the primary's
+   * missing set, although the primary keeps its fragment.
+   */
   async #decode(
     search: FragmentSearch,
     { object, hash }: ObjectRef,
@@ -295,8 +298,8 @@ export class ErasureBackend implements PgBackend {
     { fragments, attributes }: EncodedObject,
     version: ObjectVersion,
   ): StoredFragment {
-    const { profile, positionOf } = this.#context;
-    const fragment = rebuildFragments(profile, name, fragments, [positionOf(osd)])?.[0];
+    const { profile, fragmentPositionOf } = this.#context;
+    const fragment = rebuildFragments(profile, name, fragments, [fragmentPositionOf(osd)])?.[0];
     return { ...assertDefined(fragment, "a fragment of a verified object"), attributes, version };
   }
 

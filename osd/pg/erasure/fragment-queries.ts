@@ -3,10 +3,11 @@
  * the PG.
  */
 
+import { HEADER_ONLY } from "../../../cluster/erasure/fragment.ts";
 import { isSameVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { OsdMessageOf, ScannedObject } from "../../message/peer-messages.ts";
 import type { ObjectStore } from "../../store/object-store.ts";
-import { HEADER_ONLY, readFragment, WHOLE_FRAGMENT } from "../backend/stored-fragment.ts";
+import { readFragment, WHOLE_FRAGMENT } from "../backend/stored-fragment.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import { mayHaveLostObjects } from "../state/pg-damage.ts";
 
@@ -48,7 +49,7 @@ function explainsAbsence(
 }
 
 /** Reports fragments of another position as corrupt, so that backfill replaces them (invariant E3). */
-export async function withoutOtherPositions(
+export async function invalidateOtherPositions(
   store: ObjectStore,
   local: LocalPg,
   objects: readonly ScannedObject[],

@@ -23,7 +23,7 @@ import type { StoredFragment } from "../backend/stored-fragment.ts";
 import type { RecoveryContext } from "../recovery/recovery.ts";
 import { listHolders } from "../recovery/version-vote.ts";
 import { classifyMember, PRUNE_THRESHOLD, type PriorSetInput } from "../state/past-intervals.ts";
-import { serveFragmentPull } from "./fragment-requests.ts";
+import { serveFragmentPull } from "./fragment-queries.ts";
 
 export interface EncodedObject {
   /** At least the k data fragments, in position order. */
@@ -33,7 +33,7 @@ export interface EncodedObject {
 
 export interface ErasureContext extends RecoveryContext {
   readonly profile: ErasureProfile;
-  readonly positionOf: (osd: OsdId) => number;
+  readonly fragmentPositionOf: (osd: OsdId) => number;
   /** Starts to roll back an abandoned create. */
   readonly rollBack: (object: ObjectRef) => void;
 }
@@ -53,11 +53,11 @@ export class FragmentSearch {
 
   /** The object must have no uncommitted write. */
   constructor(context: ErasureContext, object: ObjectRef, version: ObjectVersion) {
-    const { host, peers, positionOf, mightHaveUnfound } = context;
+    const { host, peers, fragmentPositionOf, mightHaveUnfound } = context;
     this.#context = context;
     this.#object = object;
     this.#version = version;
-    const cost = (osd: OsdId): number => (osd === host.self ? -1 : positionOf(osd));
+    const cost = (osd: OsdId): number => (osd === host.self ? -1 : fragmentPositionOf(osd));
     this.#holders = listHolders(context, object)
       .flatMap(({ osd, missing }) => (missing.has(object.object) ? [] : osd))
       .sort((left, right) => cost(left) - cost(right));
@@ -67,7 +67,7 @@ export class FragmentSearch {
 
   /** Fetches one position from a member that has it, which is enough to move it. */
   async copy(position: number): Promise<StoredFragment | undefined> {
-    const holder = this.#holders.find((osd) => this.#context.positionOf(osd) === position);
+    const holder = this.#holders.find((osd) => this.#context.fragmentPositionOf(osd) === position);
     if (holder === undefined) return undefined;
     await this.#ask([holder]);
     return this.damaged.has(holder) ? undefined : this.#found.get(holder);
@@ -91,7 +91,7 @@ export class FragmentSearch {
       );
       if (correct === undefined) continue;
       for (const osd of this.#holders) {
-        const expected = correct.fragments[this.#context.positionOf(osd)];
+        const expected = correct.fragments[this.#context.fragmentPositionOf(osd)];
         if (this.#found.get(osd)?.header.checksum !== expected?.header.checksum)
           this.damaged.add(osd);
       }
@@ -144,7 +144,7 @@ export class FragmentSearch {
   }
 
   async #pull(osd: OsdId): Promise<void> {
-    const { host, local, interval, positionOf } = this.#context;
+    const { host, local, interval, fragmentPositionOf } = this.#context;
     const { object, hash } = this.#object;
     const version = this.#version;
     const request = {
@@ -163,7 +163,10 @@ export class FragmentSearch {
     const data = payload instanceof Uint8Array ? payload : concatBytes(...payload);
     const fragment = message.found && { ...message.found, version, data };
     if (fragment !== undefined && isIntact(fragment)) this.#found.set(osd, fragment);
-    if (this.#holders.includes(osd) && this.#found.get(osd)?.header.position !== positionOf(osd))
+    if (
+      this.#holders.includes(osd) &&
+      this.#found.get(osd)?.header.position !== fragmentPositionOf(osd)
+    )
       this.damaged.add(osd);
   }
 }
@@ -171,9 +174,9 @@ export class FragmentSearch {
 /**
  * Decides whether a create with too few fragments can be rolled back (invariant E4).
  *
- * An interval acknowledges or reads an object only once all its members store it. One member that
- * never has is therefore proof that the interval did neither. A truncated journal can forge that
- * proof, so the fragments are retained for as long as further ones may turn up.
+ * A primary acknowledges or reads an object only once all members store it. A member that never
+ * stored it therefore proves that neither happened in its interval. A truncated journal looks the
+ * same, so the fragments are retained until every member has responded or is marked lost.
  */
 export function classifyCreate(
   input: PriorSetInput,

@@ -134,6 +134,7 @@ export function chooseFinalActing(
   positions?: ReadonlyMap<OsdId, number>,
 ): readonly OsdId[] | undefined {
   const [upOsds, current] = [membersOf(up), membersOf(acting)];
+  // Padding must add a fragment position that the up set lacks. Any further replica is useful.
   const contentOf = (osd: OsdId): number => positions?.get(osd) ?? osd;
   const covered = upOsds.map(contentOf);
   const padding = current

@@ -21,7 +21,7 @@ export interface PositionAssignment {
   /** Covers the up set and all complete copies. Empty for a replicated PG. */
   readonly positions: ReadonlyMap<OsdId, number>;
   /** Copies that could recover from the log, but whose position a better copy has. */
-  readonly duplicates: ReadonlySet<OsdId>;
+  readonly displaced: ReadonlySet<OsdId>;
 }
 
 export function assignPositions(
@@ -30,8 +30,8 @@ export function assignPositions(
   mapping: PgMapping,
 ): PositionAssignment {
   const infos = new Map(collected);
-  const duplicates = new Set<OsdId>();
-  if (mapping.erasure === undefined) return { infos, positions: new Map(), duplicates };
+  const displaced = new Set<OsdId>();
+  if (mapping.erasure === undefined) return { infos, positions: new Map(), displaced };
   const copies = rankCopies(collected, authoritativeOsd, mapping);
   const positions = assignUpSet(copies, mapping);
   const taken = new Set<number>();
@@ -44,10 +44,10 @@ export function assignPositions(
     if (isRecoverable && keepsPosition && !taken.has(position)) taken.add(position);
     else if (isComplete(info) || !keepsPosition) {
       infos.set(osd, { ...info, lastBackfill: NOTHING_BACKFILLED });
-      if (isRecoverable) duplicates.add(osd);
+      if (isRecoverable) displaced.add(osd);
     }
   }
-  return { infos, positions, duplicates };
+  return { infos, positions, displaced };
 }
 
 interface RankedCopy {
@@ -66,10 +66,10 @@ function rankCopies(
   const log = assertDefined(infos.get(authoritativeOsd), "the authoritative PG info");
   // Positions are fixed only by the first write. Otherwise the first disks of a new cluster would
   // keep the data positions of every PG, and serve all reads.
-  const isUnwritten = log.lastUpdate.number === 0;
+  const hasNoWrites = log.lastUpdate.number === 0;
   const copies = Array.from(infos, ([osd, info]) => ({
     osd,
-    info: isUnwritten ? { ...info, fragmentPosition: undefined } : info,
+    info: hasNoWrites ? { ...info, fragmentPosition: undefined } : info,
     isRecoverable: isComplete(info) && canRecoverFromLog(info, log) && canRecoverFromLog(log, info),
   }));
   const possiblePrimaries = copies.filter(({ isRecoverable }) => isRecoverable);

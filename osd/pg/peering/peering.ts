@@ -59,7 +59,6 @@ interface PeeringState extends PeeringContext {
 
 export interface PeeringResult extends PositionAssignment {
   readonly choice: ActingChoice;
-
   /** Local time by which the read leases of all earlier primaries have expired. */
   readonly leasesExpireAtMs: number;
 }

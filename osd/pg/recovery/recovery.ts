@@ -71,12 +71,12 @@ export class Recovery {
   /** Recovers the object on every member. The caller holds its lock. */
   async recover(
     object: ObjectRef,
-    kind: RecoveryCause = "client",
+    cause: RecoveryCause = "client",
     retry?: ClientRequest,
   ): Promise<RecoveryOutcome> {
     const { object: name } = object;
     await this.#context.replication.untilObjectCommitted(name);
-    const outcome = await this.#restore(object, kind, retry);
+    const outcome = await this.#restore(object, cause, retry);
     if (outcome === "recovered") this.unfound.delete(name);
     return outcome;
   }
@@ -246,14 +246,14 @@ export class Recovery {
   async deliver(
     osd: OsdId,
     next: RecoveryChunkWithPayload,
-    kind: RecoveryCause,
+    cause: RecoveryCause,
     need?: ObjectVersion,
   ): Promise<PushResult | undefined> {
     const { host, local, interval, peers } = this.#context;
     const { chunk, payload } = next;
     const bytes = chunkBytes(next);
     interval.throwIfEnded();
-    if (kind !== "client") host.charge(kind, bytes);
+    if (cause !== "client") host.charge(cause, bytes);
     const header = requestHeader(this.#context);
     const push = { type: "push", ...header, logPosition: local.log.head.number, chunk } as const;
     const result =
@@ -266,12 +266,12 @@ export class Recovery {
     return result;
   }
 
-  async #recoverLocked(object: ObjectRef, kind: RecoveryCause): Promise<void> {
+  async #recoverLocked(object: ObjectRef, cause: RecoveryCause): Promise<void> {
     const { locks, interval } = this.#context;
     await locks.acquire(object.object, true);
     try {
       interval.throwIfEnded();
-      await this.recover(object, kind);
+      await this.recover(object, cause);
     } finally {
       locks.release(object.object);
     }
@@ -280,25 +280,27 @@ export class Recovery {
   /** Restores the object on the members that are missing it. Concurrent calls share one run. */
   #restore(
     object: ObjectRef,
-    kind: RecoveryCause,
+    cause: RecoveryCause,
     retry?: ClientRequest,
   ): Promise<RecoveryOutcome> {
     const { object: name } = object;
     const known = this.#running.get(name);
     if (known !== undefined) return known;
-    const running = this.#runRestore(object, kind, retry).finally(() => this.#running.delete(name));
+    const running = this.#runRestore(object, cause, retry).finally(() =>
+      this.#running.delete(name),
+    );
     this.#running.set(name, running);
     return running;
   }
 
   async #runRestore(
     object: ObjectRef,
-    kind: RecoveryCause,
+    cause: RecoveryCause,
     retry: ClientRequest | undefined,
   ): Promise<RecoveryOutcome> {
     const { interval, peers } = this.#context;
     const { object: name } = object;
-    const hasSpace = (osd: OsdId): boolean => kind !== "recovery" || !this.#isFull(osd);
+    const hasSpace = (osd: OsdId): boolean => cause !== "recovery" || !this.#isFull(osd);
     const listTargets = () =>
       peers.filter(({ osd, missing }) => missing.has(name) && hasSpace(osd));
     const needsVote = (): boolean =>
@@ -311,7 +313,7 @@ export class Recovery {
         continue;
       }
       const outcome = isDecided
-        ? await this.backend.restore(object, { cause: kind, listTargets, retry })
+        ? await this.backend.restore(object, { cause: cause, listTargets, retry })
         : "unfound";
       if (outcome === "unfound") this.unfound.add(name);
       if (outcome !== undefined) return outcome;

@@ -25,6 +25,7 @@ import { RETRY_MS, type Recovery, type RecoveryContext } from "./recovery.ts";
 import { isVoteFor, queryVersion } from "./version-vote.ts";
 
 export class ReplicatedBackend implements PgBackend {
+  readonly allowsOverwrites = true;
   readonly #context: RecoveryContext;
   readonly #recovery: Recovery;
 
@@ -113,7 +114,7 @@ export class ReplicatedBackend implements PgBackend {
   }
 
   /** Pushes the local object to a peer. The caller holds its lock or has blocked writes to it. */
-  async #push(peer: PgPeer, object: ObjectRef, kind: RecoveryCause): Promise<boolean> {
+  async #push(peer: PgPeer, object: ObjectRef, cause: RecoveryCause): Promise<boolean> {
     const { host, local, interval } = this.#context;
     const { store } = host;
     const missing = peer.missing.get(object.object);
@@ -128,7 +129,7 @@ export class ReplicatedBackend implements PgBackend {
         const next = await buildRecoveryChunk(store, opened, cursor, delta);
         interval.throwIfEnded();
         if (next === "corrupt") return false;
-        const result = await this.#recovery.deliver(peer.osd, next, kind);
+        const result = await this.#recovery.deliver(peer.osd, next, cause);
         if (result === undefined || result === "complete") return result === "complete";
         cursor = result === "unexpected" ? undefined : next.chunk.next;
         if (result === "more") continue;
@@ -142,7 +143,7 @@ export class ReplicatedBackend implements PgBackend {
   }
 
   /** Pulls the needed version from the first OSD that has it. */
-  async #pull(missing: MissingObject, kind: RecoveryCause): Promise<boolean> {
+  async #pull(missing: MissingObject, cause: RecoveryCause): Promise<boolean> {
     const { peers, replication, mightHaveUnfound } = this.#context;
     const holders = peers
       .filter((peer) => peer.isBackfilled(missing) && !peer.missing.has(missing.object))
@@ -151,7 +152,7 @@ export class ReplicatedBackend implements PgBackend {
     const isCommitted = !replication.hasUncommittedWrite(missing.object);
     const damaged: OsdId[] = [];
     for (const osd of new Set([...holders, ...mightHaveUnfound()])) {
-      if (await this.#pullFrom(osd, missing, kind)) {
+      if (await this.#pullFrom(osd, missing, cause)) {
         for (const holder of damaged) this.#recovery.reportDamage(holder, missing, true);
         await this.#recovery.markMissingOn(damaged, missing, missing.need);
         return true;
@@ -164,7 +165,7 @@ export class ReplicatedBackend implements PgBackend {
   async #pullFrom(
     osd: OsdId,
     { object, hash, need, have, omapKeys }: MissingObject,
-    kind: RecoveryCause,
+    cause: RecoveryCause,
   ): Promise<boolean> {
     const { host, interval } = this.#context;
     const header = { ...requestHeader(this.#context), object, hash, need };
@@ -177,7 +178,7 @@ export class ReplicatedBackend implements PgBackend {
       const chunk = response?.message.chunk;
       if (response === undefined || chunk === undefined) return false;
       const { payload } = response;
-      const result = await this.#recovery.deliver(host.self, { chunk, payload }, kind, need);
+      const result = await this.#recovery.deliver(host.self, { chunk, payload }, cause, need);
       if (result === "complete") return true;
       if (result === "unexpected") isPartial = false;
       cursor = result === "unexpected" ? undefined : chunk.next;

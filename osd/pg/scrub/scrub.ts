@@ -347,7 +347,7 @@ export type ScrubVerdict =
 /**
  * Compares the copies of an object. A copy is wrong if it fails its checksums or differs from the
  * `logged` version. The others are correct if they form a majority of the members, or if they exist
- * and all agree (invariant O11).
+ * and all agree (invariant O11). So are k matching fragments that no other contradicts (E5).
  */
 export function compareCopies(
   copies: ObjectCopies,

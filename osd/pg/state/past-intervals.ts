@@ -16,7 +16,7 @@ export const PRUNE_THRESHOLD = 256;
 
 /**
  * The fewest members with which a PG serves clients. An erasure-coded PG with k members only reads,
- * but it holds leases and fixes the log, so later peering must not overlook that interval either.
+ * but it holds leases and selects the authoritative log, so later peering must query it too.
  */
 export function minActiveSize({ erasure, minSize }: PgMapping): number {
   return erasure?.k ?? minSize;

@@ -75,9 +75,7 @@ export const pgInfo = extendedRecord(
      * means that the PG is complete (invariant O6).
      */
     lastBackfill: optional(bytes),
-    /**
-     * First epoch of the last interval in which this OSD activated with at least min_size members.
-     */
+    /** First epoch of the last interval in which this OSD activated with `minActiveSize` members. */
     lastIntervalStarted: epochCodec,
     history: pgHistory,
     /** First epoch of the current interval. */

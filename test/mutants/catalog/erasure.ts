@@ -54,7 +54,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
   {
     name: "erasure/other-version-used",
     invariant: "E2: only fragments of the needed version are combined.",
-    file: "osd/pg/erasure/fragment-requests.ts",
+    file: "osd/pg/erasure/fragment-queries.ts",
     find: " && isSameVersion(stored.version, need)",
     replace: "",
     killedBy: { test, title: "earlier object" },
@@ -62,7 +62,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
   {
     name: "erasure/old-position-kept",
     invariant: "E3: backfill replaces the fragments of another position.",
-    file: "osd/pg/erasure/fragment-requests.ts",
+    file: "osd/pg/erasure/fragment-queries.ts",
     find: " && stored.header.position === fragmentPosition",
     replace: "",
     killedBy: { test, title: "one of two holders" },
@@ -79,7 +79,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
     name: "erasure/duplicate-reset-early",
     invariant: "E3: a copy keeps its log until the interval that reassigns it has started.",
     file: "osd/pg/primary.ts",
-    find: ".filter((osd) => !duplicates.has(osd))",
+    find: ".filter((osd) => !displaced.has(osd))",
     replace: "",
     killedBy: { test, title: "keeps its log" },
   },
@@ -102,7 +102,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
   {
     name: "erasure/lost-fragment-is-witness",
     invariant: "E4: a lost fragment does not prove that a create was interrupted.",
-    file: "osd/pg/erasure/fragment-requests.ts",
+    file: "osd/pg/erasure/fragment-queries.ts",
     find: "return missing.isUnwritten === true",
     replace: "return true",
     killedBy: { test, title: "fragments are hidden" },

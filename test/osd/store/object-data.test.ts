@@ -6,7 +6,7 @@ import { xxh64 } from "../../../cluster/wire/checksum.ts";
 import {
   changeData,
   EXTENT_BYTES,
-  gatherFragments,
+  gatherRegions,
   listExtents,
   listMergeInputs,
   MAX_INLINE_BYTES,
@@ -74,8 +74,8 @@ test("random changes have the same effect on extents as on a byte array", () => 
         const payload = new Uint8Array(payloadSize).fill(index + 1);
         const changed = changeData(data, change, payload, () => next++);
         const mergeInputs = listMergeInputs(data, change);
-        for (const { extent, fragments } of changed.partialWrites) {
-          const parts = gatherFragments(fragments, (old) => {
+        for (const { extent, regions } of changed.partialWrites) {
+          const parts = gatherRegions(regions, (old) => {
             if (old.bytes === undefined) expect(mergeInputs).toContain(old);
             return old.bytes ?? disk.get(old.number);
           });

@@ -76,7 +76,7 @@ test("of two members with one position, the older is backfilled into another", (
   expect(peer([copyAt(0), copyAt(1), copyAt(2, 5), copyAt(2)], [0, 1, 2, 3])).toMatchObject({
     upPositions: [0, 1, 3, 2],
     backfillTargets: [2],
-    duplicates: new Set([2]),
+    displaced: new Set([2]),
   });
 });
 
