@@ -16,6 +16,12 @@ const KERNELS = [
     output: "erasure/reed-solomon-binary.ts",
     options: ["--enable", "simd"],
   },
+  {
+    name: "SCALAR_BINARY",
+    source: "erasure/assembly/kernel.ts",
+    output: "erasure/scalar-binary.ts",
+    options: [],
+  },
 ];
 const FOLDER = fileURLToPath(new URL(".", import.meta.url));
 const OPTIONS = ["--runtime", "stub", "-O3", "--noAssert", "--initialMemory", "2"];

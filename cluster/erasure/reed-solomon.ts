@@ -4,10 +4,12 @@
  * The code is that of ISA-L's `gf_gen_cauchy1_matrix`: the parity fragment at position p is the sum
  * of data[j] / (p XOR j). It is part of the stored format.
  */
+
 import { assert } from "../base/assert.ts";
 import { uninitializedBytes } from "../wire/writer.ts";
 import type { ErasureProfile } from "./profile.ts";
 import { REED_SOLOMON_BINARY } from "./reed-solomon-binary.ts";
+import { SCALAR_BINARY } from "./scalar-binary.ts";
 
 /** The subset of the WebAssembly API used here. TypeScript declares it only in the DOM library. */
 declare const WebAssembly: {
@@ -36,13 +38,9 @@ let loaded: { readonly kernel: Kernel; readonly memory: Uint8Array } | undefined
 
 function loadKernel(): NonNullable<typeof loaded> {
   if (loaded !== undefined) return loaded;
-  const binary = Buffer.from(REED_SOLOMON_BINARY, "base64");
-  if (!WebAssembly.validate(binary)) {
-    throw new Error(
-      "erasure coding needs WebAssembly SIMD, which this CPU lacks (SSE4.1 or NEON); " +
-        'in a virtual machine, set the CPU type to "host"',
-    );
-  }
+  const simd = Buffer.from(REED_SOLOMON_BINARY, "base64");
+  // SIMD needs SSE4.1, which QEMU's default CPU model lacks.
+  const binary = WebAssembly.validate(simd) ? simd : Buffer.from(SCALAR_BINARY, "base64");
   const kernel = new WebAssembly.Instance(new WebAssembly.Module(binary)).exports as Kernel;
   kernel.prepare();
   loaded = { kernel, memory: new Uint8Array(kernel.memory.buffer) };

@@ -53,7 +53,7 @@ function listUnverified({ local, primary }: PrimaryPg): PgStat["unverified"] {
 }
 
 function listHolders({ local, primary }: PrimaryPg): PgStat["holders"] {
-  if (primary.blocker === undefined && primary.unfoundCount === 0) return undefined;
+  if (primary.blocker === undefined && primary.unfound.length === 0) return undefined;
   const { up, acting } = primary.interval.mapping;
   const past = local.info.pastIntervals.flatMap((interval) => interval.acting);
   const osds = new Set([...past, ...membersOf(up), ...membersOf(acting)]);

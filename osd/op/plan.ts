@@ -183,7 +183,10 @@ async function readData(
   const available = Math.max(0, Math.min(length, draft.data.size - offset));
   const alreadyRead = data.reduce((sum, { byteLength }) => sum + byteLength, 0);
   checkLimit("read too large", alreadyRead + available, MAX_OPERATION_BYTES);
-  const decoded = context.decoded && [context.decoded.subarray(offset, offset + available)];
+  // A view would keep the whole object in memory until the response has been sent.
+  const decoded = context.decoded && [
+    Buffer.from(context.decoded.subarray(offset, offset + available)),
+  ];
   const parts =
     available === 0 ? [] : (decoded ?? (await context.store.readParts(object, offset, available)));
   if (parts === "corrupt") throw new ClusterError("STORE_CORRUPT", "object data is corrupt");

@@ -49,6 +49,22 @@ export function divide(dividend: u32, divisor: u32): u32 {
  * the last block. `size` is the size of a block, and must be a multiple of 64.
  */
 export function combine(factors: usize, blocks: usize, count: usize, size: usize): void {
+  if (ASC_FEATURE_SIMD) combineVectors(factors, blocks, count, size);
+  else combineBytes(factors, blocks, count, size);
+}
+
+function combineBytes(factors: usize, blocks: usize, count: usize, size: usize): void {
+  for (let column = blocks; column < blocks + size; column++) {
+    let sum: u32 = 0;
+    let at = column;
+    for (let index: usize = 0; index < count; index++, at += size) {
+      sum ^= multiply(load<u8>(factors + index), load<u8>(at));
+    }
+    store<u8>(at, sum);
+  }
+}
+
+function combineVectors(factors: usize, blocks: usize, count: usize, size: usize): void {
   // The low nibble table of factor 1 ends in 15. V8 would rebuild a constant at every use.
   const mask = v128.load8_splat(32 + 15);
   for (let column = blocks; column < blocks + size; column += 64) {

@@ -104,6 +104,8 @@ function assessLoss(
   if (downAt === 0 || (lastClean ?? 0) > downAt) return "safe";
   if (epoch >= downAt && holders?.includes(target) === false) return "safe";
   if ((state & WAITING_STATES) !== 0) return "at-stake";
+  // An interrupted create has no PG state, but may have been acknowledged after all (invariant E4).
+  if (holders?.includes(target)) return "at-stake";
   // One replica holds all of a PG's data, but fewer than k fragments do not (invariant C20).
   if (erasureProfiles.has(pg.pool) && isInState(state, "peered")) return "at-stake";
   if ((state & PEERED_STATES) !== 0 && !isInState(state, "stale"))

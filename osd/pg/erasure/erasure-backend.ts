@@ -8,9 +8,10 @@
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Epoch, OsdId } from "../../../cluster/base/ids.ts";
+import { SerialQueue } from "../../../cluster/base/waiters.ts";
 import { encodeObject, HEADER_ONLY, rebuildFragments } from "../../../cluster/erasure/fragment.ts";
 import { computeFragments } from "../../../cluster/erasure/reed-solomon.ts";
-import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
+import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { type Failure, MAX_ATTRIBUTES, type ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode, encode, u64 } from "../../../cluster/wire/codec.ts";
 import type { ScrubbedObject } from "../../message/peer-messages.ts";
@@ -38,6 +39,7 @@ import {
 } from "../backend/stored-fragment.ts";
 import type { Recovery } from "../recovery/recovery.ts";
 import { isVoteFor } from "../recovery/version-vote.ts";
+import type { MissingObject } from "../state/missing-set.ts";
 import { type EncodedObject, type ErasureContext, FragmentSearch } from "./fragment-search.ts";
 
 type StepType = ObjectStep["type"];
@@ -50,7 +52,6 @@ const REMOVE_STEPS: readonly StepType[] = [...GUARD_STEPS, "remove"];
 interface FailedSearch {
   readonly epoch: Epoch;
   readonly sourceCount: number;
-  readonly need: ObjectVersion;
   readonly fragmentBytes: number | undefined;
   readonly interruptedCreate: InterruptedCreate | undefined;
 }
@@ -59,8 +60,10 @@ export class ErasureBackend implements PgBackend {
   readonly allowsOverwrites = false;
   readonly #context: ErasureContext;
   readonly #recovery: Recovery;
-  /** The last search for each unfound object. */
-  readonly #failedSearches = new Map<string, FailedSearch>();
+  /** The last search for each unfound object, by its entry in the primary's missing set. */
+  readonly #failedSearches = new WeakMap<MissingObject, FailedSearch>();
+  /** Even a short read holds the whole object in memory, so a PG runs one at a time. */
+  readonly #reads = new SerialQueue();
 
   constructor(context: ErasureContext, recovery: Recovery) {
     this.#context = context;
@@ -128,21 +131,15 @@ export class ErasureBackend implements PgBackend {
     if (encoded === undefined) {
       const interruptedCreate = search.findInterruptedCreate();
       const { fragmentBytes } = search;
-      this.#failedSearches.set(name, {
-        epoch,
-        sourceCount,
-        need,
-        fragmentBytes,
-        interruptedCreate,
-      });
+      const missing = local.missing.get(name);
+      if (missing === undefined) return undefined;
+      this.#failedSearches.set(missing, { epoch, sourceCount, fragmentBytes, interruptedCreate });
       if (interruptedCreate === "abandoned") this.#context.rollBack(object);
       return "unfound";
     }
-    this.#failedSearches.delete(name);
-    const targets = [
-      ...(local.missing.has(name) ? [host.self] : []),
-      ...listTargets().map(({ osd }) => osd),
-    ];
+    const own = local.missing.get(name);
+    if (own !== undefined) this.#failedSearches.delete(own);
+    const targets = [...(own ? [host.self] : []), ...listTargets().map(({ osd }) => osd)];
     const stored = await Promise.all(
       targets.map((osd) =>
         this.#store(osd, object, this.#fragmentFor(osd, name, encoded, need), cause),
@@ -207,9 +204,8 @@ export class ErasureBackend implements PgBackend {
   }
 
   #findFailedSearch(object: string): FailedSearch | undefined {
-    const search = this.#failedSearches.get(object);
     const missing = this.#context.local.missing.get(object);
-    return search && missing && isSameVersion(search.need, missing.need) ? search : undefined;
+    return missing && this.#failedSearches.get(missing);
   }
 
   /** Plans against the whole object. Gateways avoid this by reading the fragments themselves. */
@@ -227,10 +223,8 @@ export class ErasureBackend implements PgBackend {
     if (steps.some(({ type }) => type === "read")) {
       await replication.untilObjectCommitted(key.name);
       const ref = { object: key.name, hash: key.hash };
-      const encoded = await this.#decode(
-        new FragmentSearch(this.#context, ref, version),
-        ref,
-        version,
+      const encoded = await this.#reads.run(() =>
+        this.#decode(new FragmentSearch(this.#context, ref, version), ref, version),
       );
       if (encoded === undefined) return { type: "corrupt" };
       data = Buffer.concat(

@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
@@ -29,6 +30,18 @@ describe("computeFragments", () => {
     const identity = range(0, 4).map((row) => new Uint8Array(4).fill(1, row, row + 1));
     const parity = appendParity({ k: 4, m: 2 }, identity).slice(4);
     expect(parity.map(toHex)).toEqual(["47a77aba", "a747ba7a"]);
+  });
+
+  test("gives the same result on a CPU without SIMD", () => {
+    const fragments = createFragments({ k: 3, m: 2 }, 100).map(toHex);
+    const module = new URL("../../../dist/cluster/erasure/reed-solomon.js", import.meta.url);
+    const script = `
+      const { computeFragments } = await import("${module}");
+      const known = new Map(process.argv.slice(1).map((hex, at) => [at, Buffer.from(hex, "hex")]));
+      console.log(Buffer.concat(computeFragments({ k: 3, m: 2 }, known, [3, 4])).toString("hex"));`;
+    const flags = ["--no-enable-sse4-1", "--input-type=module", "--eval", script];
+    const output = execFileSync(process.execPath, [...flags, ...fragments.slice(0, 3)]);
+    expect(output.toString().trim()).toBe(fragments.slice(3).join(""));
   });
 
   const profiles = range(2, 9).flatMap((k) => range(1, 5).map((m) => ({ k, m })));

@@ -391,6 +391,7 @@ describe("E4: an interrupted create", () => {
     await trimLog(cluster);
     expect(await cluster.execute("new", WRITE, { data: DATA })).toMatchObject({ code: "UNFOUND" });
     expect(pgStatus(cluster).unfound).toBe(0);
+    expect(pgStatus(cluster).holders).toContain(D);
     cluster.markLost(D);
     await cluster.advance(1_100);
     expect(await cluster.copiesOf("new")).toEqual([undefined, undefined, undefined]);

@@ -62,12 +62,13 @@ test("purging an OSD does not record the PGs that wait only for other OSDs", () 
     { state, holders: osds(0, 1), epoch: MAP.epoch },
     { state, holders: osds(0, 1) },
     { state: pgState("active", "stale"), acting: [], lastClean: epoch(DOWN.epoch + 1) },
+    { state: pgState("active", "degraded"), holders: osds(0, 3) },
   ];
   const reports = () =>
     cleanReports(DOWN, ({ pg: { pool, seed } }) => (pool === 1 && changes[seed]) || {});
   const context = { stats: { remappedAt: DOWN.epoch, reports } };
   const { map } = runCommand(DOWN, { type: "osdPurge", osd, confirm: true }, context);
-  expect(lostSeeds(map)).toEqual([0, 1]);
+  expect(lostSeeds(map)).toEqual([0, 1, 4]);
 });
 
 test("a loss covers the same names after a split", () => {
