@@ -9,7 +9,6 @@ import { ledgerClass } from "../../../client/class/bucket-index/usage-ledger.ts"
 import { parseVersionId } from "../../../gateway/s3/protocol/names.ts";
 import { getClassSetting } from "../../../gateway/service/storage-classes.ts";
 import { poolOfClass } from "../../../gateway/service/transition.ts";
-import { readProgress } from "../../../gateway/store/bucket-class.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
 import { poolOfStripes } from "../../../gateway/store/stripes.ts";
 import { LEDGER_OBJECT } from "../../../gateway/store/usage-ledger.ts";
@@ -22,6 +21,7 @@ import {
   convertToOtherClass,
   createBucket,
   type GatewayOptions,
+  isConverted,
   type RunningGateway,
   reportUsageOnce,
   retryUntil,
@@ -125,19 +125,11 @@ class Audit {
 
   /** Without faults, a conversion must finish. `#check` then verifies where the stripes are. */
   async #convertAll(): Promise<void> {
-    const { gateway, pools } = this.#running;
     for (const name of this.#options.buckets) {
       await withRetry(this.#env, () => convertToOtherClass(this.#running, name));
-      const runOnce = async () => {
-        await transitionOnce(this.#env, this.#running);
-        const bucket = await gateway.buckets.get({ tenant: "", name });
-        return readProgress(
-          { ...gateway, pool: pools.index },
-          bucket,
-          getClassSetting(bucket).conversion,
-        );
-      };
-      while (!(await withRetry(this.#env, runOnce)).progress?.isConverted) {
+      const runOnce = () =>
+        transitionOnce(this.#env, this.#running).then(() => isConverted(this.#running, name));
+      while (!(await withRetry(this.#env, runOnce))) {
         // Skips the delay before a retry.
         this.#options.jumpClocks(DAY_MS);
         await sleep(this.#env, CLOCK_EXCHANGE_MS);

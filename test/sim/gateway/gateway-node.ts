@@ -8,13 +8,14 @@ import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { isClusterError, RequestError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import { randomBytes, randomPick } from "../../../cluster/base/prng.ts";
+import { randomBytes, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
 import { sweepReservations } from "../../../gateway/jobs/reservation-sweep.ts";
 import { runTransitions } from "../../../gateway/jobs/transition-run.ts";
 import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
 import { getClassSetting } from "../../../gateway/service/storage-classes.ts";
+import { readProgress } from "../../../gateway/store/bucket-class.ts";
 import { collectGarbage } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { IndexError } from "../../../gateway/store/operation.ts";
@@ -35,8 +36,9 @@ import { S3Workload, SPARSE_BUCKET, type WorkloadContext } from "./workload.ts";
 
 const RETRY_MS = 200;
 const RESHARD_MS_MEAN = 300;
-const CONVERT_MS_MEAN = 2_500;
-const TRANSITION_MS_MEAN = 500;
+const CONVERT_MS_MEAN = 1_000;
+/** The chance that an unfinished conversion changes its direction. */
+const REVERSAL_CHANCE = 0.1;
 const SWEEP_MS_MEAN = 3_000;
 /**
  * Age at which an intent (the record of an uncommitted upload) expires. It is short enough to hit
@@ -76,6 +78,13 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
     const path = `/${VERSIONED_BUCKET}?notification`;
     await retryUntil(env, () => caller.put(path, NOTIFICATION_RULES), "200");
   }
+  const converted =
+    running.pools.erasure === undefined ? [] : buckets.filter((bucket) => bucket !== SPARSE_BUCKET);
+  if (converted.length > 0) {
+    countMoves(running, options);
+    const filler = new S3Workload(env, { ...options, caller, name: `${name}.fill` });
+    await Promise.all(converted.map((bucket) => filler.fill(bucket)));
+  }
   options.onReady();
   const clients = Array.from({ length: clientCount }, (_, index) =>
     new S3Workload(env, { ...options, caller, name: `${name}.${index}` }).run(),
@@ -86,22 +95,15 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
       await tryAction(env, action);
     }
   };
-  const startConversions = () => [
-    repeat(TRANSITION_MS_MEAN, () => transitionOnce(env, running)),
-    repeat(CONVERT_MS_MEAN, async () => {
-      await convertToOtherClass(
-        running,
-        randomPick(
-          env.prng,
-          buckets.filter((bucket) => bucket !== SPARSE_BUCKET),
-        ),
-      );
-    }),
-  ];
-  if (running.pools.erasure !== undefined) countMoves(running, options);
   await Promise.all([
     ...clients,
-    ...(running.pools.erasure === undefined ? [] : startConversions()),
+    ...converted.map((bucket) =>
+      repeat(CONVERT_MS_MEAN, async () => {
+        if ((await isConverted(running, bucket)) || randomChance(env.prng, REVERSAL_CHANCE))
+          await convertToOtherClass(running, bucket);
+        await transitionOnce(env, running);
+      }),
+    ),
     repeat(collectMsMean, () => collectOnce(running)),
     repeat(SWEEP_MS_MEAN, () => sweepOnce(running)),
     repeat(SWEEP_MS_MEAN, () => reportUsageOnce(running)),
@@ -157,6 +159,16 @@ export async function collectOnce({ gateway, pools }: RunningGateway): Promise<v
   );
 }
 
+export async function isConverted(
+  { gateway, pools }: RunningGateway,
+  name: string,
+): Promise<boolean> {
+  const bucket = await gateway.buckets.get({ tenant: "", name });
+  const { conversion } = getClassSetting(bucket);
+  const { progress } = await readProgress({ ...gateway, pool: pools.index }, bucket, conversion);
+  return conversion === undefined || progress?.isConverted === true;
+}
+
 export async function convertToOtherClass({ gateway: { buckets } }: RunningGateway, name: string) {
   const bucket = await buckets.get({ tenant: "", name });
   const isStandard = getClassSetting(bucket).name === "STANDARD";
@@ -181,7 +193,7 @@ export async function transitionOnce(
       alerts,
       rest,
       pool: pools.index,
-      scanIntervalMs: TRANSITION_MS_MEAN,
+      scanIntervalMs: RETRY_MS,
       findPoolProblem: () => undefined,
     },
     new AbortController().signal,

@@ -64,6 +64,8 @@ export function gateway(): Scenario {
 export function gatewayWithConversions(): Scenario {
   return {
     ...FAULT_SETTINGS,
+    // A conversion needs many round trips to PGs of three pools.
+    faultPhaseMs: { min: 25_000, max: 35_000 },
     name: "gateway-erasure",
     description: "S3 gateways that convert buckets to and from an erasure-coded pool",
     build: (simulation) =>

@@ -67,6 +67,12 @@ export class S3Workload {
     }
   }
 
+  /** Writes every key of a bucket. */
+  async fill(bucket: string): Promise<void> {
+    const paths = this.#options.keys.map((key) => `/${bucket}/${key}`);
+    await Promise.all(paths.map((path) => this.#put({ path, condition: undefined })));
+  }
+
   /** Returns undefined if the read fails. */
   async read(path: string): Promise<KeyOutcome | undefined> {
     const call = this.#invoke(path, { type: "read" });
