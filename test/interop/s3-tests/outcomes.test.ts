@@ -11,7 +11,7 @@ import {
 } from "./outcomes.ts";
 
 /** Raise this when tests are added to passing.tsv. */
-const MIN_PASSING = 554;
+const MIN_PASSING = 1408;
 
 const passing = readTable("passing.tsv");
 const excluded = readTable("excluded.tsv");

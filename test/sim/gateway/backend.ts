@@ -5,7 +5,7 @@
 
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { type PeerName, type PoolId, peerName } from "../../../cluster/base/ids.ts";
-import { randomChance } from "../../../cluster/base/prng.ts";
+import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import type { DataClient } from "../../../gateway/store/operation.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
@@ -105,7 +105,7 @@ export class FullCluster implements Backend {
     new OsdNemesis({
       simulation: this.#simulation,
       streams: this.#streams,
-      kinds: OSD_FAULTS,
+      kinds: this.#hasErasurePool ? [randomPick(this.#simulation.prng, OSD_FAULTS)] : OSD_FAULTS,
       processes: this.#osds,
       clients: gateways,
       coordinators: [monitorName(1), CONTROLLER],

@@ -64,8 +64,10 @@ export function gateway(): Scenario {
 export function gatewayWithConversions(): Scenario {
   return {
     ...FAULT_SETTINGS,
-    // A conversion needs many round trips to PGs of three pools.
-    faultPhaseMs: { min: 25_000, max: 35_000 },
+    // A conversion needs the PGs of three pools, and would make no progress under more faults.
+    tolerates: FAULT_SETTINGS.tolerates.filter((fault) => !/disk|error/.test(fault)),
+    intervalMs: { min: 20_000, max: 80_000 },
+    faultPhaseMs: { min: 16_000, max: 22_000 },
     name: "gateway-erasure",
     description: "S3 gateways that convert buckets to and from an erasure-coded pool",
     build: (simulation) =>
