@@ -65,7 +65,7 @@ export function gatewayWithConversions(): Scenario {
   return {
     ...FAULT_SETTINGS,
     // A conversion needs the PGs of three pools, and would make no progress under more faults.
-    tolerates: FAULT_SETTINGS.tolerates.filter((fault) => !/disk|error/.test(fault)),
+    tolerates: FAULT_SETTINGS.tolerates.filter((fault) => !fault.includes("disk")),
     intervalMs: { min: 20_000, max: 80_000 },
     faultPhaseMs: { min: 16_000, max: 22_000 },
     name: "gateway-erasure",
