@@ -49,6 +49,7 @@ import { UsageReporter } from "../jobs/usage-reporter.ts";
 import { openIssuers } from "../oidc/issuers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import { formatPublicUrl } from "../s3/protocol/request.ts";
+import { STANDARD } from "../service/storage-classes.ts";
 import { type CollectorOptions, collectStripes, maintainShards } from "../store/collector.ts";
 import { WHOLE_POOL } from "../store/marks.ts";
 import { withRequestTimeout } from "../store/operation.ts";
@@ -113,11 +114,12 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   let count = 0;
   // IDs have a fixed length, because the index finds the parts of an upload by ID prefix.
   const newId = (): string => `${name}.${(count++).toString(36).padStart(8, "0")}`;
+  const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
+  const isDataPoolOptional = config.values.storageClasses?.has(STANDARD) === true;
   const pools = await withController({ endpoint, zookeeper }, (controller) =>
-    openPools({ zookeeper, client, controller, newId }),
+    openPools({ zookeeper, client, controller, newId, isDataPoolOptional }),
   );
   const users = await openUsers(options, zookeeper);
-  const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
   const metrics = new Metrics();
   const dashboard = watchDashboards(options, zookeeper);
   const roots = {

@@ -35,9 +35,11 @@ export interface OpenPoolsOptions {
   readonly client: Pick<ClusterClient, "ready" | "nextMap">;
   readonly controller: Pick<ControllerClient, "request">;
   readonly newId: () => string;
+  /** Set if STANDARD objects go to another pool. A conversion then leaves the default one empty. */
+  readonly isDataPoolOptional?: boolean;
 }
 
-/** Throws POOL_MISSING if a recorded pool was deleted and the operator has not replaced it. */
+/** Throws POOL_MISSING if a required pool was deleted and the operator has not replaced it. */
 export async function openPools(options: OpenPoolsOptions): Promise<GatewayPools> {
   const { zookeeper } = options;
   for (;;) {
@@ -134,6 +136,7 @@ async function resolvePool(
       return id;
     }
     if (recorded !== undefined) {
+      if (name === GATEWAY_POOL_NAMES.data && options.isDataPoolOptional) return recorded;
       throw new ClusterError(
         "POOL_MISSING",
         `pool ${recorded} (${name}) was deleted; to serve S3 without the data it held, ` +

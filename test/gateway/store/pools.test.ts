@@ -85,6 +85,18 @@ test("refuses to start after a pool is deleted, until the operator replaces it",
   expect(await open()).toEqual({ index: 5, data: 4 });
 });
 
+test("starts without the default data pool if new objects go to another one", async () => {
+  const { run, open } = await startCluster();
+  const remove = (name: string) =>
+    run({ type: "poolDelete", name, nameAgain: name, confirm: true });
+  await open();
+  remove(GATEWAY_POOL_NAMES.data);
+  await expect(open()).rejects.toMatchObject({ code: "POOL_MISSING" });
+  expect(await open({ isDataPoolOptional: true })).toEqual(CREATED);
+  remove(GATEWAY_POOL_NAMES.index);
+  await expect(open({ isDataPoolOptional: true })).rejects.toMatchObject({ code: "POOL_MISSING" });
+});
+
 test("does not mistake a stale map for a deleted pool", async () => {
   const { open, map } = await startCluster();
   await open();
