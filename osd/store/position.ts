@@ -44,6 +44,17 @@ export function isWithin(position: Position, { from, until }: PositionRange): bo
   return until === undefined || Buffer.compare(position, until) < 0;
 }
 
+/** Like `isWithin`, for many objects. It rejects most by their hash, without encoding a position. */
+export function createRangeFilter(range: PositionRange): (hash: number, name: string) => boolean {
+  const prefixOf = (position: Position) => Buffer.concat([position], HASH_SIZE).readUInt32BE();
+  const first = prefixOf(range.from);
+  const last = range.until === undefined ? HASH_COUNT : prefixOf(range.until);
+  return (hash, name) => {
+    const prefix = reverseBits(hash);
+    return prefix >= first && prefix <= last && isWithin(positionOf({ hash, name }), range);
+  };
+}
+
 /** Returns the range of positions whose hash maps to the PG under Ceph's stable modulo. */
 export function positionsOfPg({ seed }: Pick<PgId, "seed">, pgNum: number): PositionRange {
   const { start, end } = hashRangeOf(seed, pgNum);

@@ -67,6 +67,8 @@ export interface PgBackend {
   backfill(target: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean>;
   /** Puts the newest readable version on the primary. Returns false if there is none. */
   restoreOlderVersion(missing: MissingObject): Promise<boolean>;
+  /** Returns a predicate for the objects that another search would not find at present. */
+  createUnfoundFilter?(): (object: string) => boolean;
   /** Returns undefined if the unfound object may have been acknowledged. */
   findInterruptedCreate(object: string): InterruptedCreate | undefined;
   /** The bytes that the PG's counts include for an unfound object, if they are known. */

@@ -51,7 +51,7 @@ const REMOVE_STEPS: readonly StepType[] = [...GUARD_STEPS, "remove"];
 
 interface FailedSearch {
   readonly epoch: Epoch;
-  readonly sourceCount: number;
+  readonly sources: string;
   readonly fragmentBytes: number | undefined;
   readonly interruptedCreate: InterruptedCreate | undefined;
 }
@@ -119,12 +119,9 @@ export class ErasureBackend implements PgBackend {
     const { object: name } = object;
     const need = (local.missing.get(name) ?? listTargets()[0]?.missing.get(name))?.need;
     if (need === undefined) return "recovered";
+    if (cause === "recovery" && this.createUnfoundFilter()(name)) return "unfound";
     const { epoch } = host.map;
-    const sourceCount = this.#context.mightHaveUnfound().length;
-    // A search transfers up to k - 1 fragments, and only a new map or stray can change its result.
-    const last = this.#findFailedSearch(name);
-    const isRepeat = last?.epoch === epoch && last.sourceCount === sourceCount;
-    if (isRepeat && cause === "recovery") return "unfound";
+    const sources = this.#describeSources();
     const search = new FragmentSearch(this.#context, object, need);
     const encoded =
       (await this.#decode(search, object, need)) ?? (await this.#encodeRetry(retry, need));
@@ -133,7 +130,7 @@ export class ErasureBackend implements PgBackend {
       const { fragmentBytes } = search;
       const missing = local.missing.get(name);
       if (missing === undefined) return undefined;
-      this.#failedSearches.set(missing, { epoch, sourceCount, fragmentBytes, interruptedCreate });
+      this.#failedSearches.set(missing, { epoch, sources, fragmentBytes, interruptedCreate });
       if (interruptedCreate === "abandoned") this.#context.rollBack(object);
       return "unfound";
     }
@@ -162,6 +159,19 @@ export class ErasureBackend implements PgBackend {
   /** Objects are never overwritten, so there is no older version. */
   restoreOlderVersion(): Promise<boolean> {
     return Promise.resolve(false);
+  }
+
+  /**
+   * A search transfers up to k - 1 fragments, and only another source can add one. The rollback of
+   * an interrupted create also depends on the OSDs that are down.
+   */
+  createUnfoundFilter(): (object: string) => boolean {
+    const { epoch } = this.#context.host.map;
+    const sources = this.#describeSources();
+    return (object) => {
+      const last = this.#findFailedSearch(object);
+      return last?.sources === sources && (!last.interruptedCreate || last.epoch === epoch);
+    };
   }
 
   findInterruptedCreate(object: string): InterruptedCreate | undefined {
@@ -201,6 +211,14 @@ export class ErasureBackend implements PgBackend {
         },
       ]),
     );
+  }
+
+  /** Changes whenever an OSD that may have fragments starts or stops. */
+  #describeSources(): string {
+    const { host, mightHaveUnfound } = this.#context;
+    return mightHaveUnfound()
+      .map((osd) => `${osd}@${host.map.osds.get(osd)?.upFrom}`)
+      .join();
   }
 
   #findFailedSearch(object: string): FailedSearch | undefined {

@@ -73,7 +73,10 @@ export class Backfill {
       // An OSD that came back may hold the unfound objects, so try recovery first.
       if (local.missing.size > 0 && host.map.epoch > epoch) await recovery.run();
       ({ epoch } = host.map);
-      if (!(await this.#backfillChunk(peer, peer.lastBackfill))) return false;
+      const unfoundBefore = recovery.unfound.size;
+      const isDone = await this.#backfillChunk(peer, peer.lastBackfill);
+      // After a loss, every chunk may reveal unfound objects. An immediate retry skips them.
+      if (!isDone && recovery.unfound.size <= unfoundBefore) return false;
       interval.throwIfEnded();
     }
     return true;

@@ -322,17 +322,22 @@ export class Recovery {
   }
 
   /**
-   * Yields missing objects, except those that would have to be written to a full OSD. Those that
-   * the most members lack come first.
+   * Yields missing objects, except those that would have to be written to a full OSD or are known
+   * to stay unfound. Those that the most members lack come first.
    */
   *#recoverableObjects(): Generator<ObjectRef> {
     const { host, local, peers } = this.#context;
     const members = [{ osd: host.self, missing: local.missing }, ...peers];
     const countLacking = ({ object }: ObjectRef): number =>
       members.filter(({ missing }) => missing.has(object)).length;
+    const staysUnfound = this.backend.createUnfoundFilter?.();
+    const needsWork = ({ object }: ObjectRef): boolean =>
+      !(this.unfound.has(object) && staysUnfound?.(object));
     const queue = members
       .flatMap(({ osd, missing }) =>
-        Array.from(missing, (object) => ({ osd, missing, object, lacking: countLacking(object) })),
+        [...missing]
+          .filter(needsWork)
+          .map((object) => ({ osd, missing, object, lacking: countLacking(object) })),
       )
       .sort((left, right) => right.lacking - left.lacking);
     for (const { osd, missing, object } of queue) {

@@ -8,7 +8,7 @@ import { compareBytes } from "../../../cluster/base/bytes.ts";
 import { objectVersion } from "../../../cluster/message/object-version.ts";
 import { bool, bytes, list, optional, str, type TypeOf, u32 } from "../../../cluster/wire/codec.ts";
 import { extendedRecord } from "../../../cluster/wire/versioned.ts";
-import { isWithin, type PositionRange, positionOf } from "../../store/position.ts";
+import { createRangeFilter, type PositionRange } from "../../store/position.ts";
 import { type LogEntry, MAX_LOGGED_OMAP_KEYS } from "../../types/log-entry.ts";
 
 export const missingObject = extendedRecord(
@@ -56,9 +56,8 @@ export class MissingSet {
   }
 
   within(range: PositionRange): MissingObject[] {
-    return [...this].filter(({ object: name, hash }) =>
-      isWithin(positionOf({ hash, name }), range),
-    );
+    const isInRange = createRangeFilter(range);
+    return [...this].filter(({ object, hash }) => isInRange(hash, object));
   }
 
   set(object: MissingObject): void {

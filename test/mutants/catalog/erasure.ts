@@ -156,6 +156,14 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "wrong parity" },
   },
   {
+    name: "erasure/backfill-pauses-at-unfound",
+    invariant: "O6: unfound objects do not hold up backfill.",
+    file: "osd/pg/recovery/backfill.ts",
+    find: "recovery.unfound.size <= unfoundBefore",
+    replace: "recovery.unfound.size >= unfoundBefore",
+    killedBy: { test, title: "lost every object" },
+  },
+  {
     name: "erasure/position-not-scrubbed",
     invariant: "E5: a scrub verifies positions.",
     file: "osd/pg/scrub/scrub.ts",

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { compareBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { reverseBits, stableMod } from "../../../cluster/map/pool.ts";
 import {
+  createRangeFilter,
   decodePosition,
   isWithin,
   positionOf,
@@ -58,6 +59,22 @@ test("positions round-trip and sort by reversed hash, then name", () => {
       const byName = compareBytes(utf8(name), utf8(otherName));
       const byHash = reverseBits(hash) - reverseBits(otherHash);
       expect(Math.sign(order)).toBe(Math.sign(byHash || byName));
+    }),
+  );
+});
+
+test("a range filter agrees with isWithin, even for truncated bounds", () => {
+  const anyKey = fc.record({
+    hash: fc.constantFrom(0, 1, 2 ** 31, 2 ** 32 - 1),
+    name: fc.string(),
+  });
+  const anyBound = fc
+    .tuple(anyKey, fc.nat(8))
+    .map(([key, size]) => positionOf(key).subarray(0, size));
+  fc.assert(
+    fc.property(anyKey, anyBound, fc.option(anyBound, { nil: undefined }), (key, from, until) => {
+      const range = { from, until };
+      expect(createRangeFilter(range)(key.hash, key.name)).toBe(isWithin(positionOf(key), range));
     }),
   );
 });

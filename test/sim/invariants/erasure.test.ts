@@ -1,5 +1,5 @@
 /** Directed tests of erasure-coded PGs (invariants E1 to E5). */
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { type OsdId, osdId, peerName } from "../../../cluster/base/ids.ts";
 import type { Principal } from "../../../cluster/base/principal.ts";
@@ -8,8 +8,10 @@ import { SNAPSHOT_OBJECT_PREFIX } from "../../../cluster/map/pool-info.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { MAX_CHUNK_OBJECTS } from "../../../osd/pg/backend/chunk.ts";
 import { removalChange } from "../../../osd/pg/backend/pg-writer.ts";
 import { fragmentChange, HEADER_XATTR } from "../../../osd/pg/backend/stored-fragment.ts";
+import { Backfill } from "../../../osd/pg/recovery/backfill.ts";
 import { PgCluster, pgStatus } from "../../osd/pg/pg-cluster.ts";
 import { findWrongFragment } from "../erasure/fragments.ts";
 
@@ -190,6 +192,28 @@ describe("E1: objects are immutable and acknowledged with more than k fragments"
     await cluster.runCommand("revert-unfound");
     await expectHealed(cluster);
     expect(await cluster.get("new")).toBe("NOT_FOUND");
+  });
+
+  test("a PG that has lost every object is backfilled in one pass, and then stops searching", async () => {
+    const cluster = await start({ k: 2, m: 1 });
+    const names = Array.from({ length: 3 * MAX_CHUNK_OBJECTS }, (_, index) => `object${index}`);
+    await cluster.putAll(names, DATA);
+    const backfill = vi.spyOn(Backfill.prototype, "run");
+    onTestFinished(() => backfill.mockRestore());
+    await replaceDisks(cluster, [B, C]);
+    await cluster.until(
+      "a writable PG",
+      () => cluster.acting.length === 3 && cluster.primary?.unfoundCount === names.length + 1,
+    );
+    expect(backfill.mock.settledResults.filter(({ value }) => value === false)).toEqual([]);
+
+    await cluster.advance(2_000);
+    const admit = vi.spyOn(cluster, "admit");
+    cluster.stop(F);
+    await cluster.advance(2_000);
+    expect(admit).not.toHaveBeenCalled();
+    await cluster.runCommand("delete-unfound");
+    await expectHealed(cluster);
   });
 
   test("an object that an interrupted delete left unfound can be deleted again", async () => {
