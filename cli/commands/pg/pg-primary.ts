@@ -65,6 +65,8 @@ export interface PgDescription {
     readonly missing: number;
   }[];
   readonly unfound: readonly string[];
+  /** Down OSDs that may have the unfound objects. */
+  readonly mightHaveUnfound?: readonly string[];
   readonly inconsistent: readonly InconsistentObject[];
 }
 
@@ -101,11 +103,19 @@ export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): st
   if (pg.unfound.length > UNFOUND_SHOWN) {
     fields.push(["", `and ${pg.unfound.length - UNFOUND_SHOWN} more; use --json to list all`]);
   }
+  if (pg.unfound.length > 0) fields.push(["next step", adviseOnUnfound(pg)]);
   if (pg.inconsistent.length > 0) {
     const what = `${pg.inconsistent.length} objects; see kelp pg inconsistent ${pg.pg}`;
     fields.push(["inconsistent", what]);
   }
   return formatFields(fields, options);
+}
+
+function adviseOnUnfound({ pg, state, mightHaveUnfound = [] }: PgDescription): string {
+  if (mightHaveUnfound.length > 0)
+    return `start ${mightHaveUnfound.join(", ")}; if that is impossible, see kelp osd lost`;
+  if (!state.split("+").includes("active")) return "wait until the PG is active";
+  return `if no old disk can return, see kelp pg give-up-unfound ${pg}`;
 }
 
 function formatPositions({ erasure, positions = [], up, acting }: PgDescription): [string, Cell][] {

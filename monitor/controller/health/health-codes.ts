@@ -249,7 +249,7 @@ export const HEALTH_CODES = {
   OBJECT_UNFOUND: {
     severity: WARN,
     explanation:
-      "The latest version of some objects is not on any running OSD. Start the down OSDs before you mark the objects lost.",
+      "The latest version of some objects is not on any running OSD. Start the down OSDs before you mark the objects lost; kelp pg info shows the next step for a PG.",
     command: "kelp pg ls --state degraded",
   },
   OBJECT_MISPLACED: {

@@ -182,6 +182,15 @@ last clean      epoch 31
     expect(lines).toContain("kelp pg inconsistent 1.2f");
   });
 
+  test("suggests giving up unfound objects only if no down OSD may have them", () => {
+    const format = (changes: Partial<PgDescription>) =>
+      formatPgQuery({ ...CLEAN, unfound: ["x"], ...changes }).join("");
+    expect(format({})).toContain("kelp pg give-up-unfound 1.2f");
+    expect(format({ state: "peered" })).not.toContain("give-up-unfound");
+    expect(format({ mightHaveUnfound: ["osd.7"] })).toContain("osd.7");
+    expect(format({ mightHaveUnfound: ["osd.7"] })).not.toContain("give-up-unfound");
+  });
+
   test("lists each replica of an inconsistent object", () => {
     const object = {
       object: "photo.jpg",
