@@ -47,11 +47,8 @@ test.each(["/^(a+)+$/", "/^ *[^,]*? *$/", "/ +$/", "new RegExp(text)", "RegExp(t
 test.each(PRODUCT_FOLDERS)("%s has no super-linear regular expression", (folder) => {
   const paths = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .map((name) => `${folder}/${name}`)
-    // The two excluded folders contain AssemblyScript, which has no regular expressions.
-    .filter(
-      (path) =>
-        path.endsWith(".ts") && !/^(?:crush\/simd\/assembly|cluster\/wire\/crc)\//.test(path),
-    );
+    // The excluded folders contain AssemblyScript, which has no regular expressions.
+    .filter((path) => path.endsWith(".ts") && !/\/(?:assembly|wire\/crc)\//.test(path));
   expect(paths).not.toEqual([]);
   expect(paths.flatMap((path) => findUnsafePatterns(path, readFileSync(path, "utf8")))).toEqual([]);
 });
