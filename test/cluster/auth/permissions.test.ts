@@ -29,18 +29,19 @@ const CONTROLLER: Table = {
     status health pgs osdDf poolDf progress quorum pgMap`,
 };
 const OBJECT_RESPONSES =
-  "operationResult failed retarget backoff pgActive pgDescription pgCommandDone objectList";
+  "operationResult failed retarget backoff pgActive pgDescription pgCommandDone objectList fragment";
 const OSD: Table = {
-  "monitor admin gateway client nbd nfs": "operate listObjects waitForPg",
+  "monitor admin gateway client nbd nfs": "operate listObjects waitForPg readFragment",
   "monitor admin": `describePg pgCommand ${OBJECT_RESPONSES}`,
   "monitor osd": `
     queryInfo info queryLog log activate activated queryMissing missing history notify notifyAck
     staleInterval replicate replicated pull pulled push pushed scan scanned backfillProgress done
     scrub scrubbed reserve reserved release lease leased failsafeFull
-    queryVersion storedVersion repairing scrubWanted scrubStatus acceptLostLog`,
+    queryVersion storedVersion repairing scrubWanted scrubStatus acceptLostLog
+    pullFragment pulledFragment`,
 };
 const CLIENT: Table = {
-  monitor: `operate listObjects waitForPg describePg pgCommand ${OBJECT_RESPONSES}`,
+  monitor: `operate listObjects waitForPg readFragment describePg pgCommand ${OBJECT_RESPONSES}`,
 };
 const MONITOR: Table = {
   monitor: `
