@@ -74,9 +74,11 @@ class ErasurePool implements Workload {
     const [cluster, clients] = [this.#cluster, this.#clients];
     const { prng, isHealed } = this.#simulation;
     await cluster.boot();
+    // Until its first write, a PG assigns its positions anew in each interval.
+    const idleFaults = randomPick(prng, [0, 0, 3, 10]);
     for (let count = 0; count < MAX_FAULTS && !isHealed(); count++) {
       const burst = randomChance(prng, 0.07) ? FLOOD_OPERATIONS : randomBetween(prng, 1, 6);
-      for (let index = 0; index < burst; index++) {
+      for (let index = 0; index < burst && count >= idleFaults; index++) {
         void clients.performRandom();
         await cluster.sleep(randomExponential(prng, 1));
       }
