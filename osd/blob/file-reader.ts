@@ -1,5 +1,5 @@
 /** Reads ranges of tables and segments through a bounded cache of file descriptors. */
-import { close, open, read } from "node:fs";
+import { close, open, readv } from "node:fs";
 import { promisify } from "node:util";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
@@ -8,12 +8,25 @@ import { isDiskFull } from "../../cluster/kv/level-store.ts";
 export const MAX_OPEN_FILES = 256;
 
 // Most reads of a large store open a file, and plain descriptors are cheaper than FileHandles.
-const [openFile, readRange, closeFile] = [promisify(open), promisify(read), promisify(close)];
+const [openFile, readInto, closeFile] = [promisify(open), promisify(readv), promisify(close)];
+
+/** Maximum bytes that one system call reads for several callers. */
+const MAX_BATCH_BYTES = 4 << 20;
+
+/** Reads of consecutive ranges, such as the extents of one object. */
+interface ReadBatch {
+  readonly start: number;
+  end: number;
+  readonly buffers: Uint8Array[];
+  readonly bytesRead: Promise<number>;
+}
 
 interface OpenFile {
   readonly descriptor: Promise<number>;
   /** The reads in flight, plus one while the file is in the cache. */
   references: number;
+  /** The batch that has yet to start. */
+  batch?: ReadBatch | undefined;
 }
 
 export class FileReader {
@@ -25,7 +38,10 @@ export class FileReader {
     const bytes = Buffer.allocUnsafeSlow(length);
     const file = this.#acquire(path);
     try {
-      const { bytesRead } = await readRange(await file.descriptor, bytes, 0, length, offset);
+      const batch = joinBatch(file, bytes, offset);
+      if (batch.start + (await batch.bytesRead) >= offset + length) return bytes;
+      // A bad sector must fail only the range that contains it.
+      const { bytesRead } = await readInto(await file.descriptor, [bytes], offset);
       if (bytesRead === length) return bytes;
     } catch (error) {
       await this.#evict(path);
@@ -60,6 +76,25 @@ export class FileReader {
     this.#files.delete(path);
     return file && release(file);
   }
+}
+
+function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number): ReadBatch {
+  let { batch } = file;
+  if (batch?.end !== offset || batch.end - batch.start >= MAX_BATCH_BYTES) {
+    const buffers: Uint8Array[] = [];
+    const bytesRead = file.descriptor.then((descriptor) => {
+      if (file.batch?.buffers === buffers) file.batch = undefined;
+      return readInto(descriptor, buffers, offset).then(
+        (result) => result.bytesRead,
+        (error: unknown) => (buffers.length > 1 ? 0 : Promise.reject(error)),
+      );
+    });
+    batch = { start: offset, end: offset, buffers, bytesRead };
+    file.batch = batch;
+  }
+  batch.buffers.push(bytes);
+  batch.end += bytes.byteLength;
+  return batch;
 }
 
 function release(file: OpenFile): Promise<void> | undefined {
