@@ -283,14 +283,16 @@ async function collectInfos(
  * Whether the primaries of all past intervals have responded. If so, they know of the new interval
  * and have stopped serving reads, so there is no need to wait for their leases to expire (invariant
  * O2). Checking only the most recent interval is not enough: its primary may itself still have been
- * waiting for earlier leases.
+ * waiting for earlier leases. Those from before `lastIntervalStarted` are known to have expired.
  */
 function haveOldPrimariesResponded(
-  { info: { pastIntervals } }: LocalPg,
+  { info: { pastIntervals, history } }: LocalPg,
   peerInfos: ReadonlyMap<OsdId, unknown>,
   self: OsdId,
 ): boolean {
-  return pastIntervals.every(({ primary }) => primary === self || peerInfos.has(primary));
+  return pastIntervals
+    .filter(({ last }) => last >= history.lastIntervalStarted)
+    .every(({ primary }) => primary === self || peerInfos.has(primary));
 }
 
 export interface FetchedLog extends AuthoritativeLog {

@@ -33,7 +33,13 @@ import {
   positionsOfPg,
 } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import { countChunkObjects, MAX_CHUNK_OBJECTS, positionAfter, scan } from "../backend/chunk.ts";
+import {
+  countChunkObjects,
+  MAX_CHUNK_BYTES,
+  MAX_CHUNK_OBJECTS,
+  positionAfter,
+  scan,
+} from "../backend/chunk.ts";
 import { requestHeader } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
@@ -136,7 +142,9 @@ export class Backfill {
         log.expectedVersionOf(name) ?? version,
         remoteByName.get(name)?.version ?? VERSION_ZERO,
       );
-    const count = countChunkObjects(listed, differs) ?? this.#listLimit;
+    // Rebuilding a fragment reads k others.
+    const maxBytes = MAX_CHUNK_BYTES / (this.#context.interval.mapping.erasure?.k ?? 1);
+    const count = countChunkObjects(listed, differs, maxBytes) ?? this.#listLimit;
     this.#listLimit = Math.min(2 * count, MAX_LISTED_OBJECTS);
     const end = positionAfter(listed, count);
     return compareEnds(end, remote.until) < 0 ? end : remote.until;

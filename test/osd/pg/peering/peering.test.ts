@@ -169,6 +169,19 @@ describe("an isolated former primary", () => {
     expect((await cluster.waitFor(cluster.sendOnce(oldPrimary, "a", READ)))?.text).not.toBe("old");
   });
 
+  test("waits only once for the lease of a primary that stays down (O2)", async () => {
+    const cluster = await PgCluster.start({ osds: 3, size: 3, minSize: 1 });
+    await cluster.put("a", "old");
+    const [first, second] = cluster.acting as TwoOsds;
+    cluster.stop(first);
+    expect(await cluster.get("a")).toBe("old");
+    // The new primary hands the PG over, and can tell its successor that it has stopped reading.
+    cluster.setWeight([second], 0);
+    await cluster.advance(GRANT_MS / 4);
+    expect(cluster.acting[0]).not.toBe(second);
+    expect(cluster.primary?.phase).toBe("active");
+  });
+
   test("serves no stale read when the OSDs that granted its lease have left the PG (O2)", async () => {
     const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
     await cluster.put("a", "old");
