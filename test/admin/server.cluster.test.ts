@@ -68,6 +68,8 @@ test("every operation rejects callers outside its audience, including an admin's
     "GET /v1/buckets",
     "GET /v1/buckets/0",
     "PATCH /v1/buckets/0",
+    "POST /v1/buckets/0/conversion",
+    "DELETE /v1/buckets/0/conversion",
     "POST /v1/buckets/0/grants",
     "POST /v1/buckets/0/revocations",
     "GET /v1/buckets/0/location",
