@@ -253,7 +253,7 @@ function describeChart(directory: string): void {
 
   test("its pods form a cluster across zones, and their probes track it", TIMEOUT, async () => {
     const values = `failureDomain=zone gateway.replicas=1 nbd.enabled=true nbd.replicas=1
-      osd.metadataStorage.size=4Gi`;
+      osd.metadataStorage.size=4Gi erasure=2+1`;
     await helm("install", "full", values);
     const pods = openPods("full");
     const names = await pods.load(8);
@@ -268,7 +268,11 @@ function describeChart(directory: string): void {
       "root=default zone=b host=node1",
       "root=default zone=c host=node2",
     ]);
-    expect(await kelp(admin, "pool get gateway.data")).toContain("replicated_zone");
+    expect(await kelp(admin, "pool get gateway.index")).toContain("replicated_zone");
+    expect(JSON.parse(await kelp(admin, "pool get gateway.data --json"))).toMatchObject({
+      erasure: { k: 2, m: 1 },
+      failureDomain: "zone",
+    });
     expect(await containers.podman("exec", osd0, "ls", "/var/lib/kelp-metadata")).toMatch(/^osd-/);
     await expect(kelp(osd0, "user ls")).rejects.toThrow(/osd credential "osds"/);
     for (const name of names.filter((each) => !each.includes("monitor")))
