@@ -372,14 +372,24 @@ export interface Finding {
   readonly details: readonly string[];
   /** The total number of details, if `details` holds only the first ones. */
   readonly detailCount?: number;
+  /** Replaces the code's generic command with one that has the actual names. */
+  readonly command?: string | undefined;
 }
+
+/**
+ * Operators paste commands into a shell, and less trusted daemons choose some of the names in them.
+ * A command with any other character falls back to the generic one.
+ */
+const SHELL_SAFE_COMMAND = /^[\w ./:,=+@-]+$/;
 
 export function healthCheck(code: HealthCode, finding: Finding): HealthCheck {
   const { summary, count, details, detailCount = details.length } = finding;
   const listedDetails = details.slice(0, MAX_HEALTH_DETAILS);
   const omittedCount = detailCount - listedDetails.length;
   const all = omittedCount > 0 ? [...listedDetails, `and ${omittedCount} more`] : listedDetails;
-  return { code, ...HEALTH_CODES[code], summary, count, details: all, isMuted: false };
+  const info = HEALTH_CODES[code];
+  const command = finding.command?.match(SHELL_SAFE_COMMAND)?.[0] ?? info.command;
+  return { code, ...info, command, summary, count, details: all, isMuted: false };
 }
 
 /** The prefix of log lines about a single check. `kelp status` hides them as redundant. */

@@ -156,11 +156,11 @@ test("a healthy cluster raises no checks", () => {
 describe.each(Object.entries(INPUT_BY_CODE) as [HealthCode, GivenHealth][])("%s", (code, given) => {
   test("is raised, with its severity, an explanation and a command", () => {
     const check = checkOf(given, code);
-    const { severity, explanation, command } = HEALTH_CODES[code];
-    expect(check).toMatchObject({ code, severity, explanation, command, isMuted: false });
+    const { severity, explanation } = HEALTH_CODES[code];
+    expect(check).toMatchObject({ code, severity, explanation, isMuted: false });
     expect(check?.count).toBeGreaterThan(0);
     expect(check?.summary).not.toBe("");
-    expect(command).toMatch(/^kelp /);
+    expect(check?.command).toMatch(/^kelp /);
   });
 
   test("can be muted", () => {
@@ -238,6 +238,14 @@ test("omitted details are counted", () => {
   const finding = { summary: "", count: 9, details: lines(3), detailCount: 9 };
   expect(healthCheck("PG_DEGRADED", finding).details.at(-1)).toBe("and 6 more");
 });
+
+test.each(["h1;reboot", "$(reboot)", "h1\nreboot", "h1\n"])(
+  "%j is not put in a command",
+  (host) => {
+    const finding = { summary: "", count: 1, details: [], command: `kelp host rm ${host}` };
+    expect(healthCheck("OSD_DOWN", finding).command).toBe(HEALTH_CODES.OSD_DOWN.command);
+  },
+);
 
 test("every explanation is a complete sentence", () => {
   for (const { explanation } of Object.values(HEALTH_CODES))

@@ -1,0 +1,63 @@
+/** Follows the advice of a health check as an operator would, using only the CLI. */
+import { expect } from "vitest";
+import type { HealthCheck, HealthReport } from "../../cluster/message/query.ts";
+import type { HealthCode } from "../../monitor/controller/health/health-codes.ts";
+import { waitFor } from "./cluster/wait.ts";
+
+/** Runs `kelp` and returns its output. Throws if the command fails. */
+export type Kelp = (...args: string[]) => string | Promise<string>;
+
+interface AdviceOptions {
+  /** Replaces placeholders that only the operator can fill in, such as DIR. */
+  readonly values?: Readonly<Record<string, string>>;
+  /** Answers the command's confirmation prompt. */
+  readonly confirm?: boolean;
+  /** Selects a command in the check's details or explanation, instead of its main command. */
+  readonly pick?: RegExp;
+}
+
+/** A command that cannot fix the problem by itself must print the culprit, or what the fix needs. */
+interface ManualFix {
+  readonly shows: string | RegExp;
+  readonly fix: (output: string) => unknown;
+}
+
+const POLLING = { intervalMs: 100 };
+
+async function findCheck(kelp: Kelp, code: HealthCode): Promise<HealthCheck | undefined> {
+  const { checks }: HealthReport = JSON.parse(await kelp("health", "--json"));
+  return checks.find((check) => check.code === code);
+}
+
+export function waitForCheck(kelp: Kelp, code: HealthCode): Promise<HealthCheck> {
+  return waitFor(`${code} is raised`, () => findCheck(kelp, code), POLLING);
+}
+
+/**
+ * Waits for the check, runs the command that it suggests, and waits for it to clear. Pass `code` as
+ * a literal: a test searches for these calls to find codes with untested advice.
+ */
+export async function followAdvice(
+  kelp: Kelp,
+  code: HealthCode,
+  options: AdviceOptions & (ManualFix | { shows?: never; fix?: never }) = {},
+): Promise<void> {
+  const { values = {}, confirm, pick } = options;
+  const { command, details, explanation } = await waitForCheck(kelp, code);
+  const advice = pick ? pick.exec([...details, explanation].join("\n"))?.[0] : command;
+  const [program, ...words] = advice?.split(" ") ?? [];
+  expect(program, `the advice of ${code}`).toBe("kelp");
+  const args = words.map((word) => values[word] ?? word);
+  const placeholders = args.filter((word) => /^[A-Z]+$/.test(word));
+  expect(placeholders, `placeholders in "${advice}"`).toEqual([]);
+  const output = await kelp(...args, ...(confirm ? ["--yes"] : []));
+  if (options.fix !== undefined) {
+    expect(output, advice).toMatch(options.shows);
+    await options.fix(output);
+  }
+  await waitFor(
+    `${code} clears after "${advice}"`,
+    async () => !(await findCheck(kelp, code)),
+    POLLING,
+  );
+}
