@@ -23,6 +23,7 @@
  *   /kelp/config/<who>/<key>  central configuration
  *   /kelp/user/<name>         gateway users
  *   /kelp/oidc                OpenID Connect providers
+ *   /kelp/endpoint            the name, floating address and certificates that clients use
  *   /kelp/event/<first>.<n>   cluster log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
  *   /kelp/key-rotation        exists while a rotation of the cluster key is unfinished
@@ -74,6 +75,7 @@ export const NFS_GROUPS_PATH = `${KELP}/nfs-group`;
 export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const OIDC_PATH = `${KELP}/oidc`;
+export const ENDPOINT_PATH = `${KELP}/endpoint`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
 export const KEY_ROTATION_PATH = `${KELP}/key-rotation`;

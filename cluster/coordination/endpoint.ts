@@ -1,0 +1,156 @@
+/**
+ * The cluster's endpoint: the name, floating address and certificates that clients use.
+ *
+ * It is one znode, so every change is atomic. Every credential may read it, and its private keys
+ * are encrypted for the gateways and the holders of the cluster key (invariant S12).
+ */
+import { configError } from "../base/error.ts";
+import type { Log } from "../base/log.ts";
+import { Latch } from "../base/waiters.ts";
+import {
+  bytes,
+  encode,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u32,
+} from "../wire/codec.ts";
+import { versioned } from "../wire/versioned.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
+import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
+import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
+import { ENDPOINT_PATH } from "./paths.ts";
+
+export const MAX_PROXIES = 32;
+const DAMAGED = `${ENDPOINT_PATH} is damaged; run kelp endpoint rm, and set the endpoint again`;
+
+/** A PEM certificate chain and its encrypted private key. */
+const sealedCertificate = record({ chain: str, sealedKey: bytes });
+export type SealedCertificate = TypeOf<typeof sealedCertificate>;
+
+const certificateFiles = record({ host: str, certFile: str, keyFile: str });
+export type WatchedFiles = TypeOf<typeof certificateFiles>;
+
+export const endpointRecord = versioned(
+  1,
+  record({
+    /** A lowercase DNS name. */
+    name: str,
+    /** The floating address, as IP/PREFIX. */
+    address: optional(str),
+    /** The port in the S3 URL. */
+    port: u32,
+    /** An origin. If undefined, each dashboard has only its own URL. */
+    dashboardUrl: optional(str),
+    /** CIDR ranges of trusted reverse proxies, which may also use plain HTTP. */
+    proxies: list(str, { max: MAX_PROXIES }),
+    /** Issued by the cluster's CA for the name, its subdomains and the address. */
+    clusterCertificate: sealedCertificate,
+    /** Takes precedence for the names that it covers. */
+    operatorCertificate: optional(sealedCertificate),
+    /** Where an agent looks for renewals of the operator's certificate. */
+    certificateFiles: optional(certificateFiles),
+  }),
+);
+export type Endpoint = TypeOf<typeof endpointRecord>;
+
+export function floatingIpOf(endpoint: Pick<Endpoint, "address"> | undefined): string | undefined {
+  return endpoint?.address?.split("/")[0];
+}
+
+export function s3UrlOf({ name, port }: Pick<Endpoint, "name" | "port">): string {
+  return port === 443 ? `https://${name}` : `https://${name}:${port}`;
+}
+
+/** Returns undefined if no endpoint is set. Throws CONFIG_INVALID if the record is damaged. */
+export async function readEndpoint(client: ZooKeeperClient): Promise<Endpoint | undefined> {
+  return (await withRetries(client, () => readVersioned(client)))?.endpoint;
+}
+
+async function readVersioned(client: ZooKeeperClient) {
+  await client.sync(ENDPOINT_PATH);
+  const node = await ignoreError("NONODE", client.getData(ENDPOINT_PATH));
+  if (node === undefined) return undefined;
+  const endpoint = tryDecode(endpointRecord, node.data);
+  if (endpoint === undefined) throw configError(DAMAGED);
+  return { endpoint, version: node.stat.version };
+}
+
+/**
+ * Stores the result of `change`, unless that is undefined or its argument. `change` runs again
+ * after a concurrent or unconfirmed write.
+ */
+export function updateEndpoint<T extends Endpoint | undefined>(
+  client: ZooKeeperClient,
+  change: (current: Endpoint | undefined) => T | Promise<T>,
+): Promise<T> {
+  return withRetries(client, async () => {
+    for (;;) {
+      const stored = await readVersioned(client);
+      const next = await change(stored?.endpoint);
+      if (next === undefined || next === stored?.endpoint) return next;
+      const data = encode(endpointRecord, next);
+      try {
+        if (stored === undefined) await client.create(ENDPOINT_PATH, data);
+        else await client.setData(ENDPOINT_PATH, data, stored.version);
+        return next;
+      } catch (error) {
+        const conflicts = ["BADVERSION", "NODEEXISTS", "NONODE"] as const;
+        if (!conflicts.some((code) => isZooKeeperError(error, code))) throw error;
+      }
+    }
+  });
+}
+
+export interface EndpointWatchOptions {
+  readonly client: ZooKeeperClient;
+  readonly log: Log;
+  /** Called after the first read and after each change, but not for a damaged record. */
+  readonly onChange?: (endpoint: Endpoint | undefined) => void;
+  readonly onFailure: (error: unknown) => void;
+}
+
+export class EndpointWatch {
+  readonly #options: EndpointWatchOptions;
+  readonly #reconciler: Reconciler;
+  readonly #firstRead = new Latch();
+  /** Resolves after the first read, even if the record is damaged. */
+  readonly loaded = this.#firstRead.released;
+  #current: Endpoint | undefined;
+  #zxid: string | undefined;
+
+  constructor(options: EndpointWatchOptions) {
+    const { client, onFailure } = options;
+    this.#options = options;
+    this.#reconciler = new Reconciler({ client, onFailure, reconcile: () => this.#read() });
+  }
+
+  /** The last readable record. May be stale while disconnected. */
+  get current(): Endpoint | undefined {
+    return this.#current;
+  }
+
+  stop(): void {
+    this.#reconciler.stop();
+  }
+
+  async #read(): Promise<void> {
+    const { client, log, onChange } = this.#options;
+    const exists = await client.exists(ENDPOINT_PATH, { watch: this.#reconciler.trigger });
+    const node = exists && (await ignoreError("NONODE", client.getData(ENDPOINT_PATH)));
+    const zxid = `${node?.stat.mzxid}`;
+    if (zxid === this.#zxid || this.#reconciler.isStopped) return;
+    this.#zxid = zxid;
+    const endpoint = node && tryDecode(endpointRecord, node.data);
+    if (node !== undefined && endpoint === undefined) log.warn(DAMAGED);
+    else {
+      this.#current = endpoint;
+      onChange?.(endpoint);
+    }
+    this.#firstRead.release();
+  }
+}
