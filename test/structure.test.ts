@@ -72,6 +72,7 @@ const OTHER_ENTRY_POINTS = [
   "bench/load/baseline-store.ts",
   "bench/load/main.ts",
   "bench/run.ts",
+  "deploy/package/main.ts",
   "test/chaos/main.ts",
   "test/cluster/kv/crash-writer.ts",
   "test/cluster/runtime/shutdown-process.ts",
@@ -136,7 +137,7 @@ describe("the repository", () => {
   const tree = readTree();
   const graph = buildImportGraph(new Map([...tree].filter(([path]) => !ASSEMBLYSCRIPT.test(path))));
   const select = (pattern: RegExp) => new Map([...graph].filter(([path]) => pattern.test(path)));
-  const product = select(/^(?!test\/|bench\/(?!placement\/|s3-load\/)).*\//);
+  const product = select(/^(?!test\/|deploy\/|bench\/(?!placement\/|s3-load\/)).*\//);
 
   test("respects the layers", () => {
     expect(findLayerViolations(product, LAYERS)).toEqual([]);

@@ -8,7 +8,7 @@
  */
 import type { ChildProcess } from "node:child_process";
 import { readFile, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { isAbsolute, join } from "node:path";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
@@ -38,7 +38,7 @@ interface Reply {
 
 /** Symbolic links are not resolved, so that a daemon restarts with the build that is installed. */
 export function kelpProgram(): readonly [string, string] {
-  return [process.execPath, process.argv[1] ?? ""];
+  return [isAbsolute(process.argv0) ? process.argv0 : process.execPath, process.argv[1] ?? ""];
 }
 
 const pidPath = (directory: string): string => join(directory, "agent.pid");

@@ -1,13 +1,14 @@
 /** `--systemd`: runs a host's daemons as a sandboxed service, and each server under its own user. */
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
-import { existsSync, readdirSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { IDENTITY_FILE } from "../../osd/daemon/data-directory.ts";
 import { addressOf } from "../layout/daemons.ts";
-import { withDirectoryErrors } from "../layout/data-directory.ts";
+import { readJoinedLayout, withDirectoryErrors } from "../layout/data-directory.ts";
 import { kindOf, type Layout, layoutPath, listMetadataDisks } from "../layout/layout.ts";
 import { holdsOnlyMetadata } from "../layout/preflight.ts";
 import { runnerSocketOf } from "./isolated-server.ts";
@@ -21,6 +22,36 @@ const USER = "kelp";
 const serverNameOf = (role: ServiceRole): string => `kelp-${role}`;
 const NOBODY = 65_534;
 const FIRST_UNPRIVILEGED_PORT = 1_024;
+
+/** True if root runs a package with its own Node, and systemd can take the host in `directory`. */
+export function usesSystemdByDefault(directory: string): boolean {
+  return (
+    process.execPath === fileURLToPath(new URL("../../../libexec/node", import.meta.url)) &&
+    process.getuid?.() === 0 &&
+    existsSync("/run/systemd/system") &&
+    (readInstalledUnit()?.directory ?? directory) === directory
+  );
+}
+
+function readInstalledUnit(): { text: string; directory: string } | undefined {
+  const path = join(UNIT_DIRECTORY, UNIT);
+  const text = existsSync(path) ? readFileSync(path, "utf8") : "";
+  const layout = /^ConditionPathExists=(.+)$/m.exec(text)?.[1]?.replaceAll("%%", "%");
+  return layout === undefined ? undefined : { text, directory: dirname(layout) };
+}
+
+/** Updates the units after an upgrade, if they run this installation. Restarts nothing. */
+export async function refreshUnits(): Promise<void> {
+  const unit = readInstalledUnit();
+  if (!unit?.text.includes(`\nExecStart=${formatCommand(kelpProgram())} `)) return;
+  const layout = readJoinedLayout(unit.directory);
+  if (layout === undefined) throw usageError(`${layoutPath(unit.directory)} is missing`);
+  await writeUnits(unit.directory, layout);
+  // This starts any new units that the running service wants.
+  if (isServiceActive()) run(["systemctl", "start", UNIT]);
+}
+
+const isServiceActive = () => tryRun(["systemctl", "is-active", "--quiet", UNIT]) === undefined;
 
 /** Throws if the unit could not be installed or would not start. */
 export function requireSystemd(): void {
@@ -38,27 +69,32 @@ export function requireSystemd(): void {
 
 /** Installs or updates the units, and starts the service unless it is running. */
 export async function installUnit(directory: string, layout: Layout): Promise<void> {
+  const isActive = isServiceActive();
+  if (!isActive && (await findServicePid(directory)) !== undefined) {
+    throw usageError("the daemons are running outside systemd; stop them with kelp down first");
+  }
+  await writeUnits(directory, layout);
+  if (!isActive) run(["chown", "-R", "--", `${USER}:`, directory, ...listOsdDisks(layout)]);
+  run(["systemctl", "enable", "--now", UNIT]);
+}
+
+/** Creates the units and their users. */
+async function writeUnits(directory: string, layout: Layout): Promise<void> {
   const units = new Map([
     ...SERVICE_ROLES.flatMap((role) => formatServerUnits(role, directory, layout)),
     ...formatDashboardUnits(layout),
     [UNIT, formatUnit(kelpProgram(), directory, layout)],
   ]);
-  const isActive = tryRun(["systemctl", "is-active", "--quiet", UNIT]) === undefined;
-  if (!isActive && (await findServicePid(directory)) !== undefined) {
-    throw usageError("the daemons are running outside systemd; stop them with kelp down first");
-  }
   for (const user of [USER, ...SERVICE_ROLES.map(serverNameOf)]) {
     if (tryRun(["id", user]) === undefined) continue;
     const account = ["--home-dir", directory, "--shell", "/usr/sbin/nologin", user];
     run(["useradd", "--system", "--user-group", "--no-create-home", ...account]);
   }
-  if (!isActive) run(["chown", "-R", "--", `${USER}:`, directory, ...listOsdDisks(layout)]);
   for (const [name, text] of units) {
     const path = join(UNIT_DIRECTORY, name);
     await withDirectoryErrors(path, () => writeDurableFile(path, text, { mode: WORLD_READABLE }));
   }
   run(["systemctl", "daemon-reload"]);
-  run(["systemctl", "enable", "--now", UNIT]);
 }
 
 /** The service can write host.json, so root must not give it a directory only because it is listed. */
@@ -87,6 +123,8 @@ Description=Kelp object store
 Wants=network-online.target ${sockets}
 After=network-online.target local-fs.target time-sync.target ${sockets}
 ConditionPathExists=${layoutPath(directory).replaceAll("%", "%%")}
+# Removing the package keeps this unit.
+AssertFileIsExecutable=${program[0]?.replaceAll("%", "%%")}
 ${formatDashboardDependency(member)}
 [Service]
 ExecStart=${formatCommand(command)}

@@ -7,7 +7,7 @@ import {
   ParentSupervisor,
   runService,
 } from "../../../agent/host/service.ts";
-import { installUnit, requireSystemd } from "../../../agent/host/systemd.ts";
+import { installUnit, refreshUnits, requireSystemd } from "../../../agent/host/systemd.ts";
 import {
   DEFAULT_HOST_DIRECTORY,
   HOST_DIRECTORY_HELP,
@@ -37,12 +37,14 @@ function declareAgent(program: Command) {
     .option("--detach", "run in the background")
     .addOption(new Option("--systemd", "install and start a systemd service").conflicts("detach"))
     .addOption(new Option("--isolate-servers", "start servers through their units").hideHelp())
+    .addOption(new Option("--refresh-units", "update the units after an upgrade").hideHelp())
     .addOption(new Option("--runner", "run one server for --isolate-servers").hideHelp())
     .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp());
 }
 
 async function run(flags: Flags, version: string): Promise<void> {
   if (flags.runner) return await runIsolated(kelpProgram());
+  if (flags.refreshUnits) return await refreshUnits();
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
   const layout = readJoinedLayout(directory);
   if (layout === undefined) {

@@ -8,7 +8,7 @@ import { listPools } from "../../../admin/view/pools.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import { bootstrapHost, joinHost, waitForDaemons } from "../../../agent/host/setup.ts";
-import { installUnit, requireSystemd } from "../../../agent/host/systemd.ts";
+import { installUnit, requireSystemd, usesSystemdByDefault } from "../../../agent/host/systemd.ts";
 import { endpointsOf, S3_PORT } from "../../../agent/layout/daemons.ts";
 import {
   DEFAULT_HOST_DIRECTORY,
@@ -58,7 +58,11 @@ const addSetupOptions = optionGroup((command) =>
     .option("--no-nbd", "run no NBD server for volumes")
     .option("--no-nfs", "run no NFS server for file systems")
     .option("--dir <path>", HOST_DIRECTORY_HELP)
-    .option("--systemd", "run as a systemd service that starts at boot")
+    .option(
+      "--systemd",
+      "run as a systemd service that starts at boot (default: as root, from a package)",
+    )
+    .option("--no-systemd", "run in the background instead")
     .option("--json", "print the result as JSON"),
 );
 
@@ -156,6 +160,7 @@ async function readToken(argument: string | undefined, tokenFile?: string): Prom
 /** Sets the host up, starts its daemons unless they are running, and waits until they are ready. */
 async function startHost(flags: SetupFlags, setUp: (directory: string) => Promise<JoinedLayout>) {
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
+  flags.systemd ??= usesSystemdByDefault(directory);
   if (flags.systemd) requireSystemd();
   const layout = await withDirectoryErrors(directory, () => setUp(directory));
   notify(`starting the daemons of ${layout.member.name}`);
