@@ -10,6 +10,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { configError } from "../../cluster/base/error.ts";
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { PATHS, SERVER_PATHS, SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";
@@ -44,6 +45,9 @@ const USER_REVISION_MARGIN = 1_000_000;
 /** Long, because loading a large tree blocks the event loop, so the client cannot send pings. */
 const SESSION_TIMEOUT_MS = 600_000;
 
+/** A last change to the recovered tree, with the cluster key. No controller is running. */
+export type TreeEdit = (access: ControllerAccess) => Promise<void>;
+
 export interface RecoveryInput {
   readonly keyring: Keyring;
   readonly extracts: readonly OsdExtract[];
@@ -51,6 +55,7 @@ export interface RecoveryInput {
   readonly snapshot: TreeSnapshot | undefined;
   /** The path in the daemons' connect string, or empty. */
   readonly chroot: string;
+  readonly edit?: TreeEdit | undefined;
 }
 
 export interface RecoveryReport extends Pick<MergedMap, "stranded"> {
@@ -88,7 +93,8 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
   const { zxid, droppedSessions, droppedEphemerals } = restored;
   const store = new MemoryStore();
   await writeRestoredTree(store, restored);
-  const { lastWritten, ...outcome } = await withMonitor(store, input, async (client) => {
+  const { lastWritten, ...outcome } = await withMonitor(store, input, async (session) => {
+    const { client } = session;
     const access = { client, acl: client.aclFor(PATHS.map) };
     const found = await initCluster(client, { id: cluster, wallMs: createdMs });
     if (found.cluster.id !== cluster) {
@@ -103,6 +109,7 @@ export async function recoverCluster(input: RecoveryInput): Promise<RecoveredClu
     for (const path of Object.values(SERVER_PATHS).flat()) await ensurePath(client, path);
     const userCount = (await readUserNames({ client })).length;
     const missing = findMissingOsds(map, extracts);
+    await input.edit?.(session);
     const lastWritten = client.lastZxid;
     // Closing the monitor does not write a checkpoint, so wait for one.
     for await (const _ of new CheckpointReader(store, clock, lastWritten)) break;
@@ -166,7 +173,7 @@ async function invalidateCredentialCaches(client: ZooKeeperClient): Promise<void
 async function withMonitor<T>(
   store: KvStore,
   { keyring: given, chroot }: RecoveryInput,
-  body: (client: ZooKeeperClient) => Promise<T>,
+  body: (session: ControllerAccess) => Promise<T>,
 ): Promise<T> {
   const text = `dataDir=/\nclientPort=2181\nmaxSessionTimeout=${SESSION_TIMEOUT_MS}\n`;
   const cfg = { ...parseZooCfg({ path: "zoo.cfg", text }), maxTreeBytes: Number.MAX_SAFE_INTEGER };
@@ -194,7 +201,7 @@ async function withMonitor<T>(
       await createChroot().finally(() => root.close());
     }
     const client = openCoordinator({ ...session, coordinator: clientAddress + chroot });
-    return await body(client).finally(() => client.close());
+    return await body({ client, keyring }).finally(() => client.close());
   };
   return await Promise.race([run(), failed]).finally(() => shutdown.close());
 }

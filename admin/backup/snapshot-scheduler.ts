@@ -11,7 +11,7 @@ import { formatTime } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
-import { CREDENTIALS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import { CREDENTIALS_PATH, HOSTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -44,7 +44,7 @@ export class SnapshotScheduler {
   #isStopped = false;
   /** The newest snapshot in `pool`, once that pool has been listed. */
   #known: { readonly pool: PoolId; readonly newest: StoredSnapshot | undefined } | undefined;
-  /** The zxid of the last change to users, credentials or settings. Cleared when a watch fires. */
+  /** The zxid of the last change to hosts, users, credentials or settings. Cleared when a watch fires. */
   #changedZxid: Promise<number> | undefined;
   #failingSinceMs: number | undefined;
   readonly #alert: AlertReporter;
@@ -110,6 +110,7 @@ export class SnapshotScheduler {
     const ageMs = Math.abs(this.#context.client.clock.wallMs() - newest.createdMs);
     if (ageMs >= this.#context.settings().snapshotInterval) return true;
     this.#changedZxid ??= Promise.all([
+      this.#watchChanges(HOSTS_PATH, 0),
       this.#watchChanges(PATHS.user, 0),
       this.#watchChanges(PATHS.config, 2),
       this.#watchChanges(CREDENTIALS_PATH, 0),

@@ -5,9 +5,11 @@
 
 import { randomBytes } from "node:crypto";
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal, ROLES } from "../../cluster/base/principal.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
+import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import {
   type CredentialRecord,
   CredentialStore,
@@ -21,7 +23,9 @@ import {
   readCredential,
   SHARED_ROLES,
 } from "../../cluster/coordination/credential-store.ts";
+import { findOrRestoreHost } from "../../cluster/coordination/host-osds.ts";
 import {
+  DEFAULT_TOKEN_ROLES,
   HOST_ROLES,
   type HostRole,
   readJoinedHosts,
@@ -195,13 +199,17 @@ export const createJoinToken = defineOperation({
   summary: "Create a token with which hosts can join",
   allow: [],
   input: {
-    roles: json.array(json.enum(HOST_ROLES)),
+    roles: json.optional(json.array(json.enum(HOST_ROLES))),
     lifetimeMs: json.integer({ minimum: 1, maximum: MAX_TOKEN_LIFETIME_MS }),
     uses: json.optional(json.integer({ minimum: 1 })),
+    host: json.optional(text),
   },
-  run: ({ session }, { roles, lifetimeMs, uses = roles.includes("monitor") ? 1 : undefined }) =>
-    createToken(session, roles, lifetimeMs, uses),
-  audit: ({ roles }, { id }) => `created join token ${id} for the roles ${roles.join(", ")}`,
+  run: (
+    { session },
+    { roles, lifetimeMs, host, uses = roles?.includes("monitor") ? 1 : undefined },
+  ) => createToken(session, roles, lifetimeMs, uses, host),
+  audit: ({ host }, { id, roles }) =>
+    `created join token ${id} for ${host ? `host ${host} with ` : ""}the roles ${roles.join(", ")}`,
 });
 
 export const removeJoinToken = defineOperation({
@@ -220,12 +228,16 @@ export const removeJoinToken = defineOperation({
   audit: (_, { id }) => `revoked join token ${id}`,
 });
 
-/** The token lists hosts that hold the cluster key, those with a running agent first. */
+/**
+ * The token lists hosts that hold the cluster key, those with a running agent first. With
+ * `hostName`, it lets that host rejoin once, with the roles in its record.
+ */
 export async function createToken(
   { client, keyring }: ControllerAccess,
-  roles: readonly HostRole[],
+  wanted: readonly HostRole[] | undefined,
   lifetimeMs: number,
-  usesLeft?: number,
+  uses?: number,
+  hostName?: string,
 ) {
   const running = await readRegistrations(client, "agent");
   const servers = [...(await readJoinedHosts(client))]
@@ -237,12 +249,23 @@ export async function createToken(
     const hint = "Hosts can only join a cluster that kelp bootstrap created.";
     throw errorWithHint("REJECTED", "this cluster has no host that accepts joins", hint);
   }
+  const host = hostName === undefined ? undefined : await requireHost(client, hostName, wanted);
+  const [roles, usesLeft] = host ? [host.roles, 1] : [wanted ?? DEFAULT_TOKEN_ROLES, uses];
   const secret = randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
-  await storeToken({ client, keyring }, secret, { roles, expiresAtMs, usesLeft });
+  await storeToken({ client, keyring }, secret, { roles, expiresAtMs, usesLeft, hostId: host?.id });
   const authority = Buffer.from(keyIdOf((await keyring.authority()).certificate.publicKey), "hex");
-  const token = formatToken({ authority, secret, roles, servers });
+  const token = formatToken({ authority, secret, roles, servers, host });
   return { id: tokenIdOf(secret), token, roles, expiresAtMs, usesLeft };
+}
+
+async function requireHost(client: Session["client"], name: string, roles?: readonly HostRole[]) {
+  const host = await findOrRestoreHost(client, name, roles ?? DEFAULT_TOKEN_ROLES);
+  if (!host) throw refusalError(`host ${name} does not exist`, "List the hosts with kelp host ls.");
+  if (roles && roles.join() !== host.roles.join()) {
+    throw usageError(`${name} rejoins with its roles ${host.roles.join()}; omit --roles`);
+  }
+  return { ...host, name, cluster: assertDefined(await readCluster(client), "the cluster").id };
 }
 
 async function commit(

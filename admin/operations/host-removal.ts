@@ -12,6 +12,7 @@ import {
   runAgentCommand,
 } from "../../cluster/coordination/agent-requests.ts";
 import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { findHostOsds } from "../../cluster/coordination/host-osds.ts";
 import {
   deleteHost,
   type HostRecord,
@@ -22,8 +23,6 @@ import {
 } from "../../cluster/coordination/host-store.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
-import type { OsdInfo } from "../../cluster/map/osd-info.ts";
-import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { isInState } from "../../cluster/map/pg-state.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { count, json, text } from "../view/json-schema.ts";
@@ -57,7 +56,7 @@ async function planRemoval(
   client.followEnsemble();
   const hosts = await readJoinedHosts(client);
   const host = hosts.get(name);
-  const listOsds = async () => findOsds(await context.map(), name, host);
+  const listOsds = async () => findHostOsds(await context.map(), name, host);
   const osds = [...(await listOsds()).keys()];
   const hasBucket = async () => listEmptyHosts((await context.map()).crush).includes(name);
   if (host === undefined && osds.length === 0 && !(await hasBucket())) {
@@ -110,13 +109,6 @@ async function remove(context: OperationContext, name: string, timeoutMs = DEFAU
   }
   if (host !== undefined) await forgetHost(context, name, agent);
   return result;
-}
-
-/** An OSD that has never booted has no host in the map, and is recognized by its UUID. */
-function findOsds(map: OsdMap, name: string, host: HostRecord | undefined): Map<OsdId, OsdInfo> {
-  const isOwn = (info: OsdInfo): boolean =>
-    info.host === "" ? host?.stores.includes(info.uuid) === true : info.host === name;
-  return new Map([...map.osds].filter(([, info]) => isOwn(info)));
 }
 
 /** The other host must be running, because its agent takes over the monitor and admits hosts. */

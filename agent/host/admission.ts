@@ -40,6 +40,7 @@ import {
   type JoinRequest,
   type JoinResult,
 } from "./join-protocol.ts";
+import { type AdmittedHost, readmitHost } from "./readmission.ts";
 
 export const DEFAULT_TOKEN_LIFETIME_MS = 86_400_000;
 
@@ -57,9 +58,9 @@ export async function handleJoin(
     return { type: "refused", message: "the cluster key is being rotated; join afterwards" };
   }
   try {
-    const message = await checkToken(context, request, source);
-    if (message !== undefined) return { type: "refused", message };
-    const result = await admitHost(context, request, request.token);
+    const token = await checkToken(context, request, source);
+    if (typeof token === "string") return { type: "refused", message: token };
+    const result = await admitHost(context, request, request.token, token.hostId);
     if (result.type === "granted") await auditJoin(context, request);
     return result;
   } catch (error) {
@@ -77,7 +78,7 @@ async function auditJoin(access: ControllerAccess, { name, address, roles, token
   );
 }
 
-/** Returns the reason that the token does not permit the request (invariant S5). */
+/** Returns the token's record, or the reason that it does not permit the request (invariant S5). */
 async function checkToken(
   { client, keyring }: ControllerAccess,
   request: JoinRequest,
@@ -93,22 +94,39 @@ async function checkToken(
   const denied = needed.find((role) => !token.roles.includes(role));
   if (denied !== undefined) return `the token does not grant the ${denied} role`;
   // The address goes into the servers' certificates, so it must be the source of the request.
-  if (request.address === source) return undefined;
+  if (request.address === source) return token;
   return `the request came from ${source}, not from ${request.address}; hosts must not be behind NAT`;
 }
 
-/** Only the first host has no token. */
+/** Only the first host has no token. `hostId` names the existing host that the token is for. */
 export async function admitHost(
   context: AdmissionContext,
   applicant: Applicant,
   token?: Uint8Array,
+  hostId?: number,
 ): Promise<JoinResult> {
-  const { client, keyring, cluster, coordinator, externalTls } = context;
-  const { name } = applicant;
-  const host = await withRetries(client, () => recordHost(context, applicant, token));
-  if (typeof host === "string") return { type: "refused", message: host };
+  const admitted = await (hostId === undefined
+    ? enrollHost(context, applicant, token)
+    : readmitHost(context, applicant, { hostId, token }));
+  if (typeof admitted === "string") return { type: "refused", message: admitted };
+  return { type: "granted", ...(await grantHost(context, applicant.name, admitted)) };
+}
+
+async function enrollHost(access: ControllerAccess, applicant: Applicant, token?: Uint8Array) {
+  const host = await withRetries(access.client, () => recordHost(access, applicant, token));
+  if (typeof host === "string") return host;
   const osds = [];
-  for (const uuid of host.stores) osds.push(await enrollOsd(context, name, uuid));
+  for (const uuid of host.stores) osds.push(await enrollOsd(access, applicant.name, uuid));
+  return { host, osds };
+}
+
+/** Issues the credentials of the host's agent and servers. */
+export async function grantHost(
+  context: AdmissionContext,
+  name: string,
+  { host, osds, absentOsds }: AdmittedHost,
+): Promise<Grant> {
+  const { keyring, cluster, coordinator, externalTls } = context;
   const hasKey = host.roles.includes("monitor");
   const credentials = new Map<"agent" | ServiceRole, string>();
   if (!hasKey)
@@ -117,7 +135,6 @@ export async function admitHost(
     credentials.set(role, await issueDaemonCredential(context, role, name, [host.address]));
   }
   return {
-    type: "granted",
     cluster,
     id: host.id,
     coordinator,
@@ -126,6 +143,7 @@ export async function admitHost(
     clusterKey: hasKey ? keyring.clusterKey : undefined,
     credentials,
     osds,
+    absentOsds,
   };
 }
 
@@ -164,11 +182,17 @@ function checkRepeat(applicant: Applicant, name: string, host: HostRecord): Host
 async function findConflict({ client }: ControllerAccess, applicant: Applicant, hosts: Hosts) {
   const { name, address } = applicant;
   const advice = "choose another name with --name";
-  if (hosts.has(name)) return `host ${name} already exists; ${advice}, or run kelp host rm ${name}`;
+  if (hosts.has(name))
+    return `host ${name} already exists; ${advice}, or rejoin it with a token from kelp token create --host ${name}`;
   const [owner] = [...hosts].find(([, host]) => host.address === address) ?? [];
   if (owner !== undefined) return `${address} belongs to host ${owner}; run kelp host rm ${owner}`;
   if (hosts.size >= MAX_JOINED_HOSTS) return `the limit of ${MAX_JOINED_HOSTS} hosts is reached`;
-  const { crush } = await readLatestMap(client);
+  const { crush, osds } = await readLatestMap(client);
+  // A secret that a rejoin has replaced still derives the UUIDs of that host's OSDs (invariant S14).
+  const stores = new Set(deriveStores(applicant));
+  if ([...osds.values()].some(({ uuid }) => stores.has(uuid))) {
+    return "this join was superseded by a rejoin; delete join.pending in the host's directory";
+  }
   if (name === DEFAULT_ROOT || findIdByName(crush.itemNames, name) !== undefined) {
     return `the CRUSH map already has an item named ${name}; ${advice}`;
   }

@@ -14,6 +14,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import {
   renewIfDue,
+  renewIfExpired,
   startCredentialRenewal,
 } from "../../cluster/coordination/credential-renewal.ts";
 import type { EnrolledOsd } from "../../cluster/coordination/host-osds.ts";
@@ -30,7 +31,14 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
-import { addressOf, LAYER, listListeners, portOf, serverLineOf } from "../layout/daemons.ts";
+import {
+  addressOf,
+  definitionOf,
+  LAYER,
+  listListeners,
+  portOf,
+  serverLineOf,
+} from "../layout/daemons.ts";
 import { saveCredential, writeConfigFiles } from "../layout/data-directory.ts";
 import { openKeyring } from "../layout/keyring.ts";
 import {
@@ -68,7 +76,7 @@ const RENEWAL_INTERVAL_MS = 10_000;
 const SESSION_CLOSE_TIMEOUT_MS = 1_000;
 const DELETE = { recursive: true, force: true } as const;
 
-interface OsdDisks {
+export interface OsdDisks {
   readonly disk: string;
   readonly metadataDisk?: string | undefined;
 }
@@ -117,7 +125,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     if (keyring.hasClusterKey) await this.#startCoordinating(fail);
     await this.listen();
     this.#reconcileForever().catch(fail);
-    this.#renewServersForever().catch(fail);
+    this.#renewForever().catch(fail);
   }
 
   override async close(): Promise<void> {
@@ -269,16 +277,25 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     new MemberList({ client, path: HOSTS_PATH, onChange: onHosts, onFailure: fail });
   }
 
-  /** A server that runs as another user can renew only its temporary copy of its credential. */
-  async #renewServersForever(): Promise<void> {
-    const renew = async (name: string): Promise<void> => {
-      const keyring = await openKeyring(credentialPath(this.options.directory, name));
-      keyring.revocations = this.options.keyring.revocations;
-      await renewIfDue({ client: this.#client, keyring });
-    };
+  /**
+   * Renews a credential where its daemon cannot. An expired credential cannot connect, and a server
+   * that runs as another user can renew only its temporary copy.
+   */
+  async #renew(name: string): Promise<void> {
+    const { directory, keyring: own, notify } = this.options;
+    const client = this.#client;
+    const keyring = await openKeyring(credentialPath(directory, name));
+    keyring.revocations = own.revocations;
+    if (own.hasClusterKey && (await renewIfExpired({ client, keyring: own }, keyring))) {
+      notify(`renewed the expired certificate of ${name}`);
+      await this.handle({ type: "restartDaemon", name });
+    } else if (definitionOf(name).layer === LAYER.server) await renewIfDue({ client, keyring });
+  }
+
+  async #renewForever(): Promise<void> {
     while (!this.#isClosing) {
-      for (const { name } of this.listDaemons().filter(({ layer }) => layer === LAYER.server)) {
-        await renew(name).catch((error: unknown) => {
+      for (const { name } of this.listDaemons().filter(({ name }) => definitionOf(name).role)) {
+        await this.#renew(name).catch((error: unknown) => {
           if (!isExpected(error)) throw error;
           this.#options.log.warn(`cannot renew the certificate of ${name}: ${error.message}`);
         });

@@ -13,7 +13,7 @@ import {
   secretCodec as secret,
 } from "../../cluster/coordination/join-tokens.ts";
 import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
-import { osdIdCodec } from "../../cluster/map/osd-info.ts";
+import { MAX_OSD_COUNT, osdIdCodec } from "../../cluster/map/osd-info.ts";
 import {
   bytes,
   type Codec,
@@ -33,7 +33,7 @@ import {
 import { versioned } from "../../cluster/wire/versioned.ts";
 
 export const JOIN_PORT = 6787;
-export const MAX_REQUEST_SIZE = 1 << 10;
+export const MAX_REQUEST_SIZE = 8 << 10;
 export const MAX_RESPONSE_SIZE = 1 << 20;
 const LENGTH_SIZE = 4;
 
@@ -42,6 +42,7 @@ export function isHostName(text: string): boolean {
   return /^[a-z0-9][a-z0-9-]{0,39}$/.test(text);
 }
 
+const storeUuid = checked(str, (text) => (/^[\w-]{1,64}$/.test(text) ? text : undefined));
 const applicant = {
   name: checked(str, (text) => (isHostName(text) ? text : undefined)),
   address,
@@ -49,8 +50,10 @@ const applicant = {
   disks: checked(u32, (count) => (count <= MAX_DISKS_PER_JOIN ? count : undefined)),
   /** Chosen by the joining host, which must present it again to repeat the join. */
   hostSecret: secret,
+  /** The store UUIDs on the disks of a rejoining host, which gets no new OSDs. */
+  stores: optional(list(storeUuid, { max: MAX_DISKS_PER_JOIN })),
 };
-export const joinRequest = versioned(2, record({ token: secret, ...applicant }));
+export const joinRequest = versioned(3, record({ token: secret, ...applicant }));
 export type JoinRequest = TypeOf<typeof joinRequest>;
 export type Applicant = Omit<JoinRequest, "token">;
 
@@ -66,11 +69,13 @@ const grant = record({
   credentials: map(oneOf("agent", ...SERVICE_ROLES), str, { max: 1 + SERVICE_ROLES.length }),
   /** One for each disk, in order. */
   osds: list(record({ osd: osdIdCodec, uuid: str, credential: str }), { max: MAX_DISKS_PER_JOIN }),
+  /** The OSDs of a rejoining host that are on none of its disks. */
+  absentOsds: optional(list(osdIdCodec, { max: MAX_OSD_COUNT })),
 });
 export type Grant = TypeOf<typeof grant>;
 
 export const joinResponse = versioned(
-  1,
+  2,
   record({
     result: union({
       granted: { id: 1, body: grant },

@@ -83,9 +83,15 @@ import { bootstrapCluster } from "../local/bootstrap.ts";
 import { SNAPSHOTS } from "../local/local-cluster.ts";
 import { admitHost } from "./admission.ts";
 import { POOL_SIZE_SETTING } from "./growth.ts";
-import { installOsd } from "./host-agent.ts";
+import { installOsd, type OsdDisks } from "./host-agent.ts";
 import { findOwnAddress, requestJoin } from "./join-client.ts";
-import { deriveStores, type Grant, isHostName, JOIN_PORT } from "./join-protocol.ts";
+import {
+  type Applicant,
+  deriveStores,
+  type Grant,
+  isHostName,
+  JOIN_PORT,
+} from "./join-protocol.ts";
 import { createSupervisor } from "./service.ts";
 
 const FIRST_HOST_ID = 1;
@@ -118,7 +124,14 @@ export interface FirstHostOptions extends SetupOptions {
   ): Promise<T>;
 }
 
-type SetupPlan = Awaited<ReturnType<typeof planSetup>>;
+export interface SetupPlan extends Pick<SetupOptions, "directory" | "notify"> {
+  readonly marker: string;
+  readonly applicant: Applicant;
+  readonly disks: readonly OsdDisks[];
+  /** The layout without membership, monitor and OSDs. */
+  readonly draft: Layout;
+  readonly isResumed: boolean;
+}
 
 export async function joinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
   const { directory } = options;
@@ -135,19 +148,30 @@ export async function joinHost(token: JoinToken, options: SetupOptions): Promise
   const plan = await planSetup("join.pending", token.roles, { ...options, address });
   return await completeSetup(plan, async (undo) => {
     options.notify(`joining as ${plan.applicant.name} at ${address}`);
-    const result = await requestJoin(token, plan.applicant).catch(async (error: unknown) => {
-      await undo();
-      throw error;
-    });
-    if (result.type === "granted") return result;
-    const reason = sanitize(result.message);
-    if (result.type === "failed") {
-      const hint = "Run the same command again to complete it.";
-      throw errorWithHint("TIMEOUT", `the join did not finish: ${reason}`, hint);
-    }
-    await undo();
-    throw new OperationError("REJECTED", `cannot join: ${reason}`);
+    return await requestGrant(token, plan, undo);
   });
+}
+
+export async function requestGrant(
+  token: JoinToken,
+  plan: SetupPlan,
+  undo: () => Promise<void>,
+): Promise<Grant> {
+  const result = await requestJoin(token, plan.applicant).catch(async (error: unknown) => {
+    await undo();
+    throw error;
+  });
+  if (result.type === "granted") return result;
+  let reason = sanitize(result.message);
+  // The cluster knows a rejoining host's disks only by their UUIDs.
+  for (const [index, uuid] of (plan.applicant.stores ?? []).entries())
+    reason = reason.replace(uuid, () => plan.disks[index]?.disk ?? uuid);
+  if (result.type === "failed") {
+    const hint = "Run the same command again to complete it.";
+    throw errorWithHint("TIMEOUT", `the join did not finish: ${reason}`, hint);
+  }
+  await undo();
+  throw new OperationError("REJECTED", `cannot join: ${reason}`);
 }
 
 export async function bootstrapHost(options: FirstHostOptions): Promise<JoinedLayout> {
@@ -247,11 +271,9 @@ async function planSetup(
   markerName: (typeof MARKERS)[number],
   offered: readonly HostRole[],
   options: SetupOptions & Pick<FirstHostOptions, "address" | "coordinator">,
-) {
-  const { directory, address, blobStore, disk: paths = [], port = S3_PORT } = options;
-  const roles = offered.filter(
-    (role) => (role !== "nbd" && role !== "nfs") || options[role] !== false,
-  );
+): Promise<SetupPlan> {
+  const { directory, notify, address, disk: paths = [] } = options;
+  const roles = acceptRoles(offered, options);
   const name = options.name ?? hostname().toLowerCase().split(".")[0] ?? "";
   if (!isHostName(name)) {
     const rule = 'up to 40 lower-case letters, digits and "-"';
@@ -280,10 +302,32 @@ async function planSetup(
       isMetadata: true,
     });
   }
+  return {
+    directory,
+    notify,
+    marker,
+    applicant,
+    disks: disks.map((disk) => ({ disk, metadataDisk })),
+    draft: await draftLayout(applicant, options),
+    isResumed: saved !== undefined,
+  };
+}
+
+export function acceptRoles(offered: readonly HostRole[], options: SetupOptions): HostRole[] {
+  return offered.filter((role) => (role !== "nbd" && role !== "nfs") || options[role] !== false);
+}
+
+/** Throws if a port is in use. A rejoining host keeps the ports of its `previous` layout. */
+export async function draftLayout(
+  { name, address, roles }: Applicant,
+  options: Pick<FirstHostOptions, "port" | "blobStore" | "coordinator">,
+  previous?: Layout,
+): Promise<Layout> {
+  const { blobStore, port = previous?.ports[`gateway.${name}`] ?? S3_PORT } = options;
   const daemons = SERVICE_ROLES.flatMap((role) =>
     roles.includes(role) ? { name: `${role}.${name}` } : [],
   );
-  const ports = { [`gateway.${name}`]: port };
+  const ports = { ...previous?.ports, [`gateway.${name}`]: port };
   const draft: Layout = {
     format: LAYOUT_FORMAT,
     cluster: "",
@@ -301,15 +345,7 @@ async function planSetup(
     listeners,
     adviseOnPort,
   );
-  return {
-    directory,
-    marker,
-    applicant,
-    disks,
-    metadataDisk,
-    draft,
-    isResumed: saved !== undefined,
-  };
+  return draft;
 }
 
 function adviseOnPort(listener: string): string {
@@ -321,7 +357,10 @@ function adviseOnPort(listener: string): string {
 }
 
 /** Returns the secret of an interrupted run. Throws if the directory has another cluster's files. */
-async function readMarker(directory: string, marker: string): Promise<Uint8Array | undefined> {
+export async function readMarker(
+  directory: string,
+  marker: string,
+): Promise<Uint8Array | undefined> {
   const secret = existsSync(marker) ? await readFile(marker) : undefined;
   if (secret?.byteLength === SECRET_SIZE) return secret;
   const found = [...MARKERS, "key", "tls", "mon.1"].find((name) =>
@@ -334,7 +373,7 @@ async function readMarker(directory: string, marker: string): Promise<Uint8Array
 }
 
 /** Returns the host's layout, without OSDs. */
-function withMembership(
+export function withMembership(
   { draft, applicant: { name, roles } }: SetupPlan,
   grant: Pick<Grant, "cluster"> & Omit<HostMembership, "name" | "hasClusterKey">,
 ): JoinedLayout {
@@ -348,11 +387,11 @@ function withMembership(
  * Runs `admit` with the directory locked and the marker written, and saves its grant. `undo`
  * restores the directory, for use when the cluster is known to be unchanged.
  */
-async function completeSetup(
+export async function completeSetup(
   plan: SetupPlan,
   admit: (undo: () => Promise<void>) => Promise<Grant & Pick<HostMembership, "serverLines">>,
 ): Promise<JoinedLayout> {
-  const { directory, marker, applicant, disks, metadataDisk, isResumed } = plan;
+  const { directory, marker, applicant, disks, isResumed } = plan;
   const isNew = !existsSync(directory);
   const lock = new AbortController();
   await createDirectory(directory);
@@ -374,10 +413,14 @@ async function completeSetup(
     let layout = withMembership(plan, grant);
     for (const [index, disk] of disks.entries()) {
       const osd = assertDefined(osds[index], "an OSD");
-      layout = await installOsd(directory, layout, { disk, metadataDisk }, osd);
+      layout = await installOsd(directory, layout, disk, osd);
     }
     await writeLayout(directory, layout);
     await rm(marker);
+    for (const osd of grant.absentOsds ?? []) {
+      plan.notify(`osd.${osd} is on none of these disks; rejoin again with its disk, or run`);
+      plan.notify(`  kelp osd replace ${osd} --disk DIR`);
+    }
     return layout;
   } finally {
     lock.abort();

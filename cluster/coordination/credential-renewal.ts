@@ -17,7 +17,7 @@ import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../zookeeper/recipe/retry.ts";
 import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
-import { readCredential, wrappedKeysOf } from "./credential-store.ts";
+import { CredentialStore, readCredential, wrappedKeysOf } from "./credential-store.ts";
 import { loginOf } from "./identity.ts";
 import { CREDENTIALS_PATH } from "./paths.ts";
 
@@ -73,6 +73,18 @@ export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
   }
   await session.keyring.install(new X509Certificate(response.der), { save: willSave });
   if (!willSave) throw configError(writeProblem);
+  return true;
+}
+
+/**
+ * Renews the expired certificate of `holder` with the cluster key of `issuer`, and returns whether
+ * it did. Throws FORBIDDEN if the credential was revoked or replaced (invariant S14).
+ */
+export async function renewIfExpired(issuer: ControllerAccess, holder: Keyring): Promise<boolean> {
+  const { credential } = holder;
+  if (!credential || expiryOf(credential.certificate) > issuer.client.clock.wallMs()) return false;
+  const renewed = await new CredentialStore(issuer).renew(credential.principal, true);
+  await holder.install(renewed, { save: true });
   return true;
 }
 

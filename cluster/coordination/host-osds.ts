@@ -5,18 +5,61 @@
 import { randomUUID } from "node:crypto";
 import { ClusterError } from "../base/error.ts";
 import { type OsdId, osdId } from "../base/ids.ts";
+import type { OsdInfo } from "../map/osd-info.ts";
+import type { OsdMap } from "../map/osd-map.ts";
 import type { AgentMessage } from "../message/agent.ts";
 import type { Command } from "../message/command.ts";
+import { parseAddress } from "../net/tcp.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { AGENT_TIMEOUT_MS, type AgentEndpoint, requestAgent } from "./agent-requests.ts";
 import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
 import { CredentialStore, type SharedRole } from "./credential-store.ts";
+import {
+  createHost,
+  type HostRecord,
+  type HostRole,
+  readHostTotals,
+  readJoinedHosts,
+} from "./host-store.ts";
 import { requireNoRotation } from "./key-rotation.ts";
+import { readLatestMap } from "./map-reader.ts";
+import { HOSTS_PATH } from "./paths.ts";
 
 export interface EnrolledOsd {
   readonly osd: OsdId;
   readonly uuid: string;
   /** The contents of the credential file. */
   readonly credential: string;
+}
+
+/** An OSD that has never booted has no host in the map, and is recognized by its UUID. */
+export function findHostOsds(map: OsdMap, name: string, host?: HostRecord): Map<OsdId, OsdInfo> {
+  const isOwn = (info: OsdInfo): boolean =>
+    info.host === "" ? host?.stores.includes(info.uuid) === true : info.host === name;
+  return new Map([...map.osds].filter(([, info]) => isOwn(info)));
+}
+
+/**
+ * Returns a host's record. A disaster recovery loses the record of a host that joined after the
+ * snapshot, so a missing one is rebuilt from the host's OSDs in the map, with `defaultRoles`.
+ */
+export async function findOrRestoreHost(
+  client: ZooKeeperClient,
+  name: string,
+  defaultRoles: readonly HostRole[],
+): Promise<HostRecord | undefined> {
+  await ensurePath(client, HOSTS_PATH);
+  for (;;) {
+    const totals = await readHostTotals(client);
+    const hosts = await readJoinedHosts(client);
+    if (hosts.has(name)) return hosts.get(name);
+    const osds = [...findHostOsds(await readLatestMap(client), name).values()];
+    const [address] = osds.flatMap((osd) => (osd.address ? parseAddress(osd.address).host : []));
+    if (!address || [...hosts.values()].some((host) => host.address === address)) return undefined;
+    const fields = { address, roles: defaultRoles, secretHash: "", stores: [], isLeaving: false };
+    await createHost(client, name, fields, totals);
+  }
 }
 
 /** Returns the command's JSON result. Throws REMOTE_FAILED if the controller rejects it. */

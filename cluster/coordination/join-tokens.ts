@@ -18,6 +18,7 @@ import {
   str,
   type TypeOf,
   tryDecode,
+  u32,
   u53,
 } from "../wire/codec.ts";
 import { extendedRecord } from "../wire/versioned.ts";
@@ -40,6 +41,8 @@ export const tokenRecord = extendedRecord(
   { hash: bytes, roles: hostRoles, expiresAtMs: u53 },
   /** How many more hosts may join. Undefined means any number. */
   { usesLeft: optional(u53) },
+  /** Set if the token lets this host rejoin, instead of admitting new hosts (invariant S14). */
+  { hostId: optional(u32) },
 );
 export type TokenGrant = Omit<TypeOf<typeof tokenRecord>, "hash">;
 
@@ -123,6 +126,9 @@ export const secretCodec = checked(bytes, (value) =>
 );
 export const addressCodec = checked(str, (text) => (isHostAddress(text) ? text : undefined));
 
+const hostIdentity = record({ cluster: str, name: str, address: addressCodec });
+export type HostIdentity = TypeOf<typeof hostIdentity>;
+
 const tokenCodec = record({
   /** The key ID of the cluster's CA. */
   authority: secretCodec,
@@ -131,6 +137,8 @@ const tokenCodec = record({
   roles: hostRoles,
   /** The addresses of hosts that accept joins. */
   servers: list(addressCodec, { max: MAX_TOKEN_SERVERS }),
+  /** Tells a rejoining host its identity. The server uses its own record. */
+  host: optional(hostIdentity),
 });
 
 export type JoinToken = TypeOf<typeof tokenCodec>;

@@ -29,9 +29,10 @@ const TOKEN = formatToken({
   secret: SECRET,
   roles: HOST_ROLES,
   servers: [HOST],
+  host: { cluster: "id", name: "host2", address: HOST },
 });
 const APPLICANT = { name: "host2", address: HOST, roles: HOST_ROLES, disks: 2, hostSecret: SECRET };
-const REQUEST = frameMessage(joinRequest, { token: SECRET, ...APPLICANT });
+const REQUEST = frameMessage(joinRequest, { token: SECRET, ...APPLICANT, stores: ["a-1", "b-2"] });
 const CREDENTIALS = new Map((["agent", ...SERVICE_ROLES] as const).map((kind) => [kind, "pem"]));
 const GRANT = Buffer.from(
   encode(joinResponse, {
@@ -43,6 +44,7 @@ const GRANT = Buffer.from(
       authority: "pem",
       credentials: CREDENTIALS,
       osds: [],
+      absentOsds: [],
     },
   }),
 );
@@ -50,14 +52,20 @@ const GRANT = Buffer.from(
 const ROUNDS_PER_CONNECTION = 5;
 
 export async function startJoinTarget(onFailure: (reason: string) => void): Promise<System> {
-  const admit = async ({ name, address, roles, disks }: JoinRequest): Promise<JoinResult> => {
+  const admit = async ({
+    name,
+    address,
+    roles,
+    disks,
+    stores = [],
+  }: JoinRequest): Promise<JoinResult> => {
     const hasValidRoles =
       roles.length <= HOST_ROLES.length && roles.every((role) => HOST_ROLES.includes(role));
     if (
       !hasValidRoles ||
       !isHostName(name) ||
       !isHostAddress(address) ||
-      disks > MAX_DISKS_PER_JOIN
+      Math.max(disks, stores.length) > MAX_DISKS_PER_JOIN
     ) {
       onFailure(`the join port accepted ${JSON.stringify({ name, address, roles, disks })}`);
     }

@@ -18,7 +18,7 @@ import { readEpochNode } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { parseDuration } from "../../args/parsers.ts";
+import { integerParser, parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
   addQueryOptions,
@@ -99,10 +99,23 @@ function registerRecovery(cluster: Command): void {
     .description(
       "Rebuild the monitors' state from stopped OSDs: the map from the OSDs, and everything " +
         "else from the newest snapshot in their pools. Needs the cluster key or an admin " +
-        "credential. Without arguments, recovers the local cluster in place. Otherwise, writes " +
+        "credential. Without arguments, recovers the local cluster in place. With --disk, " +
+        "restores and starts this joined host, so that the others can rejoin. With --out, writes " +
         "a file for kelp monitor restore. Reports what may have been lost.",
     )
     .argument("[osds...]", "OSD data directories, or files from kelp osd extract")
+    .addOption(
+      new Option("--disk <path...>", "the disks that hold this joined host's OSDs").conflicts([
+        "out",
+        "keyOut",
+        "chroot",
+        "repairMap",
+      ]),
+    )
+    .option("--port <port>", "with --disk: the S3 port, if not the default", integerParser(65_535))
+    .option("--no-nfs", "with --disk: run no NFS server")
+    .option("--systemd", "with --disk: run as a systemd service, as for kelp join")
+    .option("--no-systemd", "with --disk: run in the background instead")
     .option("--out <file>", "snapshot file to write")
     .option("--key-out <file>", "also write the cluster key, if only an admin credential is left")
     .option("--snapshot <file>", "use this file from kelp monitor backup, not the pool's snapshot")

@@ -7,12 +7,14 @@ import {
   checkSameCluster,
   type RecoveryReport,
   recoverCluster,
+  type TreeEdit,
 } from "../../../admin/backup/recover.ts";
 import {
   type SkippedSnapshot,
   type SnapshotSelection,
   selectSnapshot,
 } from "../../../admin/backup/select-snapshot.ts";
+import { recoverHost } from "../../../agent/host/rejoin.ts";
 import {
   listStores,
   readLocalLayout,
@@ -44,9 +46,14 @@ import { print } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
 import { formatFields } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
+import { notify, startHost } from "../host/setup.ts";
 import { formatZxid, readSnapshotFile } from "../monitor/backup.ts";
 
 export interface RecoverFlags extends MapFlags {
+  readonly disk?: readonly string[];
+  readonly port?: number;
+  readonly nfs?: boolean;
+  readonly systemd?: boolean;
   readonly out?: string;
   readonly keyOut?: string;
   readonly snapshot?: string;
@@ -62,8 +69,14 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
     throw usageError(`--chroot must be a path such as /storage, got "${chroot}"`);
   }
   if (flags.repairMap === true) return await repairMap(sources, flags);
+  if (flags.disk !== undefined) return await recoverJoinedHost([...flags.disk, ...sources], flags);
+  if (flags.port !== undefined || flags.nfs === false || flags.systemd !== undefined) {
+    throw usageError("--port, --no-nfs and --systemd need --disk");
+  }
   if (out === undefined ? sources.length > 0 : sources.length === 0) {
-    throw usageError("specify both the OSDs and --out, or neither for a local cluster");
+    throw usageError(
+      "specify both the OSDs and --out, or neither for a local cluster; on a joined host, use --disk",
+    );
   }
   if (flags.keyOut !== undefined && out === undefined) throw usageError("--key-out needs --out");
   try {
@@ -71,6 +84,29 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
   } catch (error) {
     throw toUsageError(error);
   }
+}
+
+async function recoverJoinedHost(sources: readonly string[], flags: RecoverFlags): Promise<void> {
+  const next = [
+    "Rejoin each other host: run kelp token create --host NAME here, and there:",
+    `  kelp join TOKEN --disk DIR...${flags.systemd ? " --systemd" : ""}`,
+  ];
+  const setUp = async (directory: string) => {
+    const keyFile = flags.keyFile ?? (process.env[KEY_FILE_VARIABLE] || keyPath(directory));
+    if (!existsSync(keyFile)) {
+      throw usageError(`${keyFile} does not exist; pass a backup of the key with --key-file`);
+    }
+    const keyring = await openKeyring(keyFile);
+    const rebuildAndReport = async (edit: TreeEdit) => {
+      const recovered = await withExtracts(sources, (all) => rebuild(all, keyring, flags, edit));
+      await print(flags, recovered.report, (report) => formatRecovery(report, next));
+      return recovered;
+    };
+    return await recoverHost({ ...flags, directory, keyring, notify, rebuild: rebuildAndReport });
+  };
+  await startHost(flags, setUp, { isRejoin: true }).catch((error: unknown) => {
+    throw toUsageError(error);
+  });
 }
 
 async function recoverToFile(
@@ -139,7 +175,12 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
   }
 }
 
-async function rebuild(extracts: readonly OsdExtract[], keyring: Keyring, flags: RecoverFlags) {
+async function rebuild(
+  extracts: readonly OsdExtract[],
+  keyring: Keyring,
+  flags: RecoverFlags,
+  edit?: TreeEdit,
+) {
   if (extracts.length === 0)
     throw refusalError("no OSD could be read", "Check the paths and disks.");
   checkSameCluster(extracts);
@@ -149,6 +190,7 @@ async function rebuild(extracts: readonly OsdExtract[], keyring: Keyring, flags:
     extracts,
     snapshot,
     chroot: flags.chroot ?? "",
+    edit,
   });
   const risks = describeRisks(recovered.report);
   if (risks.length > 0 && flags.force !== true) {

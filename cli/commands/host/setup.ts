@@ -72,7 +72,7 @@ function parseHostAddress(text: string): string {
   return text.includes(":") ? new URL(`http://[${text}]`).hostname.slice(1, -1) : text;
 }
 
-function notify(text: string): void {
+export function notify(text: string): void {
   process.stderr.write(`kelp: ${text}\n`);
 }
 
@@ -110,7 +110,8 @@ export function registerJoin(program: Command): void {
     .description(
       "Add this machine to a cluster that kelp bootstrap created, and start its daemons in " +
         "the background. The token decides which daemons it runs. If it is interrupted, run " +
-        "it again.",
+        "it again. With a token from kelp token create --host, an existing host rejoins with " +
+        "new credentials, and --disk lists the disks that hold its OSDs.",
     )
     .argument("[token]", `from kelp bootstrap or kelp token create (default: $${TOKEN_VARIABLE})`)
     .option("--token-file <path>", "read the token from a file")
@@ -121,8 +122,13 @@ export function registerJoin(program: Command): void {
     )
     .action(async (text, flags) => {
       const token = await readToken(text, flags.tokenFile);
-      const { layout } = await startHost(flags, (directory) =>
-        joinHost(token, { ...flags, directory, notify }),
+      const setUp = token.host
+        ? (await import("../../../agent/host/rejoin.ts")).rejoinHost
+        : joinHost;
+      const { layout } = await startHost(
+        flags,
+        (directory) => setUp(token, { ...flags, directory, notify }),
+        { isRejoin: token.host !== undefined },
       );
       const { address, member, daemons } = layout;
       const { name } = member;
@@ -158,7 +164,11 @@ async function readToken(argument: string | undefined, tokenFile?: string): Prom
 }
 
 /** Sets the host up, starts its daemons unless they are running, and waits until they are ready. */
-async function startHost(flags: SetupFlags, setUp: (directory: string) => Promise<JoinedLayout>) {
+export async function startHost(
+  flags: { readonly dir?: string | undefined; systemd?: boolean },
+  setUp: (directory: string) => Promise<JoinedLayout>,
+  { isRejoin = false } = {},
+) {
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
   flags.systemd ??= usesSystemdByDefault(directory);
   if (flags.systemd) requireSystemd();
@@ -168,7 +178,8 @@ async function startHost(flags: SetupFlags, setUp: (directory: string) => Promis
   else if ((await findServicePid(directory)) === undefined) await startService(directory);
   const hint = `The daemons keep trying. Their logs are in ${join(directory, "log")}.`;
   const wait = { timeoutMs: START_TIMEOUT_MS, hint, progress: new DelayedProgress() };
-  await waitForDaemons(directory, layout, wait);
+  // After a disaster recovery, the servers may need data from hosts that have yet to rejoin.
+  await waitForDaemons(directory, isRejoin ? { ...layout, daemons: osdsOf(layout) } : layout, wait);
   return { directory, layout };
 }
 

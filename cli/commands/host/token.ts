@@ -1,5 +1,5 @@
 /** `kelp token`: creates, lists and revokes the tokens with which hosts join. */
-import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import {
   createJoinToken,
   MAX_TOKEN_LIFETIME_MS,
@@ -11,6 +11,7 @@ import {
   DEFAULT_TOKEN_ROLES,
   HOST_ROLES,
   type HostRole,
+  readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
 import { listTokens } from "../../../cluster/coordination/join-tokens.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
@@ -41,17 +42,22 @@ export function registerToken(program: Command): void {
       "how many hosts may join (default: 1 with the monitor role, else any)",
       parseCount,
     )
+    .addOption(
+      new Option(
+        "--host <name>",
+        "let this existing host rejoin, with its roles and OSDs",
+      ).conflicts("uses"),
+    )
     .addHelpText("after", ROLES_HELP)
-    .action(
-      async ({ roles = DEFAULT_TOKEN_ROLES, lifetime = DEFAULT_TOKEN_LIFETIME_MS, ...flags }) => {
-        const created = await perform(flags, createJoinToken, {
-          roles,
-          lifetimeMs: lifetime,
-          uses: flags.uses,
-        });
-        await printLine(flags, created, created.token);
-      },
-    );
+    .action(async ({ roles, lifetime = DEFAULT_TOKEN_LIFETIME_MS, ...flags }) => {
+      const created = await perform(flags, createJoinToken, {
+        roles,
+        lifetimeMs: lifetime,
+        uses: flags.uses,
+        host: flags.host,
+      });
+      await printLine(flags, created, created.token);
+    });
   addQueryOptions(subcommand(token, "ls", "list the tokens that are valid")).action(list);
   addQueryOptions(subcommand(token, "rm", "revoke a token; hosts that have joined stay"))
     .alias("revoke")
@@ -64,13 +70,17 @@ export function registerToken(program: Command): void {
 
 function list(flags: MapFlags): Promise<void> {
   return withCluster(flags, async ({ client }) => {
+    const names = new Map([...(await readJoinedHosts(client))].map(([name, { id }]) => [id, name]));
     const tokens = [...(await listTokens(client))]
-      .map(([id, { roles, expiresAtMs, usesLeft }]) => ({ id, roles, expiresAtMs, usesLeft }))
+      .map(([id, { roles, expiresAtMs, usesLeft, hostId }]) => {
+        const host = hostId === undefined ? undefined : (names.get(hostId) ?? "a removed host");
+        return { id, roles, expiresAtMs, usesLeft, host };
+      })
       .filter(({ expiresAtMs }) => expiresAtMs > Date.now());
     const columns = ["ID", "ROLES", "USES LEFT", "EXPIRES (UTC)"].map((title) => ({ title }));
     const rows = tokens.map((each) => [
       each.id,
-      each.roles.join(),
+      each.host ? `rejoin of ${each.host}` : each.roles.join(),
       `${each.usesLeft ?? "any"}`,
       formatTime(each.expiresAtMs),
     ]);

@@ -1,7 +1,9 @@
 /** `kelp osd mkfs`, `fsck` and `extract`: offline operations on an OSD's data directory. */
+import { join } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
 import { changeMap } from "../../../admin/operations/cluster.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
+import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
 import {
@@ -9,6 +11,7 @@ import {
   OperationError,
   toUsageError,
 } from "../../../cluster/base/operation-error.ts";
+import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
 import {
   attachMetadataDevice,
   claimDirectory,
@@ -85,21 +88,37 @@ function registerExtract(osd: Command): void {
       "Copy a stopped OSD's cluster map and its replicas of the monitors' snapshots to a file, " +
         "for kelp cluster recover on another host. The snapshots stay encrypted.",
     )
-    .requiredOption("--dir <path>", "OSD data directory")
-    .requiredOption("--out <file>", "file to write")
+    .requiredOption("--dir <path...>", "OSD data directories")
+    .requiredOption("--out <path>", 'file to write; a directory with several OSDs or a final "/"')
     .option("--json", "print the result as JSON")
     .action(async (flags) => {
-      const { encodeExtract, openExtract } = await import("../../../admin/backup/osd-extract.ts");
-      const extract = await openExtract(flags.dir).catch((error: unknown) => {
-        throw toUsageError(error);
-      });
-      await writeOutputFile(flags.out, encodeExtract(extract)).finally(() => extract.close());
-      const { osd, map, parts } = extract;
-      const result = { osd, epoch: map?.epoch ?? 0, snapshotParts: parts.length, file: flags.out };
-      await print(flags, result, ({ epoch, file }) => [
-        `osd.${osd}: wrote epoch ${epoch} and ${formatQuantity(parts.length, "snapshot part")} to ${file}\n`,
-      ]);
+      const isDirectory = flags.dir.length > 1 || flags.out.endsWith("/");
+      const results: Awaited<ReturnType<typeof writeExtract>>[] = [];
+      for (const source of flags.dir)
+        results.push(await writeExtract(source, flags.out, isDirectory));
+      await print(flags, isDirectory ? results : results[0], () =>
+        results.map(
+          ({ osd, epoch, snapshotParts, file }) =>
+            `osd.${osd}: wrote epoch ${epoch} and ${formatQuantity(snapshotParts, "snapshot part")} to ${file}\n`,
+        ),
+      );
     });
+}
+
+async function writeExtract(source: string, out: string, isDirectory: boolean) {
+  const { encodeExtract, openExtract } = await import("../../../admin/backup/osd-extract.ts");
+  const extract = await openExtract(source).catch((error: unknown) => {
+    throw toUsageError(error);
+  });
+  try {
+    const { osd, map, parts } = extract;
+    const file = isDirectory ? join(out, `osd.${osd}.extract`) : out;
+    if (isDirectory) await withDirectoryErrors(out, () => createDirectory(out));
+    await writeOutputFile(file, encodeExtract(extract));
+    return { osd, epoch: map?.epoch ?? 0, snapshotParts: parts.length, file };
+  } finally {
+    await extract.close();
+  }
 }
 
 async function runMkfs(flags: MkfsFlags): Promise<void> {

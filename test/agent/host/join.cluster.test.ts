@@ -1,7 +1,7 @@
-/** Joins against a real monitor and controller in this process (invariant S5). */
+/** Joins against a real monitor and controller in this process (invariants S5 and S14). */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
@@ -11,17 +11,26 @@ import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts"
 import type { Applicant, Grant, JoinResult } from "../../../agent/host/join-protocol.ts";
 import { JOIN_PORT } from "../../../agent/host/join-protocol.ts";
 import { JoinServer, MAX_CONNECTIONS_PER_WINDOW } from "../../../agent/host/join-server.ts";
+import { rejoinHost } from "../../../agent/host/rejoin.ts";
+import { joinHost } from "../../../agent/host/setup.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { checkRevocation } from "../../../cluster/auth/revocations.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { mayUseName } from "../../../cluster/base/principal.ts";
 import { readClusterLog } from "../../../cluster/coordination/cluster-log.ts";
+import { readCluster } from "../../../cluster/coordination/cluster-node.ts";
+import {
+  loadRevocations,
+  renewIfExpired,
+} from "../../../cluster/coordination/credential-renewal.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import {
   HOST_ROLES,
   type HostRole,
   readJoinedHosts,
+  updateHost,
 } from "../../../cluster/coordination/host-store.ts";
 import {
   formatToken,
@@ -40,6 +49,7 @@ import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 const directory = useTemporaryDirectory(beforeEach);
 let cluster: SecureCluster;
 let server: JoinServer;
+let clusterId: string;
 let count = 0;
 /** Replaces the server's result, after the request has taken effect. */
 let intercept: (result: JoinResult) => JoinResult;
@@ -47,13 +57,13 @@ let intercept: (result: JoinResult) => JoinResult;
 /** Hosts use fixed ports, so each gets a loopback address that no other test has. */
 const newAddress = (): string => `127.79.${process.pid % 250}.${++count}`;
 const FIRST = newAddress();
-const context = () => ({ ...cluster.owner, cluster: "id", coordinator: cluster.coordinator });
+const context = () => ({ ...cluster.owner, cluster: clusterId, coordinator: cluster.coordinator });
 const fail = (error: unknown) => expect.unreachable(String(error));
 
 function newApplicant(fields: Partial<Applicant> = {}): Applicant {
   const address = newAddress();
   const hostSecret = randomBytes(16);
-  return { name: `host${count}`, address, roles: ["osd"], disks: 1, hostSecret, ...fields };
+  return { name: `node${count}`, address, roles: ["osd"], disks: 1, hostSecret, ...fields };
 }
 
 async function newToken(
@@ -108,6 +118,7 @@ async function expectRefusal(message: RegExp, token: JoinToken | string, ...args
 
 beforeAll(async () => {
   cluster = await SecureCluster.start();
+  clusterId = assertDefined(await readCluster(cluster.owner.client), "the cluster").id;
   await ensurePath(cluster.owner.client, HOSTS_PATH);
   await admitHost(context(), newApplicant({ name: "first", address: FIRST, roles: HOST_ROLES }));
   server = new JoinServer({
@@ -333,6 +344,135 @@ test("a repeated join gets the same host and OSD", async () => {
   }
   expect(grants).toEqual([expect.anything(), grants[0]]);
   await expectRefusal(/with other options/, token, "--address", address, "--name", "other");
+});
+
+describe("a rejoin", () => {
+  async function tokenFor(host: string, ...args: string[]): Promise<JoinToken> {
+    const { out, err } = await kelp("token", "create", "--host", host, ...args);
+    return { ...assertDefined(parseToken(out.trim()), err), servers: [FIRST] };
+  }
+
+  /** Joins a host with two OSDs. `returning` is its request to rejoin. */
+  async function addHost() {
+    const original = newApplicant({ roles: ["osd", "gateway"], disks: 2 });
+    const grant = await grantOf(await newToken(), original);
+    const stores = grant.osds.map(({ uuid }) => uuid);
+    const returning = { ...original, hostSecret: randomBytes(16), stores };
+    return { original, grant, returning, token: await tokenFor(original.name) };
+  }
+
+  async function expectRefused(token: JoinToken, applicant: Applicant): Promise<void> {
+    const before = await readState();
+    expect((await requestJoin(token, applicant)).type).toBe("refused");
+    expect(await readState()).toEqual(before);
+  }
+
+  async function countValid({ credentials, osds }: Grant): Promise<number> {
+    await loadRevocations(cluster.owner);
+    const revocations = cluster.owner.keyring.revocations();
+    return [...credentials.values(), ...osds.map(({ credential }) => credential)]
+      .map((text) => assertDefined(parseCredential(text), "a credential").principal)
+      .filter((principal) => !checkRevocation(revocations, principal, Date.now())).length;
+  }
+
+  test("revokes all old credentials, also that of a missing disk", async () => {
+    const { grant, returning, token } = await addHost();
+    const [lost, kept] = grant.osds.map(({ osd }) => osd);
+    const again = await grantOf(token, { ...returning, stores: returning.stores.slice(1) });
+    expect(again).toMatchObject({ id: grant.id, osds: [{ osd: kept }], absentOsds: [lost] });
+    expect(again.clusterKey).toBeUndefined();
+    expect([await countValid(grant), await countValid(again)]).toEqual([0, 3]);
+  });
+
+  test("yields nothing but the token's host and its OSDs", async () => {
+    const [{ returning, token }, other] = [await addHost(), await addHost()];
+    const { name, stores } = returning;
+    await expectRefused(await newToken(), returning);
+    await expectRefused(token, other.returning);
+    await expectRefused(token, newApplicant());
+    await expectRefused(token, { ...returning, stores: other.returning.stores });
+    await expectRefused(token, { ...returning, stores: [...stores, ...stores] });
+    await expectRefused(token, { ...returning, address: newAddress() });
+    await expectRefused(token, { ...returning, roles: HOST_ROLES });
+    await updateHost(cluster.owner.client, name, (host) => ({ ...host, roles: ["osd"] }));
+    await expectRefused(token, returning);
+    await grantOf(token, { ...returning, roles: ["osd"] });
+    await updateHost(cluster.owner.client, other.original.name, (host) => ({
+      ...host,
+      isLeaving: true,
+    }));
+    await expectRefused(other.token, other.returning);
+  });
+
+  test("admits one of several rivals, which can repeat it", async () => {
+    const { returning, token } = await addHost();
+    const rivals = [0, 1, 2].map(() => ({ ...returning, hostSecret: randomBytes(16) }));
+    const rejoinAll = () =>
+      Promise.all(rivals.map(async (each) => (await requestJoin(token, each)).type));
+    const outcomes = await rejoinAll();
+    expect(outcomes.toSorted()).toEqual(["granted", "refused", "refused"]);
+    expect(await rejoinAll()).toEqual(outcomes);
+  });
+
+  test("invalidates the secret of the original join", async () => {
+    const { original, returning, token } = await addHost();
+    await grantOf(token, returning);
+    await expectRefused(await newToken(), original);
+    await expectRefused(await newToken(), newApplicant({ hostSecret: original.hostSecret }));
+  });
+
+  test("rebuilds the layout from the old one or from the disks", async () => {
+    const path = (name: string) => join(directory, name);
+    for (const name of ["ssd", "unmounted"]) mkdirSync(path(name));
+    const [options, disk] = [{ directory: path("host"), notify: () => {} }, [path("disk")]];
+    const original = await joinHost(await newToken(), {
+      ...options,
+      disk,
+      name: "reborn",
+      address: newAddress(),
+      metadataDisk: path("ssd"),
+      blobStore: "files",
+      port: 9100,
+    });
+    const token = await tokenFor("reborn");
+    const before = await readState();
+    const invalid = { code: "INVALID" };
+    await expect(
+      rejoinHost(token, { ...options, disk: [path("unmounted")] }),
+    ).rejects.toMatchObject(invalid);
+    await expect(rejoinHost(await tokenFor("first"), options)).rejects.toMatchObject(invalid);
+    expect(await readState()).toEqual(before);
+    expect(await rejoinHost(token, options)).toEqual(original);
+
+    rmSync(options.directory, { recursive: true });
+    const second = await tokenFor("reborn");
+    const rejoin = () => rejoinHost(second, { ...options, disk, port: 9100 });
+    intercept = () => ({ type: "failed", message: "lost" });
+    await expect(rejoin()).rejects.toMatchObject({ code: "TIMEOUT" });
+    intercept = (result) => result;
+    expect(await rejoin()).toEqual(original);
+  });
+
+  test("restores the record of a host that only the map knows", async () => {
+    await cluster.startOsd("key");
+    const findBooted = () => [...cluster.map.osds].find(([, { up }]) => up);
+    await expect.poll(findBooted).toBeDefined();
+    const [osd, { host: name, uuid }] = assertDefined(findBooted(), "the OSD");
+    expect((await readJoinedHosts(cluster.owner.client)).has(name)).toBe(false);
+    const token = await tokenFor(name, "--roles", "osd");
+    const applicant = newApplicant({ name, address: "127.0.0.1", stores: [uuid] });
+    expect(await grantOf(token, applicant)).toMatchObject({ osds: [{ osd }] });
+    expect((await kelp("token", "create", "--host", "unknown")).exitCode).not.toBe(0);
+    expect((await kelp("token", "create", "--host", "first", "--roles", "osd")).exitCode).toBe(2);
+  });
+});
+
+test("an expired credential is not renewed once it is revoked", async () => {
+  await cluster.issue("stale", "osd", { lifetimeMs: 0 });
+  const holder = await cluster.open("stale");
+  expect(await renewIfExpired(cluster.owner, holder)).toBe(true);
+  await new CredentialStore(cluster.owner).revoke("stale");
+  await expect(renewIfExpired(cluster.owner, holder)).rejects.toMatchObject({ code: "FORBIDDEN" });
 });
 
 test("the join port limits the connections of each address", async () => {

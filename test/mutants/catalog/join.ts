@@ -2,6 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const JOIN = "test/agent/host/join.cluster.test.ts";
 const ADMISSION = "agent/host/admission.ts";
+const READMISSION = "agent/host/readmission.ts";
 const CLIENT = "agent/host/join-client.ts";
 
 export const JOIN_MUTANTS: readonly Mutant[] = [
@@ -76,5 +77,45 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     find: "host.roles.join() === applicant.roles.join()",
     replace: "host.roles.length > 0",
     killedBy: { test: JOIN, title: "needs a token for all" },
+  },
+  {
+    name: "rejoin/any-host",
+    invariant: "S14: a token lets only its own host rejoin.",
+    file: READMISSION,
+    find: "host.id !== hostId",
+    replace: "hostId < 0",
+    killedBy: { test: JOIN, title: "yields nothing but" },
+  },
+  {
+    name: "rejoin/any-osd",
+    invariant: "S14: a host adopts only its own OSDs.",
+    file: READMISSION,
+    find: "findHostOsds(await readLatestMap(client), name, before)",
+    replace: "(await readLatestMap(client)).osds",
+    killedBy: { test: JOIN, title: "yields nothing but" },
+  },
+  {
+    name: "rejoin/missing-disk-keeps-credential",
+    invariant: "S14: a rejoin revokes all old credentials.",
+    file: READMISSION,
+    find: "...owned.map(",
+    replace: "...[...adopted].map(",
+    killedBy: { test: JOIN, title: "revokes all old credentials" },
+  },
+  {
+    name: "rejoin/token-reused",
+    invariant: "S14: a rejoin token works once.",
+    file: READMISSION,
+    find: "spending ?? client.transaction()",
+    replace: "client.transaction()",
+    killedBy: { test: JOIN, title: "one of several rivals" },
+  },
+  {
+    name: "rejoin/old-secret-yields-osds",
+    invariant: "S14: an ordinary token never yields an existing OSD.",
+    file: ADMISSION,
+    find: "stores.has(uuid)",
+    replace: "stores.has(uuid.slice(1))",
+    killedBy: { test: JOIN, title: "invalidates the secret" },
   },
 ];

@@ -1,0 +1,139 @@
+/** Hosts that return with expired credentials or without their system disks (invariant S14). */
+import { createPublicKey } from "node:crypto";
+import { readdirSync } from "node:fs";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { beforeEach, describe, expect, test } from "vitest";
+import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { useCleanup } from "../../support/cleanup.ts";
+import { checkNamespaceSupport } from "../../support/cluster/net-hosts.ts";
+import { waitFor } from "../../support/cluster/wait.ts";
+import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { Machine } from "./machine.ts";
+
+const { KELP_LONG } = process.env;
+const TIMEOUT_MS = 400_000;
+const WAIT = { intervalMs: 2_000, timeoutMs: 90_000 };
+const DISK = "--disk /mnt/disk1";
+const RECOVER = `kelp cluster recover --key-file /mnt/kelp.key ${DISK}`;
+const root = useTemporaryDirectory(beforeEach);
+const onCleanup = useCleanup();
+/** Hosts use fixed ports, so each gets a loopback address that no other test has. */
+const addressOf = (number: number): string => `127.84.${process.pid % 250}.${number}`;
+
+function createHost(number: number): Machine {
+  const host = new Machine({ name: `host${number}`, root, script: KELP_SCRIPT });
+  onCleanup(async () => void (await host.try("kelp down")));
+  return host;
+}
+
+async function bootstrap(): Promise<Machine> {
+  const host = createHost(1);
+  await host.run(`kelp bootstrap --address ${addressOf(1)} ${DISK} --no-nbd --no-nfs`);
+  await host.run("cp /var/lib/kelp/key /mnt/kelp.key; echo kept > /mnt/file");
+  await host.run("kelp s3 mb s3://photos; kelp s3 cp /mnt/file s3://photos/file");
+  return host;
+}
+
+async function waitForOutput(host: Machine, line: string, check: (out: string) => boolean) {
+  let last = "";
+  const probe = async () => {
+    const { isSuccess, out, err } = await host.try(line);
+    last = out + err;
+    return isSuccess && check(out);
+  };
+  await waitFor(line, probe, { ...WAIT, details: () => last });
+}
+
+const waitForObject = (host: Machine) =>
+  waitForOutput(host, "kelp s3 cat s3://photos/file", (out) => out === "kept\n");
+
+const waitForThreeVoters = (host: Machine) =>
+  waitForOutput(
+    host,
+    "kelp quorum status --json",
+    (out) => out.match(/"mode": ?"(?:leader|follower)"/g)?.length === 3,
+  );
+
+/** Changing a setting triggers a snapshot. */
+async function takeSnapshot(host: Machine, kept: number): Promise<void> {
+  const sinceMs = Date.now();
+  await host.run(`kelp config set controller snapshots-kept ${kept}`);
+  await waitForOutput(
+    host,
+    "kelp cluster snapshots --json",
+    (out) => Number(/"createdMs": ?(\d+)/.exec(out)?.[1]) > sinceMs,
+  );
+}
+
+/** Replaces each certificate of a stopped host with one for the same key that has expired. */
+async function expireCredentials(host: Machine, keyFile: string): Promise<void> {
+  const authority = await (await Keyring.open(keyFile)).authority();
+  const directory = host.pathOf("var/lib/kelp/tls");
+  for (const file of readdirSync(directory).filter((name) => name.split(".").length === 3)) {
+    const keyring = await Keyring.open(join(directory, file));
+    const { principal, privateKey } = assertDefined(keyring.credential, file);
+    const validity = { issuedAtMs: Date.now() - 86_400_000, lifetimeMs: 1_000 };
+    const request = {
+      ...principal,
+      ...validity,
+      hosts: [],
+      publicKey: createPublicKey(privateKey),
+    };
+    await keyring.install(await authority.issue(request), { save: true });
+  }
+}
+
+describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_MS }, () => {
+  test("a single server survives expired credentials and the loss of its system disk", async () => {
+    const host = await bootstrap();
+    await host.run("kelp down");
+    await expireCredentials(host, host.pathOf("mnt/kelp.key"));
+    await host.run("kelp agent --detach");
+    await waitForObject(host);
+
+    await takeSnapshot(host, 7);
+    await host.run("kelp down");
+    expect((await host.try(RECOVER)).isSuccess).toBe(false);
+    console.log(await host.run(`rm -r /var/lib/kelp; ${RECOVER} 2>&1`));
+    await waitForObject(host);
+  });
+
+  test.runIf(KELP_LONG)("three hosts recover from the loss of all monitors, then one", async () => {
+    const first = await bootstrap();
+    const [second, witness] = [createHost(2), createHost(3)];
+    const token = async (options: string) =>
+      (await first.run(`kelp token create ${options}`)).trim();
+    await second.run(
+      `kelp join ${await token("--roles monitor,osd")} --address ${addressOf(2)} ${DISK}`,
+    );
+    await witness.run(`kelp join ${await token("--roles monitor")} --address ${addressOf(3)}`);
+    await waitForThreeVoters(first);
+    await takeSnapshot(first, 7);
+    await Promise.all([first, second, witness].map((host) => host.run("kelp down")));
+
+    // The first host loses only its monitor, the second everything, and the witness nothing.
+    await first.run("rm -r /var/lib/kelp/mon.1");
+    await second.run(`rm -r /var/lib/kelp; kelp osd extract --dir /mnt/disk1 --out ${root}/out/`);
+    const recover = `kelp cluster recover ${root}/out/* ${DISK}`;
+    const survivor = createServer((socket) => socket.destroy()).listen(2181, addressOf(3));
+    const refused = await first.try(`${recover} --force`).finally(() => survivor.close());
+    expect(refused).toMatchObject({ isSuccess: false, err: expect.stringContaining("host3") });
+    await first.run(recover);
+    await second.run(`kelp join ${await token("--host host2")} ${DISK}`);
+    await witness.run(`kelp join ${await token("--host host3")}`);
+    expect(readdirSync(witness.pathOf("var/lib/kelp"))).toContain("mon.3.set-aside-1");
+    await waitForThreeVoters(first);
+    await waitForObject(first);
+
+    // A voter returns without its store. Once the witness stops, the quorum depends on it.
+    await second.run("kelp down; rm -r /var/lib/kelp");
+    await second.run(`kelp join ${await token("--host host2")} ${DISK}`);
+    await waitForThreeVoters(first);
+    await witness.run("kelp down");
+    await takeSnapshot(second, 6);
+    await waitForObject(first);
+  });
+});
