@@ -97,11 +97,11 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await takeSnapshot(host, 7);
     await host.run("kelp down");
     expect((await host.try(RECOVER)).isSuccess).toBe(false);
-    console.log(await host.run(`rm -r /var/lib/kelp; ${RECOVER} 2>&1`));
+    await host.run(`rm -r /var/lib/kelp; ${RECOVER}`);
     await waitForObject(host);
   });
 
-  test.runIf(KELP_LONG)("three hosts recover from the loss of all monitors, then one", async () => {
+  test.runIf(KELP_LONG)("hosts rejoin after losing all monitors, one, or credentials", async () => {
     const first = await bootstrap();
     const [second, witness] = [createHost(2), createHost(3)];
     const token = async (options: string) =>
@@ -134,6 +134,12 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await waitForThreeVoters(first);
     await witness.run("kelp down");
     await takeSnapshot(second, 6);
+
+    const keyless = createHost(4);
+    await keyless.run(`kelp join ${await token("--roles osd")} --address ${addressOf(4)} ${DISK}`);
+    await keyless.run("kelp down");
+    await expireCredentials(keyless, first.pathOf("mnt/kelp.key"));
+    await keyless.run(`kelp join ${await token("--host host4")}`);
     await waitForObject(first);
   });
 });
