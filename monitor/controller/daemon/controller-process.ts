@@ -31,7 +31,11 @@ import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
 import { BuildWatch, QuorumWatch, watchDamage } from "./watches.ts";
 
-export const CONTROLLER_SESSION_TIMEOUT_MS = 10_000;
+/**
+ * The OSDs of the active controller's host are marked down only after its session has expired, so
+ * this is no longer than the default heartbeat grace.
+ */
+export const CONTROLLER_SESSION_TIMEOUT_MS = 5_000;
 const ID_SIZE = 8;
 
 export interface RunControllerOptions {
