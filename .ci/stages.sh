@@ -3,7 +3,7 @@
 source .ci/install.sh
 
 GATE=(lint generated unit simulations)
-STAGES=("${GATE[@]}" cluster long zookeeper cloud vm interop benchmarks browser mutants fuzz damage chaos)
+STAGES=("${GATE[@]}" cluster long story zookeeper cloud vm interop benchmarks browser mutants fuzz damage chaos)
 
 # These limits end a sampled run that hangs. CONTRIBUTING.md has the times that a run should take.
 MAX_STAGE_SECONDS=$((30 * 60))
@@ -31,6 +31,7 @@ run_interop_tests() {
       test/interop/openstack/* | test/deploy/*) owner=cloud ;;
       test/interop/vm/libvirt.*) owner=$(sampled none vm) ;;
       test/interop/vm/*) owner=vm ;;
+      test/story/*) owner=story ;;
       test/bench/smoke.*) owner=benchmarks ;;
       *) owner=interop ;;
     esac
@@ -90,6 +91,11 @@ stage_cluster() {
 stage_long() {
   install_debian_packages system
   run_tests test:cluster .{long,prop,crash}.test.ts
+}
+
+stage_story() {
+  install_debian_packages system story s3-clients nbd-clients
+  run_interop_tests -t "$(sampled "one server grows" .)"
 }
 
 stage_zookeeper() {

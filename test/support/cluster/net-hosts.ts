@@ -29,6 +29,12 @@ export class NetHost {
     ip("link", "set", this.namespace, "master", this.#bridge);
   }
 
+  /** Removes the addresses that programs have added, as a reboot does. */
+  resetAddresses(): void {
+    ip("-n", this.namespace, "-4", "address", "flush", "dev", DEVICE);
+    ip("-n", this.namespace, "address", "add", `${this.address}/24`, "dev", DEVICE);
+  }
+
   /** Drops packets to the other host. Packets from it still arrive. */
   blockTrafficTo({ address }: NetHost): void {
     const entry = [address, "lladdr", BLACKHOLE_MAC, "nud", "permanent", "dev", DEVICE];
