@@ -49,6 +49,7 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   const start = async () => {
     await kelp("config set gateway trusted-proxies 127.0.0.1");
     const gateway = await startWatched(args, { onFailure, onLog });
+    await kelp("gateway class set ARCHIVE gateway.data");
     await kelp(`webhook add fuzz ${receiver.url} --allow *`);
     await kelp(`oidc create fuzz ${issuer.url} --client-id kelp --audience kelp`);
     await kelp("oidc bind default fuzz app");

@@ -160,6 +160,11 @@ const LIFECYCLE = xml({
         Filter: "",
         NoncurrentVersionExpiration: { NoncurrentDays: 9, NewerNoncurrentVersions: 2 },
       },
+      {
+        Filter: { Prefix: "t" },
+        Transition: { Days: 9, StorageClass: "ARCHIVE" },
+        NoncurrentVersionTransition: { NoncurrentDays: 1, StorageClass: "ARCHIVE" },
+      },
       { Filter: { Prefix: "u" }, AbortIncompleteMultipartUpload: { DaysAfterInitiation: 9 } },
     ].map((rule) => ({ Status: "Enabled", ...rule })),
   },

@@ -3,10 +3,13 @@ import { expect, test } from "vitest";
 import {
   encodeObject,
   type Fragment,
+  fragmentHeader,
   isIntact,
   listPositions,
   rebuildFragments,
 } from "../../../cluster/erasure/fragment.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { CodecError } from "../../../cluster/wire/codec-error.ts";
 
 const PROFILE = { k: 3, m: 2 };
 const toComparable = ({ header, data }: Fragment) => [header, Buffer.from(data).toString("base64")];
@@ -44,4 +47,21 @@ test.each<readonly [string, (fragment: Fragment) => Fragment]>([
 test("E2: fragments are valid only under their object's name", () => {
   const fragments = encodeObject(PROFILE, "a", randomBytes(99));
   expect(rebuildFragments(PROFILE, "b", fragments.slice(0, 3), [3])).toBeUndefined();
+});
+
+test("E2: no flipped bit of a header leads to wrong data or an unexpected error", () => {
+  const fragments = encodeObject(PROFILE, "a", randomBytes(99));
+  const { header, data } = fragments[4] as Fragment;
+  const encoded = encode(fragmentHeader, header);
+  const results = listPositions(8 * encoded.length).flatMap((bit) => {
+    const bytes = encoded.map((byte, index) => (index === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte));
+    try {
+      const sources = [{ header: decode(fragmentHeader, bytes), data }, ...fragments.slice(1, 3)];
+      return rebuildFragments(PROFILE, "a", sources, [0]) ?? [];
+    } catch (error) {
+      if (error instanceof CodecError) return [];
+      throw error;
+    }
+  });
+  expect(results.map(toComparable)).toEqual(results.map(() => toComparable(fragments[0] as Fragment)));
 });
