@@ -84,7 +84,9 @@ export class Clients {
 
   #takeLines(pattern: RegExp): string[] {
     const lines = [...this.#processes]
-      .flatMap(([name, { stdout }]) => stdout.match(pattern)?.map((line) => `${name} ${line}`) ?? [])
+      .flatMap(
+        ([name, { stdout }]) => stdout.match(pattern)?.map((line) => `${name} ${line}`) ?? [],
+      )
       .filter((line) => !this.#reported.has(line));
     for (const line of lines) this.#reported.add(line);
     return lines;

@@ -69,7 +69,9 @@ export class Site {
       "kelp fs create shared --clients 10.0.0.0/24",
       "kelp fs mount-command shared",
     );
-    const variables = await host1.run("cp -r /mnt/hypervisor1 /var/lib/kelp/tls/ca.pem .; kelp env");
+    const variables = await host1.run(
+      "cp -r /mnt/hypervisor1 /var/lib/kelp/tls/ca.pem .; kelp env",
+    );
     const environment = variables.replaceAll("/var/lib/kelp/tls", this.directory);
     const [mountCommand = ""] = /mount -t nfs.*/.exec(instructions.replaceAll("\\\n", "")) ?? [];
     expect(environment).toContain("https://s3.example.com");

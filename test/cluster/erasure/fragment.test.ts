@@ -54,7 +54,9 @@ test("E2: no flipped bit of a header leads to wrong data or an unexpected error"
   const { header, data } = fragments[4] as Fragment;
   const encoded = encode(fragmentHeader, header);
   const results = listPositions(8 * encoded.length).flatMap((bit) => {
-    const bytes = encoded.map((byte, index) => (index === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte));
+    const bytes = encoded.map((byte, index) =>
+      index === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte,
+    );
     try {
       const sources = [{ header: decode(fragmentHeader, bytes), data }, ...fragments.slice(1, 3)];
       return rebuildFragments(PROFILE, "a", sources, [0]) ?? [];
@@ -63,5 +65,7 @@ test("E2: no flipped bit of a header leads to wrong data or an unexpected error"
       throw error;
     }
   });
-  expect(results.map(toComparable)).toEqual(results.map(() => toComparable(fragments[0] as Fragment)));
+  expect(results.map(toComparable)).toEqual(
+    results.map(() => toComparable(fragments[0] as Fragment)),
+  );
 });
