@@ -19,7 +19,7 @@ import { VERSIONING } from "../../client/class/bucket-index/index-values.ts";
 import { call } from "../../client/class/class-method.ts";
 import type { Subject } from "../../client/damage.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8, successorOf, utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, EMPTY_BYTES, successorOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   decode,
@@ -126,7 +126,8 @@ export async function readBucket(
   if (results === undefined) return undefined;
   const [attributes, entries] = results;
   const stored = attributesOf(attributes).get(RECORD_ATTRIBUTE);
-  const fields = decode(bucketRecord, assertDefined(stored, `the record of bucket ${name}`));
+  // A missing record fails to decode, like a malformed one. An assertion would end the gateway.
+  const fields = decode(bucketRecord, stored ?? EMPTY_BYTES);
   const settings = new Map(
     omapEntriesOf(entries).map(({ key, value }) => [decodeUtf8(key) as BucketSetting, value]),
   );
