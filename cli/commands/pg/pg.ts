@@ -11,7 +11,6 @@ import {
   formatPgState,
   isInState,
   PG_STATES,
-  type PgState,
   type PgStateName,
   pgState,
 } from "../../../cluster/map/pg-state.ts";
@@ -251,17 +250,15 @@ export async function buildPgFilter(
   return {
     pool: poolId,
     osd,
-    states: stateNames
-      .filter((stateName) => stateName !== UNKNOWN)
-      .reduce((bits, stateName) => bits | parseState(stateName), 0),
+    states: pgState(...stateNames.filter((stateName) => stateName !== UNKNOWN).map(parseState)),
     unknown: stateNames.includes(UNKNOWN),
     stuck: stuck === undefined ? undefined : { state: stuck, minDurationMs: sinceMs },
   };
 }
 
-function parseState(stateName: string): PgState {
+function parseState(stateName: string): PgStateName {
   const name = PG_STATES.find((known): known is PgStateName => known === stateName);
-  if (name !== undefined) return pgState(name);
+  if (name !== undefined) return name;
   const known = [...PG_STATES, UNKNOWN];
   throw usageError(formatUnknownName({ kind: "state" }, stateName, known));
 }
