@@ -59,7 +59,8 @@ function formatDetails({ details, explanation, command }: HealthCheck): string[]
     ...details.flatMap((detail) =>
       wrapText(detail, PROSE_WIDTH).map((line, at) => `${at === 0 ? "-" : " "} ${line}`),
     ),
-    `> ${command}`,
+    // Do not suggest the command that is printing this.
+    ...(command === "kelp health --detail" ? [] : [`> ${command}`]),
   ].map((line) => `    ${sanitize(line)}\n`);
 }
 

@@ -66,27 +66,27 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "One or more OSDs are running, but connections to or from their peers fail. They stay down until this is fixed: check firewalls and routes.",
-    command: "kelp health --detail",
+    command: "kelp osd info ID",
   },
   OSD_DOWN: {
     severity: WARN,
     explanation: "One or more OSDs are marked down: the daemon has stopped or cannot be reached.",
-    command: "kelp osd tree",
+    command: "kelp osd tree down",
   },
   OSD_HOST_DOWN: {
     severity: WARN,
     explanation: "All OSDs on a host are down. Check the machine and its network.",
-    command: "kelp osd tree",
+    command: "kelp osd tree down",
   },
   OSD_RACK_DOWN: {
     severity: WARN,
     explanation: "All OSDs in a rack are down. Check its power and its switch.",
-    command: "kelp osd tree",
+    command: "kelp osd tree down",
   },
   OSD_SUBTREE_DOWN: {
     severity: WARN,
     explanation: "All OSDs under a CRUSH bucket are down. Look for a common cause.",
-    command: "kelp osd tree",
+    command: "kelp osd tree down",
   },
   OSD_NEARFULL: {
     severity: WARN,
@@ -110,21 +110,20 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "One or more OSDs were marked down repeatedly, so their next boot is delayed. Check their network and disks.",
-    command: "kelp osd tree",
+    command: "kelp log -n 100",
   },
-  /** Automatic mark-out is blocked by noout, the minimum in ratio or the subtree limit. */
   /** Automatic mark-out is blocked, for example by `min-in-ratio` or `down-out-subtree-limit`. */
   OSD_OUT_BRAKE: {
     severity: WARN,
     explanation:
       "One or more OSDs have been down past the down-out interval but were not marked out, so their data is not being re-replicated. The details give the reason.",
-    command: "kelp osd out ID",
+    command: "kelp osd tree down",
   },
   OSD_NO_STATS: {
     severity: WARN,
     explanation:
-      "One or more OSDs are up but not reporting statistics, so their usage and PG states are outdated.",
-    command: "kelp osd df",
+      "One or more OSDs are up but not reporting statistics, so their usage and PG states are outdated. Restart them if this persists.",
+    command: "kelp osd info ID",
   },
   OSD_SCRUB_ERRORS: {
     severity: ERR,
@@ -147,13 +146,13 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "Operations are taking too long. Likely causes are a slow disk, an unreachable peer or overload.",
-    command: "kelp osd df",
+    command: "kelp osd info ID",
   },
   CLOCK_SKEW: {
     severity: WARN,
     explanation:
-      "Wall clocks differ by more than a minute. Lifecycle rules are paused until they agree.",
-    command: "kelp health --detail",
+      "Wall clocks differ by more than a minute. Lifecycle rules are paused until they agree. Check NTP on the hosts of these OSDs.",
+    command: "kelp osd info ID",
   },
   TOO_FEW_OSDS: {
     severity: WARN,
@@ -170,7 +169,7 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "A pool has too few PGs to spread its data evenly. Raise its pg_num or turn on the autoscaler.",
-    command: "kelp pool ls --detail",
+    command: "kelp pool set POOL pg_num COUNT",
   },
   POOL_TOO_MANY_PGS: {
     severity: WARN,
@@ -182,13 +181,13 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "Writes to these pools are rejected because a quota is reached or one of their OSDs is full.",
-    command: "kelp pool df",
+    command: "kelp osd df",
   },
   POOL_NEARFULL: {
     severity: WARN,
     explanation:
       "A pool is close to its quota. Raise the quota or delete data before writes are rejected.",
-    command: "kelp pool set-quota POOL",
+    command: "kelp pool df",
   },
   POOL_NO_REDUNDANCY: {
     severity: WARN,
@@ -232,8 +231,8 @@ export const HEALTH_CODES = {
   PG_NOT_DEEP_SCRUBBED: {
     severity: WARN,
     explanation:
-      "Some data has not been checked for disk errors for over twice the deep-scrub-interval. Resolve any other warnings first, then give scrubs more bandwidth or a longer interval.",
-    command: "kelp config set osd recovery-bandwidth-min 16MiB",
+      "Some data has not been checked for disk errors for over twice the deep-scrub-interval. Resolve any other warnings first, then raise that interval, scrub-bandwidth-max or, if clients keep the disks busy, recovery-bandwidth-min.",
+    command: "kelp config info osd",
   },
   PG_RECOVERY_FULL: {
     severity: ERR,
@@ -256,7 +255,7 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "Some objects are fully replicated but not yet on their target OSDs. Backfill moves them; no action is needed.",
-    command: "kelp status",
+    command: "kelp pg ls --state remapped",
   },
   FS_FAILED: {
     severity: ERR,
@@ -339,8 +338,8 @@ export const HEALTH_CODES = {
   KEY_ROTATION_UNFINISHED: {
     severity: WARN,
     explanation:
-      "The old cluster key still works. Until it is retired, hosts cannot join and certificates are not renewed.",
-    command: "kelp auth rotate-cluster-key --help",
+      "The old cluster key still works. Until it is retired, hosts cannot join and certificates are not renewed. Finish the rotation with the key file that it created.",
+    command: "kelp auth rotate-cluster-key FILE --retire",
   },
   CERTIFICATE_EXPIRING: {
     severity: WARN,
@@ -358,7 +357,7 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "Snapshots of the znode tree cannot be stored. If all monitors are lost now, so are recent changes to users and settings.",
-    command: "kelp cluster snapshots",
+    command: "kelp config get controller snapshot-pool",
   },
 } as const satisfies Readonly<Record<string, HealthCodeInfo>>;
 

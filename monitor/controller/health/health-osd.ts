@@ -29,7 +29,8 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   if (silent.length > 0) {
     const summary = `${formatQuantity(silent.length, "osd")} not reporting statistics`;
     const details = silent.map((osd) => `osd.${osd} is up but not reporting statistics`);
-    yield healthCheck("OSD_NO_STATS", { summary, count: silent.length, details });
+    const command = `kelp osd info ${silent[0]}`;
+    yield healthCheck("OSD_NO_STATS", { summary, count: silent.length, details, command });
   }
   const { map, poolSizeDefault } = input;
   if (map.osds.size < poolSizeDefault) {
@@ -45,6 +46,7 @@ function* maintenanceChecks({ map: { maintenance } }: HealthInput): Generator<He
     summary: `${formatQuantity(maintenance.size, "host")} in maintenance`,
     count: maintenance.size,
     details: [...maintenance].map((host) => `host ${host} is in maintenance`),
+    command: `kelp host maintenance exit ${[...maintenance][0]}`,
   });
 }
 
@@ -135,19 +137,29 @@ function* membershipChecks({ map, membership }: HealthInput): Generator<HealthCh
   if (unreachable.length > 0) {
     const details = unreachable.map(({ osd, reason }) => `osd.${osd}: ${reason}`);
     const summary = `${formatQuantity(unreachable.length, "osd")} running but kept down by network failures`;
-    yield healthCheck("OSD_UNREACHABLE", { summary, count: unreachable.length, details });
+    const command = `kelp osd info ${unreachable[0]?.osd}`;
+    yield healthCheck("OSD_UNREACHABLE", { summary, count: unreachable.length, details, command });
   }
   if (blockedMarkOuts.length > 0) {
     const details = blockedMarkOuts.map(
       ({ osd, reason }) => `osd.${osd} is down and in: ${reason}`,
     );
     const summary = `${formatQuantity(blockedMarkOuts.length, "osd")} down but not marked out`;
-    yield healthCheck("OSD_OUT_BRAKE", { summary, count: blockedMarkOuts.length, details });
+    const osds = blockedMarkOuts.map(({ osd }) => osd);
+    const command = suggestMarkOut(map, osds);
+    yield healthCheck("OSD_OUT_BRAKE", { summary, count: osds.length, details, command });
   }
   if (map.flags.size > 0) {
     const summary = `${[...map.flags].join(",")} ${map.flags.size === 1 ? "flag" : "flags"} set`;
-    yield healthCheck("OSDMAP_FLAGS", { summary, count: map.flags.size, details: [] });
+    const command = `kelp flag unset ${[...map.flags].join(" ")}`;
+    yield healthCheck("OSDMAP_FLAGS", { summary, count: map.flags.size, details: [], command });
   }
+}
+
+/** Marking out many OSDs can fill the others, so this suggests only a preview. */
+function suggestMarkOut({ flags }: OsdMap, osds: readonly OsdId[]): string | undefined {
+  if (flags.has("noout")) return "kelp flag unset noout";
+  return osds.length > MAX_HEALTH_DETAILS ? undefined : `kelp osd out ${osds.join(" ")} --dry-run`;
 }
 
 /** The default of Ceph's mon_osd_warn_num_repaired. */
@@ -181,7 +193,8 @@ function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthC
   if (slow.length === 0) return;
   slow.sort((left, right) => left.osd - right.osd);
   const ops = slow.reduce((sum, entry) => sum + entry.ops, 0);
-  const oldest = seconds(Math.max(...slow.map(({ oldestMs }) => oldestMs)));
+  const slowest = slow.reduce((left, right) => (right.oldestMs > left.oldestMs ? right : left));
+  const oldest = seconds(slowest.oldestMs);
   const names = slow.slice(0, MAX_SLOW_OSDS_NAMED).map(({ osd }) => `osd.${osd}`);
   const rest = slow.length > names.length ? ",..." : "";
   const daemons =
@@ -191,6 +204,7 @@ function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthC
   yield healthCheck("SLOW_OPS", {
     summary: `${formatQuantity(ops, "slow op")}, oldest one blocked for ${oldest} sec, ${daemons}`,
     count: ops,
+    command: `kelp osd info ${slowest.osd}`,
     details: slow.map(
       (entry) =>
         `osd.${entry.osd}: ${formatQuantity(entry.ops, "slow op")}, oldest ${seconds(entry.oldestMs)} sec`,
@@ -200,16 +214,18 @@ function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthC
 
 function* clockChecks({ map, osdStats, wallOffsetMs }: HealthInput): Generator<HealthCheck> {
   const details: string[] = [];
+  let command: string | undefined;
   for (const [osd, { stat, reportedAtMs }] of osdStats.entries) {
     const skewMs = stat.wallMs - (reportedAtMs + wallOffsetMs);
     if (Math.abs(skewMs) <= MAX_CLOCK_SKEW_MS || map.osds.get(osd)?.up !== true) continue;
     const direction = skewMs > 0 ? "ahead of" : "behind";
     details.push(`osd.${osd} is ${seconds(Math.abs(skewMs))} s ${direction} the controller`);
+    command ??= `kelp osd info ${osd}`;
   }
   const count = details.length;
   if (count === 0) return;
   const summary = `clock skew detected on ${formatQuantity(count, "osd")}`;
-  yield healthCheck("CLOCK_SKEW", { summary, count, details });
+  yield healthCheck("CLOCK_SKEW", { summary, count, details, command });
 }
 
 const MAX_SLOW_OSDS_NAMED = 10;

@@ -38,11 +38,12 @@ export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
   const { objects, unfound, misplaced, scrubErrors } = pgs.sums;
   if (unfound > 0) {
     const summary = formatObjects(unfound, objects, "unfound");
-    const { details, detailCount } = findDetails(
+    const { details, detailCount, first } = findDetails(
       input,
       pgState("recovery_unfound", "backfill_unfound"),
     );
-    yield healthCheck("OBJECT_UNFOUND", { summary, count: unfound, details, detailCount });
+    const command = first && `kelp pg info ${formatPgId(first.pg)}`;
+    yield healthCheck("OBJECT_UNFOUND", { summary, count: unfound, details, detailCount, command });
   }
   if (misplaced > 0) {
     const summary = formatObjects(misplaced, pgs.copies, "misplaced");
@@ -76,6 +77,8 @@ function* availabilityChecks({ pgStats, map, nowMs }: HealthInput): Generator<He
     count,
     details: examples.map(stuckDetail),
     detailCount: count,
+    // A stale PG keeps its last reported state, so it may not count as inactive.
+    command: counts.stale === count ? "kelp pg ls --stuck stale" : undefined,
   });
 }
 
@@ -131,10 +134,10 @@ function* stateChecks(
 function findDetails(
   { pgStats, map, nowMs }: HealthInput,
   anyOf: PgState,
-): { details: string[]; detailCount: number } {
+): { details: string[]; detailCount: number; first: PgRow | undefined } {
   const searches = { any: { anyOf } };
   const { count, examples } = findPgs(pgStats, map, searches, MAX_HEALTH_DETAILS, nowMs);
-  return { details: examples.map(stateDetail), detailCount: count };
+  return { details: examples.map(stateDetail), detailCount: count, first: examples[0] };
 }
 
 function stateDetail({ pg, state, acting, unfound }: PgRow): string {

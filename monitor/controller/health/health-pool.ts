@@ -7,6 +7,7 @@ import { layoutSettingsOf } from "../../../cluster/map/erasure-layout.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { erasureProfileOf, type PoolSettings } from "../../../cluster/map/pool-info.ts";
 import type { HealthCheck } from "../../../cluster/message/query.ts";
+import { ratio } from "../stats/osd-df.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
 import { osdFractions, quotaRatioOf } from "../stats/pool-df.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
@@ -36,12 +37,14 @@ export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
       application === "" && (pgs.pools.get(id)?.sums.objects ?? 0) > 0
         ? `application not enabled on pool '${name}'`
         : undefined,
+    (_, { name }) => `kelp pool set ${name} application NAME`,
   );
   yield* perPoolCheck(
     input,
     "POOL_TOO_FEW_PGS",
     "with too few placement groups",
     pgNumDetail(input, ({ pgNum, target, isAutoscaled }) => target > pgNum && !isAutoscaled),
+    (id, { name }) => `kelp pool set ${name} pg_num ${input.pgNumRecommendations.get(id)?.target}`,
   );
   // Excess PGs are harmless while the OSDs are below their target PG count.
   yield* perPoolCheck(
@@ -80,21 +83,33 @@ function pgNumDetail(input: HealthInput, matches: (advice: PgNumRecommendation) 
 function* fullChecks(input: HealthInput): Generator<HealthCheck> {
   const { map, pgs } = input;
   const fullOsds = findKeys(map.osds, ({ fullness }) => fullness === "full");
-  yield* perPoolCheck(input, "POOL_FULL", "full", (id, { name }) => {
+  const suggestQuota: PoolText = (id, { name, quotaBytes, quotaObjects }) => {
+    const { bytes = 0, objects = 0 } = pgs.pools.get(id)?.sums ?? {};
+    const options = [
+      ...(ratio(bytes, quotaBytes) >= QUOTA_NEARFULL ? ["--bytes SIZE"] : []),
+      ...(ratio(objects, quotaObjects) >= QUOTA_NEARFULL ? ["--objects COUNT"] : []),
+    ];
+    return options.length > 0 ? `kelp pool set-quota ${name} ${options.join(" ")}` : "kelp pool df";
+  };
+  const describeFull: PoolText = (id, { name }) => {
     if (map.pools.get(id)?.isQuotaFull === true) {
       return `pool '${name}' is full (running out of quota)`;
     }
     const fractions = fullOsds.length === 0 ? undefined : osdFractions(map, id);
     const isFull = fullOsds.some((osd) => fractions?.has(osd) === true);
     return isFull ? `pool '${name}' is full (no space)` : undefined;
-  });
-  yield* perPoolCheck(input, "POOL_NEARFULL", "nearfull", (id, settings) => {
+  };
+  yield* perPoolCheck(input, "POOL_FULL", "full", describeFull, (id, settings) =>
+    map.pools.get(id)?.isQuotaFull ? suggestQuota(id, settings) : undefined,
+  );
+  const describeNearfull: PoolText = (id, settings) => {
     const counts = pgs.pools.get(id);
     const used = counts === undefined ? undefined : quotaRatioOf(settings, counts);
     if (used === undefined || used < QUOTA_NEARFULL) return undefined;
     if (map.pools.get(id)?.isQuotaFull === true) return undefined;
     return `pool '${settings.name}' has used ${Math.floor(100 * used)}% of its quota`;
-  });
+  };
+  yield* perPoolCheck(input, "POOL_NEARFULL", "nearfull", describeNearfull, suggestQuota);
 }
 
 function* pgCountChecks(input: HealthInput): Generator<HealthCheck> {
@@ -107,15 +122,20 @@ function* pgCountChecks(input: HealthInput): Generator<HealthCheck> {
   yield healthCheck("TOO_MANY_PGS", { summary, count: perOsd, details: [] });
 }
 
-/** A check with one detail line per affected pool. */
+type PoolText = (id: PoolId, settings: PoolSettings) => string | undefined;
+
+/** A check with one detail line per affected pool, and a command for the first of them. */
 function* perPoolCheck(
   { map }: HealthInput,
   code: HealthCode,
   condition: string,
-  detailOf: (id: PoolId, settings: PoolSettings) => string | undefined,
+  detailOf: PoolText,
+  commandOf?: PoolText,
 ): Generator<HealthCheck> {
   const details = [...map.poolSettings].flatMap(([id, settings]) => detailOf(id, settings) ?? []);
   if (details.length === 0) return;
   const summary = `${formatQuantity(details.length, "pool")} ${condition}`;
-  yield healthCheck(code, { summary, count: details.length, details });
+  const first = [...map.poolSettings].find((pool) => detailOf(...pool) !== undefined);
+  const command = first && commandOf?.(...first);
+  yield healthCheck(code, { summary, count: details.length, details, command });
 }

@@ -59,4 +59,15 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
       title: "refuses to start after a pool is deleted",
     },
   },
+  {
+    name: "operator/shell-syntax-in-advice",
+    invariant: "The command that a health check suggests contains no shell metacharacters.",
+    file: "monitor/controller/health/health-codes.ts",
+    find: "finding.command?.match(SHELL_SAFE_COMMAND)?.[0]",
+    replace: "finding.command",
+    killedBy: {
+      test: "test/monitor/controller/health/health.test.ts",
+      title: "is not put in a command",
+    },
+  },
 ];

@@ -364,7 +364,7 @@ describe("health output", () => {
         One or more OSDs are marked down: the daemon has stopped or cannot be
         reached.
         - osd.3 is down
-        > kelp osd tree
+        > kelp osd tree down
     "
   `);
   });

@@ -34,7 +34,7 @@ describe("kelp health", () => {
     expect(await cluster.run("health", "--check")).toMatchObject({ exitCode: 0 });
     expect(process.exitCode).toBe(1);
     process.exitCode = 0;
-    expect(await cluster.out("health", "--detail")).toContain("    > kelp flag unset FLAG\n");
+    expect(await cluster.out("health", "--detail")).toContain("    > kelp flag unset noout\n");
     const muted = await cluster.json("health", "mute", "osdmap_flags", "--for", "1h", "--sticky");
     expect(muted.checks).toMatchObject([{ code: "OSDMAP_FLAGS", isMuted: true }]);
     expect(await cluster.out("health", "unmute", "OSDMAP_FLAGS")).toContain("\nOSDMAP_FLAGS: ");
