@@ -22,7 +22,7 @@ interface ManualFix {
   readonly fix: (output: string) => unknown;
 }
 
-const POLLING = { intervalMs: 100 };
+const POLLING = { intervalMs: 50 };
 
 async function findCheck(kelp: Kelp, code: HealthCode): Promise<HealthCheck | undefined> {
   const { checks }: HealthReport = JSON.parse(await kelp("health", "--json"));

@@ -8,6 +8,7 @@ import { CredentialStore } from "../../../cluster/coordination/credential-store.
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
 import { waitFor } from "../../support/cluster/wait.ts";
 import { expectRejection } from "../../support/expect-rejection.ts";
+import { followAdvice } from "../../support/health-advice.ts";
 import { credentialText, newClusterKeyring } from "./credential-fixture.ts";
 import { SecureCluster } from "./secure-cluster.ts";
 
@@ -92,8 +93,11 @@ test("certificates in use renew themselves, and health warns of the others", asy
   expect(expiryOf((await unsaved.keyring.certificate()).certificate)).toBeGreaterThan(endMs);
   expect(cluster.warnings).toContain("cannot renew the certificate");
   const store = new CredentialStore(cluster.owner);
-  await Promise.all([store.revoke("unsaved"), store.revoke("unused")]);
-  await waitFor("the warning is cleared", () => isWarning(""), { intervalMs: 200 });
+  const kelp = async (...args: string[]) => (await cluster.kelp("key", ...args)).out;
+  await followAdvice(kelp, "CERTIFICATE_EXPIRING", {
+    shows: /^unused /m,
+    fix: () => Promise.all([store.revoke("unsaved"), store.revoke("unused")]),
+  });
 });
 
 test("a process keeps its credential if the file is truncated or swapped", async () => {

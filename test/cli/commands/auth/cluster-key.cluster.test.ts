@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { beforeEach, expect, test } from "vitest";
 import { useCleanup } from "../../../support/cleanup.ts";
+import { followAdvice } from "../../../support/health-advice.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { expectEncryptedObjects, openS3, putEncryptedObjects } from "./encrypted-objects.ts";
@@ -20,7 +21,9 @@ async function kelp(command: string): Promise<string> {
   return (await promisify(execFile)(process.execPath, args, { env, cwd: root })).stdout;
 }
 
-const readHealth = () => kelp("health --json").catch(({ stdout }) => stdout);
+/** Restarting the only OSD needs --force. */
+const forced = (...args: string[]) =>
+  kelp(`${args.join(" ")}${args[0] === "auth" ? " --force" : ""}`);
 
 async function up(options: string) {
   const { s3 } = JSON.parse(await kelp(`up --detach --json --port 0 ${options}`));
@@ -38,10 +41,11 @@ test.each(KELP_LONG ? ["--tls", "--no-tls"] : ["--tls"])(
     await putEncryptedObjects(s3);
     await kelp("monitor backup --out old.snapshot");
     await kelp(ROTATE);
-    expect(await readHealth()).toContain("KEY_ROTATION_UNFINISHED");
     await expectEncryptedObjects(s3);
-    await kelp(`${ROTATE} --retire --yes`);
-    await expect.poll(readHealth).not.toContain("KEY_ROTATION_UNFINISHED");
+    await followAdvice(forced, "KEY_ROTATION_UNFINISHED", {
+      values: { FILE: "new.key" },
+      confirm: true,
+    });
 
     await kelp("down");
     rmSync(join(root, "cluster/mon.1/kelp"), { recursive: true });

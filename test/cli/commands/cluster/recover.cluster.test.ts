@@ -8,11 +8,11 @@ import { S3 } from "@aws-sdk/client-s3";
 import { beforeEach, expect, test } from "vitest";
 import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { withCluster } from "../../../../cli/connect/coordinator.ts";
-import type { HealthReport } from "../../../../cluster/message/query.ts";
 import { type Acl, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import { useCleanup } from "../../../support/cleanup.ts";
 import { spawnKelp } from "../../../support/cluster/daemon.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
+import { followAdvice, waitForCheck } from "../../../support/health-advice.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
 import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
@@ -147,19 +147,17 @@ test("every object survives the loss of all three monitors", async ({ annotate }
 test("SNAPSHOT_STALE is raised while snapshots fail, and old snapshots are removed", async () => {
   await up("--monitors", "1", "--osds", "1");
   const set = (name: string, value: string) => json("config", "set", "controller", name, value);
-  const findCheck = async () => {
-    const { checks }: HealthReport = await json("health");
-    return checks.find(({ code }) => code === "SNAPSHOT_STALE");
-  };
   const listZxids = async (): Promise<number[]> =>
     (await json("cluster", "snapshots")).map(({ zxid }: { zxid: number }) => zxid);
   const first = await waitFor("the first snapshot", async () => (await listZxids())[0], POLL);
   await set("snapshot-pool", "missing");
   await set("snapshot-interval", "1s");
   await set("snapshots-kept", "1");
-  const check = await waitFor("the check is raised", findCheck, POLL);
+  const check = await waitForCheck(kelp, "SNAPSHOT_STALE");
   expect(check.details[0]).toContain('snapshot-pool is "missing"');
-  await set("snapshot-pool", "gateway.index");
-  await waitFor("the check clears", async () => (await findCheck()) === undefined, POLL);
+  await followAdvice(kelp, "SNAPSHOT_STALE", {
+    shows: "missing",
+    fix: () => set("snapshot-pool", "gateway.index"),
+  });
   expect(await listZxids()).not.toContain(first);
 });

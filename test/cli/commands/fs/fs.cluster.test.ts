@@ -5,6 +5,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { apiClient, createUser } from "../../../admin/api-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../../../support/cluster/local-cluster.ts";
+import { followAdvice } from "../../../support/health-advice.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const cluster = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd");
@@ -111,10 +112,10 @@ test("a file system that has lost its journal is listed as failed", async () => 
   await kelp("fs set lost --group default");
   await expect.poll(() => json("fs info lost")).toMatchObject({ state: "failed" });
   expect((await kelp("fs check lost --json")).out).toContain("the journal is missing");
-  const readHealth = async () => (await kelp("health --json")).out;
-  await expect.poll(readHealth).toContain("FS_FAILED");
-  expect(await json("fs rm lost --yes")).toMatchObject({ removed: true });
-  await expect.poll(readHealth).not.toContain("FS_FAILED");
+  await followAdvice(cluster.kelp, "FS_FAILED", {
+    shows: /lost .*failed/,
+    fix: async () => expect(await json("fs rm lost --yes")).toMatchObject({ removed: true }),
+  });
 });
 
 test("the admin API manages a file system that has no server", async () => {
