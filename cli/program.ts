@@ -36,6 +36,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   },
   Monitoring: {
     health: loadStatus,
+    doctor: async () => (await import("./commands/host/doctor.ts")).registerDoctor,
     watch: async () => (await import("./commands/status/watch.ts")).registerWatch,
     df: async () => (await import("./commands/pool/df.ts")).registerDf,
     log: loadStatus,

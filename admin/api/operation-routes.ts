@@ -64,6 +64,7 @@ import {
 import { fileSystemEntry } from "../view/file-system-schemas.ts";
 import { type Fields, json } from "../view/json-schema.ts";
 import { volumeDetail, volumeEntry, volumePage, volumeUsage } from "../view/volume-schemas.ts";
+import { addDoctorRoute } from "./doctor-route.ts";
 import { addRoute, type Route, type RouteContext } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
 
@@ -118,6 +119,7 @@ export function addOperationRoutes(routes: RouteContext): void {
   addVolumeQueries(routes);
   addVolumeChanges(routes);
   addFileSystemRoutes(routes);
+  addDoctorRoute(routes);
 }
 
 function addVolumeQueries({ app, context }: RouteContext): void {

@@ -31,6 +31,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
+import { PeerCache } from "../doctor/peer-cache.ts";
 import {
   addressOf,
   definitionOf,
@@ -237,6 +238,10 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     return done(`stopped the daemons of ${name} and deleted its keys`);
   }
 
+  protected override listExtraPorts(): number[] {
+    return this.#joinServer ? [JOIN_PORT] : [];
+  }
+
   async #startCoordinating(fail: (error: unknown) => void): Promise<void> {
     const { keyring, log, version } = this.#options;
     const { cluster, address, member } = this.layout;
@@ -305,8 +310,10 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   }
 
   async #reconcileForever(): Promise<void> {
+    const peers = new PeerCache();
     let lastProblem: string | undefined;
     while (!this.#isClosing) {
+      await peers.update(this.options.directory, this.#hosts, this.options.keyring.revocations());
       const problem = await this.#reconcile().catch((error: unknown) => {
         if (!isExpected(error)) throw error;
         return error.message;

@@ -22,6 +22,7 @@ import {
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
 import { deleteOsdData } from "../../osd/daemon/data-directory.ts";
+import { HostInspector } from "../doctor/host-inspector.ts";
 import type { Daemon } from "../layout/daemons.ts";
 import { addressOf, listDaemons } from "../layout/daemons.ts";
 import { writeLayout } from "../layout/data-directory.ts";
@@ -99,13 +100,19 @@ export abstract class DaemonAgent<L extends Layout> {
   /** Implemented by an agent that issues and revokes the credentials of its own daemons. */
   protected updateCredentials?(layout: L): Promise<void>;
 
+  /** The ports that the agent listens on besides its main one. */
+  protected listExtraPorts?(): number[];
+
   /** Fails if the port is in use, for example by another agent for the same directory. */
   async listen(): Promise<void> {
+    const inspector = new HostInspector(this.options.directory, this.listExtraPorts?.() ?? []);
     await this.#messenger.messenger.listen(addressOf(this.layout, "agent"));
     this.#messenger.attach({
       receive: () => {},
       handleRequest: async ({ message }) => ({
-        message: await this.#awaitReady(await this.handle(message)),
+        message:
+          (await inspector.handle(message, this.layout).catch(toErrorResponse)) ??
+          (await this.#awaitReady(await this.handle(message))),
       }),
     });
   }

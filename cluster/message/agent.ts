@@ -17,6 +17,7 @@ import {
 } from "../wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
+import { DOCTOR_MESSAGES } from "./doctor.ts";
 
 const MAX_DAEMONS = 4_096;
 
@@ -44,6 +45,7 @@ export const CLUSTER_KEY_FILE = "the cluster key";
 
 export const agentRegistry = createRegistry(
   {
+    ...DOCTOR_MESSAGES,
     /** Restarts a stopped or killed OSD. */
     startOsd: { id: 0x0600, body: messageBody({ osd: osdIdCodec }) },
     /** Kills an OSD. It stays down until `startOsd`. */

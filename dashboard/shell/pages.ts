@@ -14,6 +14,7 @@ import {
   Server,
   Shuffle,
   SlidersHorizontal,
+  Stethoscope,
   Users,
   Webhook,
 } from "lucide";
@@ -48,6 +49,12 @@ export const PAGE_GROUPS: Readonly<Record<string, readonly PageEntry[]>> = {
       title: "Hosts",
       icon: Computer,
       load: async () => (await import("../pages/cluster/hosts.tsx")).HostsPage,
+    },
+    {
+      id: "doctor",
+      title: "Doctor",
+      icon: Stethoscope,
+      load: async () => (await import("../pages/doctor/doctor.tsx")).DoctorPage,
     },
   ],
   Storage: [

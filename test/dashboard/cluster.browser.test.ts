@@ -41,6 +41,15 @@ describeInBrowser("the dashboard", () => {
     expect(await readBackground()).not.toBe(light);
   });
 
+  test("Doctor shows a problem with its fix", async () => {
+    await cluster.kelp("config", "rm", "controller", "snapshot-pool");
+    const page = await open("#/doctor");
+    await page.getByRole("alert").getByText("kelp config set controller snapshot-pool").waitFor();
+    const ports = page.locator(".card", { has: page.getByRole("heading", { name: "Ports" }) });
+    expect(await ports.locator(".badge.good").count()).toBe(1);
+    await expectPresentable(page, "doctor");
+  });
+
   test("Cluster shows a killed OSD's data being restored, and the object survives", async () => {
     const { endpoint, accessKey: accessKeyId, secretKey: secretAccessKey } = cluster.info.s3;
     const credentials = { accessKeyId, secretAccessKey };

@@ -54,6 +54,7 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminBind: json(`PUT ${user}/oidc`, { provider: "fuzz", subject: name }),
     AdminUnbind: createDraft(`DELETE ${user}/oidc`),
     AdminCreateApiKey: createDraft(`POST ${user}/api-keys`),
+    AdminDiagnose: createDraft("GET /v1/diagnosis"),
     AdminListProviders: createDraft("GET /v1/oidc/providers"),
     AdminGetUser: createDraft(`GET ${user}`),
     AdminUpdateUser: json(`PATCH ${user}`, { isSuspended: true, ...settings }),

@@ -51,6 +51,7 @@ const MONITOR: Table = {
 };
 const AGENT: Table = {
   "monitor admin": `
+    queryClock inspectHost probePorts readHostFiles hostClock hostReport portOutcomes hostFiles
     startOsd killOsd addOsd shutdown queryAgent removeOsd stopOsd corruptReplica
     queryDaemons restartDaemon checkDisk addDisk leaveCluster checkServer addServer removeServer
     queryKeys installKeys advanceKeys keyStatus agentDone agentError agent daemons`,

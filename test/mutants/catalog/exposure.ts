@@ -1,8 +1,25 @@
 import type { Mutant } from "../mutant.ts";
 
 const PROXIES = "test/gateway/http/client-address.test.ts";
+const BUNDLE = "test/admin/doctor/bundle.test.ts";
 
 export const EXPOSURE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "exposure/unredacted-bundle",
+    invariant: "S15: a bundle holds no secrets.",
+    file: "admin/doctor/bundle.ts",
+    find: "name, redact(text)",
+    replace: "name, text",
+    killedBy: { test: BUNDLE, title: "every kind of secret" },
+  },
+  {
+    name: "exposure/bundle-follows-links",
+    invariant: "S15: a bundle holds only allowlisted files.",
+    file: "agent/doctor/host-inspector.ts",
+    find: " | constants.O_NOFOLLOW",
+    replace: "",
+    killedBy: { test: BUNDLE, title: "only the layout" },
+  },
   {
     name: "exposure/every-peer-is-a-proxy",
     invariant: "S6: only a trusted proxy can name a client.",

@@ -1,0 +1,100 @@
+/**
+ * The bug report archive of `kelp doctor --bundle`, a gzipped tar file.
+ *
+ * Its sources are allowlisted and hold no secrets by design. Every entry is also redacted here,
+ * because logs include output that bypasses the logger, such as that of a crash (invariant S15).
+ */
+import { gzipSync } from "node:zlib";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
+import { type HostFile, MAX_HOST_FILE_BYTES } from "../../cluster/message/doctor.ts";
+import { REDACTED } from "../../cluster/runtime/log-fields.ts";
+import { connectAgents, type NamedAgent } from "./survey.ts";
+
+const MAX_TOTAL_FILE_BYTES = 96 << 20;
+const BLOCK_SIZE = 512;
+const ROOT = "kelp-report";
+
+const PEM_BLOCK = /-----BEGIN [A-Z ]{1,40}-----[^"-]{0,16384}/g;
+const URL_USER = /(:\/\/)[^\s"/]{1,256}@/g;
+/** A secret-like name and its value, in JSON, a header, a query or the environment. */
+const NAMED_VALUE =
+  /((?:secret|password|passphrase|token|signature|_sig|authorization|cookie|(?:api|auth|customer|private|url)[_-]?key)[\w-]{0,16}\\?["']?[=:] ?\\?["']?)(?:\\[^\n]|[^\n"\\]){1,4096}/gi;
+const OPTION_VALUE =
+  /(--[a-z-]{0,16}(?:secret|password|token)[a-z-]{0,16} |Bearer )[^\s"]{1,4096}/g;
+const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/g;
+/** Every secret that Kelp generates is at least this long in hexadecimal, base32 or base64. */
+const MIN_TOKEN_LENGTH = 32;
+
+/** Paths and identifiers use the alphabet of base64 too, but consist of short words. */
+function isRandomToken(text: string): boolean {
+  if (text.length < MIN_TOKEN_LENGTH) return false;
+  const words = text.replaceAll(UUID, "").split(/[+/_-]/);
+  return !words.every((word) => /^(?:[A-Z]?[a-z\d]{0,20}|[A-Z\d]{1,20})$/.test(word));
+}
+
+export function redact(text: string): string {
+  return text
+    .replaceAll(PEM_BLOCK, REDACTED)
+    .replaceAll(URL_USER, `$1${REDACTED}@`)
+    .replaceAll(NAMED_VALUE, `$1${REDACTED}`)
+    .replaceAll(OPTION_VALUE, `$1${REDACTED}`)
+    .replaceAll(/[\w+/-]+/g, (token) => (isRandomToken(token) ? REDACTED : token));
+}
+
+/** Returns each host's files, or the reason that they are missing. */
+export async function fetchHostFiles(keyring: Keyring, hosts: readonly NamedAgent[]) {
+  const { request, close } = connectAgents(keyring);
+  const maxBytes = Math.min(MAX_HOST_FILE_BYTES, Math.floor(MAX_TOTAL_FILE_BYTES / hosts.length));
+  const fetches = hosts.map(async (host) => {
+    const files = await request(host, { type: "readHostFiles", maxBytes }, "hostFiles").then(
+      (response) => response.files,
+      (error: Error) => error.message,
+    );
+    return [host.name, files] as const;
+  });
+  return new Map(await Promise.all(fetches).finally(close));
+}
+
+/** Each of `documents` becomes a JSON file. */
+export function formatBundle(
+  documents: Readonly<Record<string, unknown>>,
+  hosts: ReadonlyMap<string, readonly HostFile[] | string>,
+): Uint8Array {
+  const entries = Object.entries(documents).map(([name, value]) =>
+    formatEntry(ROOT, `${name}.json`, `${JSON.stringify(value, toRedactedJson, 2)}\n`),
+  );
+  for (const [host, files] of hosts) {
+    const add = (name: string, text: string) =>
+      entries.push(formatEntry(`${ROOT}/hosts/${host}`, name, redact(text)));
+    if (typeof files === "string") add("error.txt", files);
+    else for (const { name, data } of files) add(name, decodeUtf8Lossy(data));
+  }
+  return gzipSync(Buffer.concat([...entries, Buffer.alloc(2 * BLOCK_SIZE)]));
+}
+
+function toRedactedJson(_: string, value: unknown): unknown {
+  if (typeof value === "string" || typeof value === "bigint") return redact(`${value}`);
+  return value instanceof Map || value instanceof Set ? [...value] : value;
+}
+
+/** Formats a regular file in the POSIX ustar format. */
+function formatEntry(directory: string, name: string, text: string): Buffer {
+  const size = Buffer.byteLength(text);
+  const entry = Buffer.alloc(BLOCK_SIZE * (1 + Math.ceil(size / BLOCK_SIZE)));
+  const octal = (value: number, width: number) => `${value.toString(8).padStart(width - 1, "0")}\0`;
+  const [mode, owner, mtime] = [
+    octal(0o600, 8),
+    octal(0, 8),
+    octal(Math.floor(Date.now() / 1_000), 12),
+  ];
+  entry.write(name, 0, 100);
+  // The checksum field counts as eight spaces. It is followed by the type flag.
+  entry.write(`${mode}${owner}${owner}${octal(size, 12)}${mtime}${" ".repeat(8)}0`, 100);
+  entry.write("ustar\u{0}00", 257);
+  entry.write(directory, 345, 155);
+  const checksum = entry.subarray(0, BLOCK_SIZE).reduce((sum, byte) => sum + byte);
+  entry.write(octal(checksum, 7), 148);
+  entry.write(text, BLOCK_SIZE);
+  return entry;
+}

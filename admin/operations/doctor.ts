@@ -1,0 +1,116 @@
+/** The parts of `kelp doctor` that need the coordinator. */
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { readAgents } from "../../cluster/coordination/agent-requests.ts";
+import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
+import { readEndpoint } from "../../cluster/coordination/endpoint.ts";
+import { readMetricsTargets } from "../../cluster/coordination/metrics-targets.ts";
+import { MAX_PG_PAGE_SIZE } from "../../cluster/message/query.ts";
+import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import { findSnapshotPool, SnapshotPool } from "../backup/snapshot-pool.ts";
+import { attempt, probeEndpoint, STEP_TIMEOUT_MS } from "../doctor/probes.ts";
+import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "../doctor/survey.ts";
+import { listPools } from "../view/pools.ts";
+import { resolveSettings } from "../view/settings.ts";
+import { type OperationContext, openOsds } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+
+const MAX_BUNDLED_EVENTS = 2_000;
+
+/** It takes no input, so a caller cannot choose the addresses to probe (invariant S15). */
+export const surveyCluster = defineOperation({
+  name: "diagnosis.get",
+  summary: "Check clocks, ports, limits, disks, certificates and backups",
+  allow: ["apiAdmin"],
+  input: {},
+  async run(context): Promise<Survey> {
+    const { value, error } = await attempt(listTargets(context));
+    if (value === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
+    const [hosts, health, snapshots, endpoint] = await Promise.all([
+      surveyHosts(context.session.keyring, value.agents, value.metrics),
+      attempt(
+        context
+          .request({ type: "queryHealth" }, "health", STEP_TIMEOUT_MS)
+          .then(({ health }) => health),
+      ),
+      attempt(readSnapshotState(context)),
+      attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
+    ]);
+    return { ...hosts, cluster: { value: { health, snapshots, endpoint } } };
+  },
+  audit: "read-only",
+});
+
+/** The allowlist of cluster state in a bundle. Never add raw znodes (invariant S15). */
+export const readBundleState = defineOperation({
+  name: "bundle.get",
+  summary: "Read the cluster's state for a bug report",
+  allow: [],
+  input: {},
+  async run(context): Promise<Record<string, unknown>> {
+    const { client } = context.session;
+    const query: OperationContext["request"] = (message, type) =>
+      context.request(message, type, STEP_TIMEOUT_MS);
+    const filter = {
+      states: 0,
+      unknown: false,
+      stuck: { state: "unclean", minDurationMs: 0 },
+    } as const;
+    const sources: Record<string, Promise<unknown>> = {
+      status: query({ type: "queryStatus" }, "status"),
+      osds: query({ type: "queryOsdDf" }, "osdDf"),
+      "unclean-pgs": query({ type: "queryPgs", filter, limit: MAX_PG_PAGE_SIZE }, "pgs"),
+      pools: context.map().then(listPools),
+      settings: listCentralConfig(client),
+      "cluster-log": readClusterLog(client, MAX_BUNDLED_EVENTS),
+    };
+    const entries = Object.entries(sources).map(async ([name, source]) => {
+      const result = await attempt(source);
+      return [name, result.value ?? result] as const;
+    });
+    return Object.fromEntries(await Promise.all(entries));
+  },
+  audit: "read-only",
+});
+
+async function listTargets(context: OperationContext) {
+  const { client } = context.session;
+  // The agent of `kelp up` registers once for each simulated host.
+  const agents = new Map<string, NamedAgent>();
+  for (const [name, { uuid, address }] of await readAgents(client)) {
+    agents.set(uuid, { name: name === uuid ? name : LOCAL_HOST, uuid, address });
+  }
+  const config = await ignoreError("NOAUTH", ignoreError("NONODE", client.getConfig()));
+  const ensemble = readEnsembleConfig(config ?? new Uint8Array());
+  // The hosts can be checked even if the map is unreadable.
+  const { value: map } = await attempt(context.map());
+  const metrics = map && (await readMetricsTargets(client, { map, ensemble }));
+  return { agents: [...agents.values()], metrics };
+}
+
+async function readSnapshotState(context: OperationContext) {
+  const { client } = context.session;
+  const osds = await openOsds(context);
+  const settings = resolveSettings(controllerConfig, await listCentralConfig(client), "controller");
+  const read = (setting: string) => settings.find(({ name }) => name === setting)?.value ?? "";
+  const pool = read("snapshot-pool");
+  if (pool === "") {
+    const { monitors } = await context.request({ type: "queryQuorum" }, "quorum", STEP_TIMEOUT_MS);
+    return monitors.length > 0 ? "off" : "external";
+  }
+  const { snapshotInterval } = controllerConfig;
+  const intervalMs = snapshotInterval.parse(read("snapshot-interval")) ?? snapshotInterval.default;
+  const map = await context.map();
+  if (!listPools(map).some(({ name }) => name === pool))
+    return { pool, intervalMs, newestMs: undefined };
+  await osds.ready();
+  const [newest] = await new SnapshotPool(osds, findSnapshotPool(map, pool)).list();
+  return { pool, intervalMs, newestMs: newest?.createdMs };
+}
+
+async function sampleEndpoint({ session: { client, keyring } }: OperationContext) {
+  const endpoint = await readEndpoint(client);
+  return endpoint && (await probeEndpoint(endpoint, await keyring.exportAuthorities()));
+}

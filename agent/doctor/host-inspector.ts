@@ -1,0 +1,167 @@
+/** The agent's side of `kelp doctor`. It bypasses the agent's queue, which may be stuck. */
+import { execFile } from "node:child_process";
+import { constants, open, statfs } from "node:fs/promises";
+import { freemem, release } from "node:os";
+import { basename, join } from "node:path";
+import { promisify } from "node:util";
+import { attempt, probePorts, STEP_TIMEOUT_MS, scrapeDaemons } from "../../admin/doctor/probes.ts";
+import { expiryOf, renewalTimeOf } from "../../cluster/auth/certificate.ts";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { RELEASE } from "../../cluster/map/build.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
+import {
+  type CredentialSample,
+  type HostFile,
+  type HostReport,
+  MAX_HOST_FILE_BYTES,
+  MAX_HOST_ITEMS,
+} from "../../cluster/message/doctor.ts";
+import { storeDirectory } from "../../osd/daemon/data-directory.ts";
+import { definitionOf, ipOf, listListeners, portOf } from "../layout/daemons.ts";
+import { DETACHED_LOG } from "../layout/data-directory.ts";
+import { credentialPath, isJoined, kindOf, type Layout, layoutPath } from "../layout/layout.ts";
+import { SyncProbe } from "./sync-probe.ts";
+
+export class HostInspector {
+  readonly #syncProbe = new SyncProbe();
+  readonly #directory: string;
+  readonly #extraPorts: readonly number[];
+
+  constructor(directory: string, extraPorts: readonly number[]) {
+    this.#directory = directory;
+    this.#extraPorts = extraPorts;
+  }
+
+  /** Returns undefined for a request that is not part of `kelp doctor`. */
+  async handle(message: AgentMessage, layout: Layout): Promise<AgentMessage | undefined> {
+    const directory = this.#directory;
+    switch (message.type) {
+      case "queryClock":
+        return { type: "hostClock", wallMs: Date.now() };
+      case "probePorts":
+        return { type: "portOutcomes", outcomes: await probePorts(message.addresses) };
+      case "readHostFiles":
+        return {
+          type: "hostFiles",
+          files: await readHostFiles(directory, layout, message.maxBytes),
+        };
+      case "inspectHost": {
+        const [system, daemons, syncs, credentials] = await Promise.all([
+          describeSystem(directory, layout),
+          scrapeDaemons(message.metrics),
+          this.#syncProbe.measure(listStores(directory, layout)),
+          readCredentials(directory, layout),
+        ]);
+        const listeners = listPorts(layout, this.#extraPorts);
+        return {
+          type: "hostReport",
+          report: { ...system, listeners, daemons, syncs, credentials },
+        };
+      }
+      default:
+        return undefined;
+    }
+  }
+}
+
+async function describeSystem(directory: string, layout: Layout) {
+  const { readMaxOpenFiles } = await import("../../monitor/daemon/client-port.ts");
+  const { bavail, bsize } = await statfs(directory);
+  const args = ["show", "--property=NTPSynchronized", "--value"];
+  const ntp = await attempt(promisify(execFile)("timedatectl", args, { timeout: STEP_TIMEOUT_MS }));
+  const { version, platform, arch } = process;
+  return {
+    software: `Kelp ${RELEASE}, Node ${version}, ${platform} ${release()} ${arch}`,
+    isJoined: isJoined(layout),
+    isClockSynchronized: ntp.value && ntp.value.stdout.trim() === "yes",
+    // Other systems do not count their page cache as available.
+    availableMemoryBytes: platform === "linux" ? freemem() : undefined,
+    freeBytes: bavail * bsize,
+    maxOpenFiles: await readMaxOpenFiles(),
+  };
+}
+
+function listPorts(layout: Layout, extraPorts: readonly number[]): HostReport["listeners"] {
+  const own = [portOf(layout, "agent"), ...extraPorts];
+  const ports = own.map((port) => ({ name: "agent", port, mayBeClosed: false }));
+  for (const { name, isStopped } of layout.daemons) {
+    const listeners =
+      kindOf(name) === "osd" ? [name, `${name} heartbeat`] : listListeners(layout, name);
+    for (const listener of isStopped ? [] : listeners) {
+      if (![layout.address, "0.0.0.0", "::"].includes(ipOf(layout, listener))) continue;
+      // A standby NFS server does not listen, and a standalone monitor has no peer port.
+      const mayBeClosed = listener === (kindOf(name) === "nfs" ? name : `${name} peers`);
+      ports.push({ name, port: portOf(layout, listener), mayBeClosed });
+    }
+  }
+  return ports.filter(({ port }) => port !== 0).slice(0, MAX_HOST_ITEMS);
+}
+
+/** These directories exist only while their disks are mounted, so a bare mount point stays empty. */
+function listStores(directory: string, { daemons }: Layout) {
+  const stores = daemons.flatMap(({ name, isStopped, disk = join(directory, name), metadata }) => {
+    if (kindOf(name) === "mon") return { name, path: disk };
+    if (kindOf(name) !== "osd" || isStopped) return [];
+    return [storeDirectory(disk), ...(metadata ? [metadata] : [])].map((path) => ({ name, path }));
+  });
+  return stores.slice(0, MAX_HOST_ITEMS);
+}
+
+export function readCredentials(
+  directory: string,
+  { tls, daemons, member }: Layout,
+): Promise<CredentialSample[]> {
+  const names = daemons.flatMap(({ name, isStopped }) =>
+    tls && !isStopped && definitionOf(name).role ? name : [],
+  );
+  if (member?.hasClusterKey === false) names.push(`agent.${member.name}`);
+  const samples = names.slice(0, MAX_HOST_ITEMS).map(async (name) => {
+    const { value, error } = await attempt(Keyring.open(credentialPath(directory, name)));
+    const certificate = value?.credential?.certificate;
+    if (certificate === undefined) return { name, error: error ?? "its file is not a credential" };
+    return {
+      name,
+      validity: { renewalMs: renewalTimeOf(certificate), expiresMs: expiryOf(certificate) },
+    };
+  });
+  return Promise.all(samples);
+}
+
+/** The allowlist of a host's files in a bundle: its layout and its daemons' logs (invariant S15). */
+export async function readHostFiles(
+  directory: string,
+  layout: Layout,
+  maxBytes = MAX_HOST_FILE_BYTES,
+): Promise<HostFile[]> {
+  const logOf = (name: string) => join(directory, "log", `${name}.log`);
+  const paths = [
+    layoutPath(directory),
+    ...(isJoined(layout) ? ["agent", "service"].map(logOf) : [join(directory, DETACHED_LOG)]),
+    ...layout.daemons.map(({ name }) => logOf(name)),
+  ].slice(0, MAX_HOST_ITEMS / 2);
+  const share = Math.floor(Math.min(maxBytes, MAX_HOST_FILE_BYTES) / paths.length);
+  const files: HostFile[] = [];
+  for (const path of paths) {
+    const data = await readTail(path, share).catch((error: Error) => utf8(error.message));
+    files.push({ name: basename(path), data });
+    // Logs rotate when a daemon starts, so the cause of a crash may be in the previous one.
+    const rest = Math.max(0, share - data.byteLength);
+    const older = await readTail(`${path}.1`, rest).catch(() => undefined);
+    if (older?.byteLength) files.push({ name: `${basename(path)}.1`, data: older });
+  }
+  return files;
+}
+
+/** Refuses a symbolic link, which could lead to a key. Drops a partial first line. */
+async function readTail(path: string, maxBytes: number): Promise<Uint8Array> {
+  const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  try {
+    const { size } = await file.stat();
+    const buffer = Buffer.alloc(Math.min(size, maxBytes));
+    const { bytesRead } = await file.read(buffer, 0, buffer.length, size - buffer.length);
+    return buffer.subarray(size > maxBytes ? buffer.indexOf("\n") + 1 || bytesRead : 0, bytesRead);
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,53 @@
+/**
+ * A copy of the host list and the revocation list, with which `kelp doctor` finds and authenticates
+ * the agents while there is no quorum. Nothing else reads it, and an agent rewrites it at startup.
+ */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import {
+  decodeRevocations,
+  encodeRevocations,
+  type Revocations,
+} from "../../cluster/auth/revocations.ts";
+import { AGENT_PORT, type Hosts, MAX_JOINED_HOSTS } from "../../cluster/coordination/host-store.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { formatAddress } from "../../cluster/net/tcp.ts";
+import { bytes, decode, encode, list, record, str } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { tlsDirectory } from "../layout/layout.ts";
+
+const agent = record({ name: str, uuid: str, address: str });
+const peersFile = versioned(
+  1,
+  record({ agents: list(agent, { max: MAX_JOINED_HOSTS }), revocations: bytes }),
+);
+const peersPath = (directory: string): string => join(tlsDirectory(directory), "peers");
+
+export class PeerCache {
+  #saved: { readonly hosts: Hosts; readonly revocations: Revocations } | undefined;
+
+  /** Writes the file if either list has changed. After a failure, the next call tries again. */
+  async update(directory: string, hosts?: Hosts, revocations?: Revocations): Promise<void> {
+    if (hosts === undefined || revocations === undefined) return;
+    if (hosts === this.#saved?.hosts && revocations === this.#saved.revocations) return;
+    const agents = [...hosts].map(([name, host]) => ({
+      name,
+      uuid: name,
+      address: formatAddress(host.address, AGENT_PORT),
+    }));
+    const data = encode(peersFile, {
+      agents,
+      revocations: encodeRevocations([...revocations.values()]),
+    });
+    this.#saved = await writeDurableFile(peersPath(directory), (file) => file.writeFile(data)).then(
+      () => ({ hosts, revocations }),
+      () => undefined,
+    );
+  }
+}
+
+/** Throws if the file is missing or malformed. */
+export async function readPeerCache(directory: string) {
+  const { agents, revocations } = decode(peersFile, await readFile(peersPath(directory)));
+  return { agents, revocations: decodeRevocations(revocations) };
+}

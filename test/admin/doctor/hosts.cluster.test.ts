@@ -1,0 +1,76 @@
+/** `kelp doctor` on two joined hosts in network namespaces, one of them without the cluster key. */
+import { readFileSync, writeFileSync } from "node:fs";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
+import type { Diagnosis } from "../../../admin/view/diagnosis.ts";
+import { Machine } from "../../agent/host/machine.ts";
+import { checkNamespaceSupport, NetHosts } from "../../support/cluster/net-hosts.ts";
+import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+
+const root = useTemporaryDirectory(beforeAll);
+const { KELP_LONG } = process.env;
+
+test.runIf(KELP_LONG && checkNamespaceSupport() === undefined)(
+  "finds real faults, with and without a quorum",
+  { timeout: 200_000 },
+  async () => {
+    const net = new NetHosts(2);
+    const create = (id: number) =>
+      new Machine({ name: `host${id}`, root, script: KELP_SCRIPT, net: net.host(id) });
+    const [host1, host2] = [create(1), create(2)];
+    onTestFinished(() => {
+      for (const host of [host1, host2]) host.kill();
+      net.remove();
+    });
+    const doctor = async () => {
+      const { out } = await host1.try("kelp doctor --json --bundle /mnt/report.tgz");
+      const findings = (JSON.parse(out) as Diagnosis).checks.flatMap((check) => check.findings);
+      return findings.map(({ code, subject }) => `${code} ${subject}`);
+    };
+    host1.install("timedatectl", "echo yes");
+    host2.install("timedatectl", "echo no");
+    const banner = await host1.run(
+      `kelp bootstrap --address ${net.host(1).address} --disk /mnt/disk1`,
+    );
+    const { token } = await host1.json("kelp token create --roles osd");
+    writeFileSync(
+      host2.pathOf("mnt/skew.cjs"),
+      "const { now } = Date; Date.now = () => now() + 20000;",
+    );
+    await host2.run(
+      `ulimit -n 4096; NODE_OPTIONS="-r /mnt/skew.cjs" kelp join ${token} --disk /mnt/disk1`,
+    );
+    net.host(1).setFirewall([`INPUT -s ${net.host(2).address} -p tcp --dport 9000 -j DROP`]);
+
+    const ofHost2 = [
+      "CLOCK_OFFSET host2",
+      "CLOCK_NOT_SYNCHRONIZED host2",
+      "OPEN_FILES_LOW agent.host2",
+    ];
+    const found = await doctor();
+    expect(found.filter((each) => !/ cluster$|^SYNC_SLOW/.test(each)).toSorted()).toEqual(
+      [...ofHost2, "OPEN_FILES_LOW osd.1", "PORT_BLOCKED host1"].toSorted(),
+    );
+    expect(found).not.toContain("NOT_CHECKED cluster");
+    const read = (file: string) => readFileSync(host1.pathOf(`var/lib/kelp/${file}`), "utf8");
+    const secrets = [
+      token,
+      /secret key {1,9}(\S+)/.exec(banner)?.[1],
+      read("key").trim(),
+      read("tls/osd.0.pem").split("\n")[2],
+    ];
+    const contents = await host1.run("tar -xzOf /mnt/report.tgz");
+    for (const secret of secrets) expect(contents.includes(secret ?? "")).toBe(false);
+
+    host1.kill();
+    expect(await doctor()).toEqual(
+      expect.arrayContaining(["NO_QUORUM cluster", "AGENT_UNREACHABLE host1", ...ofHost2]),
+    );
+    for (const [host, name] of Object.entries({ host1: "mon.1", host2: "osd.1" })) {
+      const log = await host1.run(
+        `tar -xzOf /mnt/report.tgz kelp-report/hosts/${host}/${name}.log`,
+      );
+      expect(log).toContain(`"name":"${name}"`);
+    }
+  },
+);
