@@ -64,6 +64,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   Cluster: {
     cluster: async () => (await import("./commands/cluster/cluster.ts")).registerCluster,
     config: async () => (await import("./commands/cluster/config.ts")).registerConfig,
+    endpoint: async () => (await import("./commands/cluster/endpoint.ts")).registerEndpoint,
     auth: async () => (await import("./commands/auth/auth.ts")).registerAuth,
     flag: async () => (await import("./commands/cluster/flag.ts")).registerFlag,
     blocklist: async () => (await import("./commands/cluster/blocklist.ts")).registerBlocklist,

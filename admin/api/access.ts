@@ -106,13 +106,14 @@ export class Access {
   originOf({ host, socket }: FastifyRequest): string {
     const { publicUrl } = this.#context.options;
     if (publicUrl !== undefined && host === new URL(publicUrl).host) return publicUrl;
+    if (this.#context.findEndpointAt(host)) return `https://${host}`;
     const text = `${isEncrypted(socket) ? "https" : "http"}://${host}`;
     const url = URL.canParse(text) ? new URL(text) : undefined;
     const name = url?.hostname.replace(/^\[(.*)\]$/, "$1") ?? "";
     const isOwn = this.#hosts.has(name) || name === socket.localAddress?.replace(/^::ffff:/, "");
     if (url !== undefined && isOwn) return url.origin;
     throw accessDenied(
-      `Unknown host name "${host}". Use the daemon's IP address, or name the URL in kelp.dashboardUrl (monitors) or --dashboard-url (controllers).`,
+      `Unknown host name "${host}". Use the daemon's IP address, or name the URL with kelp endpoint set --dashboard-url.`,
     );
   }
 

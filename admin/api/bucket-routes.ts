@@ -10,8 +10,9 @@ import { presignUrl } from "../../client/s3/protocol/signing.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { floatingIpOf, s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf } from "../../cluster/coordination/registration.ts";
-import { isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { formatAddress, isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { ORIGIN_TOKEN_PARAMETER, signOrigin } from "../../gateway/http/dashboard-access.ts";
@@ -160,9 +161,15 @@ function addPresignRoute(routes: RouteContext): void {
       }
       const [gateway] = listUrls(context.gateways, request.host);
       if (gateway === undefined) throw gatewayError();
+      // A browser that uses a host's own address may be unable to resolve or reach the name.
+      const named =
+        shareSeconds === undefined
+          ? context.findEndpointAt(request.host)
+          : context.endpoint.current;
+      const endpoint = named ? s3UrlOf(named) : gateway.url;
       const query = { ...target.query };
       if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
-        if (access.isSecure(request)) rejectMixedContent(new URL(gateway.url));
+        if (access.isSecure(request)) rejectMixedContent(new URL(endpoint));
         query[ORIGIN_TOKEN_PARAMETER] = signOrigin(
           context.options.keyring,
           access.originOf(request),
@@ -171,7 +178,7 @@ function addPresignRoute(routes: RouteContext): void {
       const validity = { nowMs: Date.now(), expiresSeconds: shareSeconds ?? PRESIGNED_SECONDS };
       const credentials = selectCredentials(routes, request, user, shareSeconds);
       return {
-        url: presignUrl({ ...target, ...validity, query, endpoint: gateway.url }, credentials),
+        url: presignUrl({ ...target, ...validity, query, endpoint }, credentials),
       };
     },
   );
@@ -194,8 +201,10 @@ function addBucketChangeRoute(routes: RouteContext): void {
       // Use the gateway that the browser reads from, whose cache then has the new setting.
       const gateway = context.gateways.daemons.get(listUrls(context.gateways)[0]?.name ?? "");
       if (gateway === undefined) throw gatewayError();
+      const ip = floatingIpOf(context.findEndpointAt(request.host));
+      const holder = ip && `https://${formatAddress(ip, parseAddress(gateway.address).port)}`;
       return await runOperation(contextOf(request), changeBucket, request.body, {
-        endpoint: httpUrlOf(gateway),
+        endpoint: holder ?? httpUrlOf(gateway),
         credentials: selectCredentials(routes, request, user),
         tenant: context.users.byId(user ?? access.callerOf(request).user.id)?.tenant,
       });

@@ -10,6 +10,7 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
+import type { Endpoint } from "../../cluster/coordination/endpoint.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { type DaemonKind, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
@@ -17,6 +18,7 @@ import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
+import { ServedEndpoint } from "../../gateway/http/served-endpoint.ts";
 import { type Issuers, openIssuers } from "../../gateway/oidc/issuers.ts";
 import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
@@ -55,6 +57,7 @@ export class AdminContext extends OperationContext {
   readonly gateways: RegistrationWatch;
   readonly dashboards: RegistrationWatch;
   readonly agents: RegistrationWatch;
+  readonly endpoint: ServedEndpoint;
   /** The admin API shares the gateways' `trusted-proxies`. */
   readonly config = loadConfig(gatewayConfig, { environment: process.env });
   readonly #firstReads: Promise<void>[] = [];
@@ -84,11 +87,18 @@ export class AdminContext extends OperationContext {
     this.gateways = this.#watch("gateway");
     this.dashboards = this.#watch("dashboard");
     this.agents = this.#watch("agent");
-    this.#firstReads.push(this.#watchConfig());
+    this.endpoint = new ServedEndpoint(keyring, { client, log, onFailure: fail });
+    this.#firstReads.push(this.#watchConfig(), this.endpoint.loaded);
   }
 
   async loaded(): Promise<void> {
     await Promise.all([this.users.loaded(), ...this.#firstReads]);
+  }
+
+  /** Returns the endpoint if a request's Host header is that of its dashboard URL. */
+  findEndpointAt(host: string): Endpoint | undefined {
+    const { current } = this.endpoint;
+    return current?.dashboardUrl === `https://${host}` ? current : undefined;
   }
 
   /** Fails at once instead of letting a request wait for the coordinator. */

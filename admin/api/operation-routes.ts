@@ -7,6 +7,7 @@ import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
 import { removeSetting, setSetting } from "../operations/config.ts";
+import { getEndpoint, removeEndpoint, setEndpoint } from "../operations/endpoint.ts";
 import {
   createFileSystem,
   describeResult,
@@ -98,6 +99,9 @@ export function addOperationRoutes(routes: RouteContext): void {
   add("GET /v1/oidc/providers", listProviders);
   add("PUT /v1/oidc/providers/:name", putProvider);
   add("DELETE /v1/oidc/providers/:name", removeProvider, 204);
+  add("GET /v1/endpoint", getEndpoint);
+  add("PATCH /v1/endpoint", setEndpoint);
+  add("DELETE /v1/endpoint", removeEndpoint, 204);
   add("GET /v1/kms/keys", listMasterKeys);
   add("POST /v1/kms/keys", createMasterKey, 201);
   add("PATCH /v1/kms/keys/:name", updateMasterKey);

@@ -12,12 +12,13 @@ import staticFiles from "@fastify/static";
 import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import { addressPrincipal, userPrincipal } from "../../cluster/net/ledger.ts";
 import { Turns } from "../../cluster/net/turns.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { resolveClient } from "../../gateway/http/client-address.ts";
-import { requireHttps, tcpSocketOf } from "../../gateway/http/https.ts";
+import { acceptHttps, tcpSocketOf } from "../../gateway/http/https.ts";
 import { readDocument } from "../../gateway/s3/body/upload-body.ts";
 import { API_ROLES, OperationContext } from "../operations/context.ts";
 import { findProblem, json, type Schema } from "../view/json-schema.ts";
@@ -51,12 +52,12 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     routerOptions: { maxParamLength: 512 },
   });
   const { certificate, log } = context.options;
-  if (certificate !== undefined) {
-    requireHttps(app.server, { certificate, handshakeMs: REQUEST_TIMEOUT_MS, log });
-  }
+  const { endpoint } = context;
+  acceptHttps(app.server, { certificate, endpoint, handshakeMs: REQUEST_TIMEOUT_MS, log });
   // Fastify's trustProxy would also accept X-Forwarded-Host, and entries that are not addresses.
   app.addHook("onRequest", (request, _reply, done) => {
-    const { remoteAddress } = resolveClient(request.raw, context.config.values.trustedProxies);
+    const proxies = endpoint.listProxies(context.config.values.trustedProxies);
+    const { remoteAddress } = resolveClient(request.raw, proxies);
     Object.defineProperty(request, "ip", { value: remoteAddress });
     done();
   });
@@ -95,6 +96,8 @@ async function addSecurity({ app, context, access }: RouteContext): Promise<void
     (...kinds: ("gateways" | "dashboards")[]) =>
     ({ headers }: IncomingMessage) => {
       const urls = kinds.flatMap((kind) => listUrls(context[kind], headers.host));
+      const endpoint = context.endpoint.current;
+      if (endpoint) urls.push({ name: endpoint.name, url: s3UrlOf(endpoint) });
       return ["'self'", ...new Set(urls.map(({ url }) => new URL(url).origin))].join(" ");
     };
   const directives = {

@@ -2,6 +2,7 @@
 import { hostname } from "node:os";
 import type { FastifyRequest } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import { LIFETIME_MS, randomToken, type SignIn } from "../operations/sign-ins.ts";
 import { json } from "../view/json-schema.ts";
@@ -134,9 +135,11 @@ async function describeSession(
     return { providers, dashboards: [], canManageOsds: false };
   }
   const { name, id, tenant, displayName } = caller.user;
+  const endpoint = context.endpoint.current;
+  const [gateway] = listUrls(context.gateways, host);
   return {
     user: { name, id, tenant, displayName, role: caller.role },
-    s3Url: listUrls(context.gateways, host)[0]?.url,
+    s3Url: gateway && (endpoint ? s3UrlOf(endpoint) : gateway.url),
     dashboards: listUrls(context.dashboards, host),
     canManageOsds: caller.role === "admin" && context.agents.daemons.size > 0,
     // The agent of a joined host has the host's name as its UUID.

@@ -11,7 +11,7 @@ import { formatTime } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
-import { CREDENTIALS_PATH, HOSTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import { CREDENTIALS_PATH, ENDPOINT_PATH, HOSTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -111,6 +111,7 @@ export class SnapshotScheduler {
     if (ageMs >= this.#context.settings().snapshotInterval) return true;
     this.#changedZxid ??= Promise.all([
       this.#watchChanges(HOSTS_PATH, 0),
+      this.#watchChanges(ENDPOINT_PATH, 0),
       this.#watchChanges(PATHS.user, 0),
       this.#watchChanges(PATHS.config, 2),
       this.#watchChanges(CREDENTIALS_PATH, 0),

@@ -3,11 +3,16 @@
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { formatSubject } from "../../client/damage.ts";
 import { isRotatedKey } from "../../cluster/auth/secrets.ts";
-import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
+import {
+  findCertificateProblem,
+  renewClusterCertificate,
+} from "../../cluster/coordination/endpoint-certificates.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { readRotation } from "../../cluster/coordination/key-rotation.ts";
+import type { JobHealthCode } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
 import type { CatalogCopier } from "../backup/catalog-copier.ts";
@@ -55,20 +60,35 @@ export class LeaderJobs {
       if (source.role === "nfs") this.#checkServers(copier).catch(context.fail);
       return this.#runCopier(copier, formatSubject(source.subject), alert);
     });
-    await Promise.all([...loops, this.#reportKeyRotation()]);
+    await Promise.all([
+      ...loops,
+      this.#report("KEY_ROTATION_UNFINISHED", () => this.#describeKeyRotation()),
+      this.#report("ENDPOINT_CERTIFICATE", () => this.#maintainEndpoint()),
+    ]);
   }
 
-  async #reportKeyRotation(): Promise<void> {
+  async #report(code: JobHealthCode, check: () => Promise<string | undefined>): Promise<void> {
     const { name } = this.#context;
-    const alert = new AlertReporter({ ...this.#context, name: `${name}.key-rotation` });
+    const alert = new AlertReporter({ ...this.#context, name: `${name}.${code}` });
     while (!this.#isStopped) {
       // A failed read means that the session is ending, which also removes the alert.
-      const detail = await this.#describeKeyRotation().catch(() => undefined);
-      if (detail) alert.raise({ code: "KEY_ROTATION_UNFINISHED", count: 1, details: [detail] });
+      const detail = await check().catch(() => undefined);
+      if (detail) alert.raise({ code, count: 1, details: [detail] });
       else alert.clear();
       await this.#pause(detail ? MIN_PAUSE_MS : MAX_PAUSE_MS);
     }
     alert.clear();
+  }
+
+  /** Renews the cluster CA's certificate, and returns any problem that needs the operator. */
+  async #maintainEndpoint(): Promise<string | undefined> {
+    try {
+      const endpoint = await renewClusterCertificate(this.#context);
+      return findCertificateProblem(this.#context.keyring, endpoint);
+    } catch (error) {
+      if (!isClusterError(error, "CONFIG_INVALID")) throw error;
+      return error.message;
+    }
   }
 
   async #describeKeyRotation(): Promise<string | undefined> {

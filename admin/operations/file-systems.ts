@@ -1,5 +1,6 @@
 /** Operations on file systems. */
 
+import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
@@ -28,8 +29,11 @@ export const listFileSystems = defineOperation({
   async run(context) {
     const connection = await openFileSystems(context);
     const servers = await readRegistrations(context.session.client, "nfs");
+    const endpoint = await tryReadEndpoint(context.session.client);
     const records = await connection.fileSystems.list();
-    const entries = records.map((record) => describeFileSystem(connection, servers, record));
+    const entries = records.map((record) =>
+      describeFileSystem(connection, servers, record, endpoint),
+    );
     return { fileSystems: await Promise.all(entries) };
   },
   audit: "read-only",
@@ -90,5 +94,11 @@ export async function describeResult(
 ) {
   const connection = await openFileSystems(context);
   const servers = await readRegistrations(context.session.client, "nfs");
-  return await describeFileSystem(connection, servers, await produce(connection.fileSystems));
+  const endpoint = await tryReadEndpoint(context.session.client);
+  return await describeFileSystem(
+    connection,
+    servers,
+    await produce(connection.fileSystems),
+    endpoint,
+  );
 }

@@ -2,6 +2,7 @@
 import { createPublicKey, X509Certificate } from "node:crypto";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
 import { fetchDiscovery } from "../../gateway/oidc/issuers.ts";
 import {
@@ -173,7 +174,9 @@ async function toView(
     shown.clientId === undefined
       ? []
       : (await readRegistrations(session.client, "dashboard")).values();
-  const uris = [...dashboards].map((each) => `${httpUrlOf(each)}${CALLBACK_PATH}/${shown.name}`);
+  const named = shown.clientId && (await tryReadEndpoint(session.client))?.dashboardUrl;
+  const origins = [...dashboards].map((each) => httpUrlOf(each)).concat(named || []);
+  const uris = origins.map((origin) => `${origin}${CALLBACK_PATH}/${shown.name}`);
   return {
     ...shown,
     hasClientSecret: sealedSecret !== undefined,

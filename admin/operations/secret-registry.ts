@@ -6,6 +6,7 @@
  */
 import type { GatewaySecretName, SecretName } from "../../cluster/auth/secrets.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { resealEndpoint } from "../../cluster/coordination/endpoint-certificates.ts";
 import {
   openClientSecret,
   sealClientSecret,
@@ -29,6 +30,7 @@ type Treatment =
 export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Treatment>> = {
   userRecords: resealUsers,
   oidcSecrets: resealClientSecrets,
+  endpointKeys: resealEndpoint,
   keyStore: rewrapMasterKeys,
   webhooks: async (session) => await (await openWebhooks({ session })).reseal(),
   certificateAuthority: "replaced",

@@ -9,6 +9,7 @@ import {
   OperationError,
   usageError,
 } from "../../cluster/base/operation-error.ts";
+import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
 import { formatAccessPolicy } from "../../gateway/s3/access/grants.ts";
 import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
@@ -357,7 +358,8 @@ export const createSignInLink = defineOperation({
     const refusal = findRefusal(signIn);
     if (refusal !== undefined) throw new OperationError("REJECTED", refusal);
     const token = await openSignIns(context).create("link", signIn);
-    return { dashboard: formatSignInLink(url, token), user: user.name };
+    const origin = (await tryReadEndpoint(client))?.dashboardUrl ?? url;
+    return { dashboard: formatSignInLink(origin, token), user: user.name };
   },
   audit: (_, { user }) => `created a sign-in link for user ${user}`,
 });

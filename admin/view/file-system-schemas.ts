@@ -43,6 +43,11 @@ const entry = json.object({
       { description: "Before replication. Absent if it cannot be read." },
     ),
   ),
+  mountAddress: json.optional(
+    json.string({
+      description: "The host:port that follows a failover, if there is a floating address.",
+    }),
+  ),
   servers: json.array(server, { description: "The servers of its group, the active one first." }),
 });
 export const fileSystemEntry = share("FileSystem", entry);

@@ -1,6 +1,8 @@
 /** File systems and NFS servers as the CLI and the admin API show them. */
+
+import type { Endpoint } from "../../cluster/coordination/endpoint.ts";
 import type { RegisteredDaemon } from "../../cluster/coordination/registration.ts";
-import type { FileSystemRecord } from "../../fs/catalog/record.ts";
+import { DEFAULT_SETTINGS, type FileSystemRecord } from "../../fs/catalog/record.ts";
 import type { FileSystemConnection } from "../../fs/connect/connect.ts";
 import type { FileSystemEntry, NfsServerEntry } from "./file-system-schemas.ts";
 
@@ -20,6 +22,7 @@ export async function describeFileSystem(
   { client, fileSystems }: FileSystemConnection,
   daemons: Registrations,
   record: FileSystemRecord,
+  endpoint: Endpoint | undefined,
 ): Promise<FileSystemEntry> {
   const { name, id, createdMs, dataPool, settings, owner, isRemoving } = record;
   const pool = (await client.ready()).poolSettings.get(dataPool)?.name ?? `${dataPool}`;
@@ -37,5 +40,10 @@ export async function describeFileSystem(
   const usage = counters && { bytes: counters.usedBytes, files: counters.inodeCount };
   const { requiresPrivilegedPort = false, trustsLoopback = false } = settings;
   const options = { ...settings, requiresPrivilegedPort, trustsLoopback };
-  return { name, id, pool, createdMs, ...options, state, usage, servers };
+  // Only the servers that agents run follow the floating address.
+  const isFloating = endpoint?.address !== undefined && settings.group === DEFAULT_SETTINGS.group;
+  const mountAddress = isFloating
+    ? servers[0]?.address.replace(/^.*:/, `${endpoint.name}:`)
+    : undefined;
+  return { name, id, pool, createdMs, ...options, state, usage, mountAddress, servers };
 }

@@ -67,6 +67,7 @@ import {
   refuse,
 } from "../supervisor/daemon-agent.ts";
 import { handleJoin } from "./admission.ts";
+import { watchCertificateFiles } from "./certificate-renewal.ts";
 import { describeShortfall, growPools, planMonitors, REDUNDANCY } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
@@ -260,6 +261,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       },
     });
     await this.#joinServer.listen(address, JOIN_PORT);
+    watchCertificateFiles({ client, keyring, log, host: name }, () => this.#isClosing).catch(fail);
     // The registration and the watches end with the session.
     const own = { address: addressOf(this.layout, "agent"), uuid: name, host: name };
     const daemon = { ...own, nonce: process.pid, version };

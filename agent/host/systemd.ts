@@ -16,8 +16,8 @@ import { findServicePid, kelpProgram, SERVICE_STOP_TIMEOUT_MS } from "./service.
 
 const UNIT = "kelp.service";
 const DASHBOARD_UNIT = "kelp.socket";
-const UNIT_DIRECTORY = "/etc/systemd/system";
-const USER = "kelp";
+export const UNIT_DIRECTORY = "/etc/systemd/system";
+export const USER = "kelp";
 /** Names the user and the units of a server. */
 const serverNameOf = (role: ServiceRole): string => `kelp-${role}`;
 const NOBODY = 65_534;
@@ -254,7 +254,7 @@ SystemCallFilter=@system-service @pkey
 SystemCallErrorNumber=EPERM`;
 }
 
-function formatCommand(words: readonly string[]): string {
+export function formatCommand(words: readonly string[]): string {
   return words.map((word) => quote(word).replaceAll("$", "$$$$")).join(" ");
 }
 
@@ -272,7 +272,7 @@ function tryRun([file = "", ...args]: readonly string[], options: SpawnSyncOptio
   return status === 0 ? undefined : (error?.message ?? `${stderr}`.trim());
 }
 
-function run(command: readonly string[]): void {
+export function run(command: readonly string[]): void {
   const reason = tryRun(command);
   if (reason === undefined) return;
   throw new OperationError("FAILED", `${command.join(" ")} failed: ${reason}`);

@@ -10,6 +10,7 @@ import { findDefaultUser } from "../../agent/local/bootstrap.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { type Endpoint, s3UrlOf, tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
@@ -52,12 +53,22 @@ export function withEndpointVariable(flags: EndpointFlags): EndpointFlags {
   return { ...flags, endpoint: parseEndpointUrl(text, `'${text}' is not valid for ${name}. `) };
 }
 
+/** How other clients reach the server. `caFile` is undefined if they need no additional CA. */
+export interface AdvertisedUrl {
+  readonly origin: string;
+  readonly caFile: string | undefined;
+}
+
 /** The AWS_* keys apply only with an endpoint, since they may be meant for another server. */
-export async function resolveEndpoint(flags: EndpointFlags): Promise<[URL, Required<S3Endpoint>]> {
+export async function resolveEndpoint(
+  flags: EndpointFlags,
+): Promise<[URL, Required<S3Endpoint>, AdvertisedUrl]> {
   const url = flags.endpoint ?? findLocalGateway(flags.dir);
   const env = flags.endpoint === undefined ? {} : process.env;
   const isLocalUser = !(flags.endpoint || flags.accessKey || flags.secretKey);
-  const credentials = isLocalUser ? await readDefaultKey(flags.dir) : readCredentials(flags, env);
+  const [credentials, named] = isLocalUser
+    ? await readDefaults(flags.dir)
+    : [readCredentials(flags, env)];
   const { AWS_REGION, AWS_DEFAULT_REGION, AWS_CA_BUNDLE } = env;
   const region = flags.region || AWS_REGION || AWS_DEFAULT_REGION || DEFAULT_REGION;
   if (!/^[\w-]+$/.test(region)) throw usageError(`invalid region "${region}"`);
@@ -67,7 +78,20 @@ export async function resolveEndpoint(flags: EndpointFlags): Promise<[URL, Requi
   const defaultCa = flags.endpoint ? AWS_CA_BUNDLE : caPath(findDirectory(flags.dir));
   const caFile = flags.caBundle ?? defaultCa;
   const ca = isTls && caFile ? await readCaBundle(caFile) : undefined;
-  return [url, { host, port, isTls, ca, region, ...credentials }];
+  return [
+    url,
+    { host, port, isTls, ca, region, ...credentials },
+    advertiseUrl({ origin: url.origin, caFile: ca?.file }, named),
+  ];
+}
+
+function advertiseUrl(direct: AdvertisedUrl, endpoint: Endpoint | undefined): AdvertisedUrl {
+  if (endpoint === undefined) return direct;
+  const origin = s3UrlOf(endpoint);
+  if (endpoint.operatorCertificate || endpoint.proxies.length > 0)
+    return { origin, caFile: undefined };
+  // A local cluster without --tls has no CA file.
+  return direct.caFile === undefined ? direct : { ...direct, origin };
 }
 
 async function readCaBundle(file: string): Promise<S3Endpoint["ca"]> {
@@ -104,13 +128,14 @@ function findLocalGateway(dir: string | undefined): URL {
   );
 }
 
-function readDefaultKey(dir: string | undefined): Promise<Credentials> {
+function readDefaults(dir: string | undefined): Promise<[Credentials, Endpoint | undefined]> {
   return withCluster({ dir: findDirectory(dir) }, async ({ client, keyring }) => {
     const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
     const found = findUnscopedKey(await findDefaultUser(users));
     if (found) {
       const { accessKey, secretKey } = found;
-      return { accessKey, secretKey: secretKey.reveal(), sessionToken: undefined };
+      const credentials = { accessKey, secretKey: secretKey.reveal(), sessionToken: undefined };
+      return [credentials, await tryReadEndpoint(client)];
     }
     const problem = "the default user has no access key without a policy";
     throw errorWithHint("FAILED", problem, "Use --access-key and --secret-key.");

@@ -55,7 +55,6 @@ export interface S3Response {
 export class S3Client {
   readonly url: URL;
   readonly region: string;
-  readonly caFile: string | undefined;
   readonly hints: Hints;
   /** Called at most once, when a request keeps failing and is being retried. */
   onRetry: (error: S3ClientError) => void = () => {};
@@ -71,7 +70,6 @@ export class S3Client {
     this.url = url;
     this.region = endpoint.region;
     this.#endpoint = endpoint;
-    this.caFile = endpoint.ca?.file;
     this.#agent = endpoint.isTls
       ? new https.Agent({ keepAlive: true, ca: endpoint.ca?.pem })
       : new http.Agent({ keepAlive: true });
@@ -95,9 +93,14 @@ export class S3Client {
     this.#agent.destroy();
   }
 
-  presign(method: string, object: S3Url, expiresSeconds: number, nowMs: number): string {
+  presign(
+    method: string,
+    object: S3Url & { endpoint?: string },
+    expiresSeconds: number,
+    nowMs: number,
+  ): string {
     const { region } = this.#endpoint;
-    const request = { ...object, endpoint: this.url.origin, method, region };
+    const request = { endpoint: this.url.origin, ...object, method, region };
     return presignUrl({ ...request, expiresSeconds, nowMs }, this.#endpoint);
   }
 

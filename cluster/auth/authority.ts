@@ -29,7 +29,7 @@ const AUTHORITY_VALIDITY = { notBefore: new Date("2020-01-01"), notAfter: new Da
 /** X.509 limits a common name to this length. */
 const MAX_COMMON_NAME_LENGTH = 64;
 
-export interface CertificateRequest extends Omit<Principal, "keyId"> {
+interface ServerRequest {
   readonly publicKey: KeyObject;
   /** Host names and IP addresses under which the holder serves third-party clients. */
   readonly hosts: readonly string[];
@@ -37,9 +37,13 @@ export interface CertificateRequest extends Omit<Principal, "keyId"> {
   readonly lifetimeMs: number;
 }
 
+export interface CertificateRequest extends ServerRequest, Omit<Principal, "keyId"> {}
+
 export interface Authority {
   readonly certificate: X509Certificate;
   issue(request: CertificateRequest): Promise<X509Certificate>;
+  /** The certificate names no principal, so no Kelp process accepts it (invariant S12). */
+  issueForEndpoint(request: ServerRequest): Promise<X509Certificate>;
 }
 
 export function generateKeyPair(): { publicKey: KeyObject; privateKey: KeyObject } {
@@ -81,12 +85,14 @@ export async function openAuthority(clusterKey: Uint8Array): Promise<Authority> 
   ];
   return {
     certificate: await sign(authorityKey, { subject: issuer, ...AUTHORITY_VALIDITY, extensions }),
-    issue: (request) => sign(request.publicKey, leafFields(request)),
+    issue: (request) => sign(request.publicKey, leafFields(request, request)),
+    issueForEndpoint: (request) => sign(request.publicKey, leafFields(request)),
   };
 }
 
-function leafFields(request: CertificateRequest) {
-  const { role, name, hosts, issuedAtMs, lifetimeMs } = request;
+function leafFields(request: ServerRequest, principal?: Omit<Principal, "keyId">) {
+  const { hosts, issuedAtMs, lifetimeMs } = request;
+  const { role = "endpoint", name = hosts[0] } = principal ?? {};
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
   // The space prevents clients from matching the common name against a host name.
   const commonName = `${role} ${name}`.slice(0, MAX_COMMON_NAME_LENGTH);
@@ -97,9 +103,9 @@ function leafFields(request: CertificateRequest) {
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      new x509.ExtendedKeyUsageExtension([serverAuth, clientAuth]),
+      new x509.ExtendedKeyUsageExtension(principal ? [serverAuth, clientAuth] : [serverAuth]),
       new x509.SubjectAlternativeNameExtension([
-        { type: "url", value: formatPrincipalUri(request) },
+        ...(principal ? [{ type: "url", value: formatPrincipalUri(principal) } as const] : []),
         ...hosts.map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value }) as const),
       ]),
     ],

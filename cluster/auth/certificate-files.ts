@@ -42,6 +42,15 @@ async function load(
 ): Promise<ServerCertificate> {
   const [cert, key] = [await readPem(certFile), await readPem(keyFile)];
   if (cert === previous?.cert && key === previous.key) return previous;
+  checkCertificate({ cert, key }, { certFile, keyFile });
+  return { cert, key };
+}
+
+/** Returns the first certificate. Throws CONFIG_INVALID if the pair is unusable or has expired. */
+export function checkCertificate(
+  { cert, key }: ServerCertificate,
+  { certFile, keyFile }: CertificatePaths,
+): X509Certificate {
   const leaf = check(() => new X509Certificate(cert), `${certFile} is not a PEM certificate`);
   const privateKey = check(
     () => createPrivateKey({ key, passphrase: "" }),
@@ -56,10 +65,10 @@ async function load(
     );
   }
   check(() => createSecureContext({ cert, key }), `cannot use the certificates in ${certFile}`);
-  return { cert, key };
+  return leaf;
 }
 
-async function readPem(path: string): Promise<string> {
+export async function readPem(path: string): Promise<string> {
   try {
     const stats = await stat(path);
     if (stats.isFile() && stats.size <= MAX_FILE_SIZE) return await readFile(path, "utf8");

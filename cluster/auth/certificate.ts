@@ -5,6 +5,7 @@
  *   kelp://monitor/host1?self-issued
  */
 import { createHash, type KeyObject, type X509Certificate } from "node:crypto";
+import { isIP } from "node:net";
 import { type Principal, ROLES } from "../base/principal.ts";
 
 const URI_PREFIX = "URI:kelp://";
@@ -39,6 +40,12 @@ export function readPrincipal(certificate: X509Certificate): Principal | undefin
 export function keyIdOf(publicKey: KeyObject): string {
   const encoded = publicKey.export({ type: "spki", format: "der" });
   return createHash("sha256").update(encoded).digest("hex").slice(0, KEY_ID_LENGTH);
+}
+
+/** Matches an IP address or a DNS name as browsers do, which ignore the common name. */
+export function coversHost(certificate: X509Certificate, host: string): boolean {
+  if (isIP(host) !== 0) return !host.includes("%") && certificate.checkIP(host) !== undefined;
+  return certificate.checkHost(host, { subject: "never", partialWildcards: false }) !== undefined;
 }
 
 export function expiryOf(certificate: X509Certificate): number {

@@ -4,7 +4,7 @@
  * It is one znode, so every change is atomic. Every credential may read it, and its private keys
  * are encrypted for the gateways and the holders of the cluster key (invariant S12).
  */
-import { configError } from "../base/error.ts";
+import { configError, isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { Latch } from "../base/waiters.ts";
 import {
@@ -33,7 +33,6 @@ const sealedCertificate = record({ chain: str, sealedKey: bytes });
 export type SealedCertificate = TypeOf<typeof sealedCertificate>;
 
 const certificateFiles = record({ host: str, certFile: str, keyFile: str });
-export type WatchedFiles = TypeOf<typeof certificateFiles>;
 
 export const endpointRecord = versioned(
   1,
@@ -69,6 +68,14 @@ export function s3UrlOf({ name, port }: Pick<Endpoint, "name" | "port">): string
 /** Returns undefined if no endpoint is set. Throws CONFIG_INVALID if the record is damaged. */
 export async function readEndpoint(client: ZooKeeperClient): Promise<Endpoint | undefined> {
   return (await withRetries(client, () => readVersioned(client)))?.endpoint;
+}
+
+/** For callers that can fall back to the hosts' own addresses. Health reports a damaged record. */
+export function tryReadEndpoint(client: ZooKeeperClient): Promise<Endpoint | undefined> {
+  return readEndpoint(client).catch((error: unknown) => {
+    if (!isClusterError(error, "CONFIG_INVALID")) throw error;
+    return undefined;
+  });
 }
 
 async function readVersioned(client: ZooKeeperClient) {
@@ -121,7 +128,7 @@ export class EndpointWatch {
   /** Resolves after the first read, even if the record is damaged. */
   readonly loaded = this.#firstRead.released;
   #current: Endpoint | undefined;
-  #zxid: string | undefined;
+  #zxid: number | undefined;
 
   constructor(options: EndpointWatchOptions) {
     const { client, onFailure } = options;
@@ -142,7 +149,7 @@ export class EndpointWatch {
     const { client, log, onChange } = this.#options;
     const exists = await client.exists(ENDPOINT_PATH, { watch: this.#reconciler.trigger });
     const node = exists && (await ignoreError("NONODE", client.getData(ENDPOINT_PATH)));
-    const zxid = `${node?.stat.mzxid}`;
+    const zxid = node?.stat.mzxid ?? 0;
     if (zxid === this.#zxid || this.#reconciler.isStopped) return;
     this.#zxid = zxid;
     const endpoint = node && tryDecode(endpointRecord, node.data);

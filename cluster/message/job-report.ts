@@ -19,6 +19,7 @@ export const JOB_HEALTH_CODES = [
   "KEY_ROTATION_UNFINISHED",
   "USAGE_UPDATE_FAILED",
   "TRANSITION_FAILED",
+  "ENDPOINT_CERTIFICATE",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

@@ -4,6 +4,7 @@ import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import type { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -55,7 +56,11 @@ interface GatewayParts
   readonly metrics: Metrics;
 }
 
-export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
+export function assembleGateway(
+  options: AssemblyOptions,
+  parts: GatewayParts,
+  endpoint: EndpointWatch,
+) {
   const { keyring, domains, publicUrls, keystone, region, dayMs, log } = options;
   const { name, client, pools, roots, users, config, metrics, dashboard, newId } = parts;
   const clock = realClock;
@@ -96,7 +101,9 @@ export function assembleGateway(options: AssemblyOptions, parts: GatewayParts) {
       keystone: keystone && { config: keystone, fetch },
     }),
     region,
-    domains,
+    get domains() {
+      return endpoint.current ? [endpoint.current.name, ...domains] : domains;
+    },
     websiteDomain: () => config.values.websiteDomain.toLowerCase(),
     publicUrls,
     dayMs,

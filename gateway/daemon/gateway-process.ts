@@ -36,6 +36,7 @@ import { AccessLog } from "../http/access-log.ts";
 import { Admission } from "../http/admission.ts";
 import { signOrigin } from "../http/dashboard-access.ts";
 import type { RatePeers } from "../http/rate-limiter.ts";
+import { ServedEndpoint } from "../http/served-endpoint.ts";
 import { S3Server } from "../http/server.ts";
 import { updateCatalog } from "../jobs/catalog-update.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
@@ -121,14 +122,15 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   );
   const users = await openUsers(options, zookeeper);
   const metrics = new Metrics();
-  const dashboard = watchDashboards(options, zookeeper);
+  const served = await watchEndpoint(options, zookeeper);
+  const dashboard = watchDashboards(options, zookeeper, served);
   const roots = {
     marker: createRootMarker(zookeeper, pools.index),
     reportDamage: createDamageReporter({ client: zookeeper, role: "gateway", log }),
   };
   const issuers = openIssuers(zookeeper, log);
   const parts = { name, client, pools, roots, users, issuers, config, metrics, dashboard, newId };
-  const { gateway, stripes, readers, storage, sweepJob } = assembleGateway(options, parts);
+  const { gateway, stripes, readers, storage, sweepJob } = assembleGateway(options, parts, served);
   const health = () => withController({ endpoint, zookeeper }, requestHealth);
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health, config),
@@ -151,7 +153,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     listen: options.listen,
     certificate,
     accessLog,
-    trustedProxies: () => config.values.trustedProxies,
+    endpoint: served,
+    trustedProxies: () => served.listProxies(config.values.trustedProxies),
   });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
@@ -163,16 +166,30 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   return { name, address, metrics, httpAddress };
 }
 
+async function watchEndpoint(
+  { keyring, log, shutdown, fail }: RunGatewayOptions,
+  client: ZooKeeperClient,
+): Promise<ServedEndpoint> {
+  const endpoint = new ServedEndpoint(keyring, { client, log, onFailure: fail });
+  shutdown.register({ name: "endpoint", phase: "drain", close: () => endpoint.stop() });
+  await endpoint.loaded;
+  return endpoint;
+}
+
 function watchDashboards(
   { keyring, log, shutdown, fail }: RunGatewayOptions,
   client: ZooKeeperClient,
+  endpoint: ServedEndpoint,
 ): NonNullable<Gateway["dashboard"]> {
   const options = { client, log, onChange: () => {}, onFailure: fail };
   const watch = new RegistrationWatch({ ...options, kind: "dashboard" });
   shutdown.register({ name: "dashboards", phase: "drain", close: () => watch.stop() });
   return {
     signOrigin: (origin) => signOrigin(keyring, origin),
-    listUrls: () => [...watch.daemons.values()].map((daemon) => httpUrlOf(daemon)).toSorted(),
+    listUrls: () =>
+      endpoint.current?.dashboardUrl
+        ? [endpoint.current.dashboardUrl]
+        : [...watch.daemons.values()].map((daemon) => httpUrlOf(daemon)).toSorted(),
   };
 }
 

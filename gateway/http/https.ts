@@ -11,7 +11,10 @@ import { TLSSocket } from "node:tls";
 import type { ServerCertificate } from "../../cluster/auth/certificate-files.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { peekFirstRecord, readServerName } from "../../cluster/net/client-hello.ts";
+import { isInRanges } from "../../cluster/net/ip-range.ts";
 import { acceptTls, HANDSHAKE_RECORD, type TlsIdentity } from "../../cluster/net/tls.ts";
+import type { ServedEndpoint } from "./served-endpoint.ts";
 
 const HTTPS_REQUIRED_BODY = "This port requires HTTPS. Change http:// to https:// in the URL.\n";
 /** S3 clients show the reason phrase of a response that has no XML body. */
@@ -25,7 +28,9 @@ const HTTPS_REQUIRED = [
 ].join("\r\n");
 
 export interface HttpsOptions {
-  readonly certificate: CertificateSource;
+  /** The port's own certificate. Without one, any client may use plain HTTP. */
+  readonly certificate: CertificateSource | undefined;
+  readonly endpoint: ServedEndpoint | undefined;
   /** Time limit from accepting a connection to the end of its handshake. */
   readonly handshakeMs: number;
   readonly log: Log;
@@ -53,11 +58,12 @@ export function abortConnection(socket: Socket): void {
 }
 
 /**
- * Makes the server accept only TLS. "connection" listeners that are added later get the TCP socket,
- * before its handshake. Returns a function that aborts all handshakes in progress.
+ * Makes the server accept TLS while it has a certificate or an endpoint. "connection" listeners that
+ * are added later get the TCP socket, before its handshake. Returns a function that aborts all
+ * handshakes in progress.
  */
-export function requireHttps(server: Server, options: HttpsOptions): () => void {
-  const { certificate, handshakeMs, log } = options;
+export function acceptHttps(server: Server, options: HttpsOptions): () => void {
+  const { certificate, endpoint, handshakeMs, log } = options;
   const httpListeners = server.listeners("connection");
   const deadlines = new Map<Socket, NodeJS.Timeout>();
   const identities = new WeakMap<ServerCertificate, TlsIdentity>();
@@ -65,29 +71,41 @@ export function requireHttps(server: Server, options: HttpsOptions): () => void 
     clearTimeout(deadlines.get(socket));
     deadlines.delete(socket);
   };
-  const handshake = async (socket: Socket): Promise<void> => {
-    const current = await certificate.current();
-    if (socket.destroyed) return;
+  const serve = (socket: Socket): void => {
+    for (const listener of httpListeners) listener.call(server, socket);
+  };
+  const handshake = async (socket: Socket, hello: Buffer): Promise<void> => {
+    const own = await certificate?.current();
+    const host = readServerName(hello) ?? socket.localAddress?.replace(/^::ffff:/, "") ?? "";
+    const current = endpoint?.current ? endpoint.selectCertificate(host, own) : own;
+    if (socket.destroyed || current === undefined) return void socket.destroy();
     const identity = identities.get(current) ?? { ...current, ca: [] };
     identities.set(current, identity);
     acceptTls(socket, identity, (secure) => {
       clearDeadline(socket);
       tcpSockets.set(secure, socket);
-      for (const listener of httpListeners) listener.call(server, secure);
+      serve(secure);
     });
   };
+  const servePlain = (socket: Socket): void => {
+    if (!certificate || isInRanges(socket.remoteAddress ?? "", endpoint?.listProxies())) {
+      clearDeadline(socket);
+      socket.allowHalfOpen = true;
+      serve(socket);
+    } else socket.end(HTTPS_REQUIRED);
+    // A refused socket keeps reading too, because closing with unread input would reset it.
+    socket.resume();
+  };
   server.removeAllListeners("connection").on("connection", (socket: Socket) => {
+    if (!certificate && !endpoint?.current) return serve(socket);
     const close = (): void => void socket.destroy();
     // Otherwise a client that disconnects during the handshake holds its socket until the deadline.
     socket.allowHalfOpen = false;
     deadlines.set(socket, setTimeout(close, handshakeMs));
     socket.on("error", close).once("close", () => clearDeadline(socket));
-    socket.once("end", close).once("data", (chunk: Buffer) => {
-      socket.off("end", close);
-      // The socket keeps reading, because closing with unread input would reset the connection.
-      if (chunk[0] !== HANDSHAKE_RECORD) return void socket.end(HTTPS_REQUIRED);
-      socket.pause().unshift(chunk);
-      handshake(socket).catch((error: unknown) => {
+    peekFirstRecord(socket, (data) => {
+      if (data[0] !== HANDSHAKE_RECORD) return servePlain(socket);
+      handshake(socket, data).catch((error: unknown) => {
         log.error("cannot start a TLS handshake", { error });
         close();
       });

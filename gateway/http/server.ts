@@ -23,10 +23,11 @@ import type { SwiftGateway } from "../swift/gateway.ts";
 import type { Ticket } from "../ticket.ts";
 import type { AccessEntry, AccessLog } from "./access-log.ts";
 import { type Admission, RequestTicket } from "./admission.ts";
-import { abortConnection, requireHttps } from "./https.ts";
+import { abortConnection, acceptHttps } from "./https.ts";
 import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
 import { listenAt, toHttpRequest } from "./listen.ts";
 import { errorXml, respond } from "./respond.ts";
+import type { ServedEndpoint } from "./served-endpoint.ts";
 import { isStreamed } from "./streamed-body.ts";
 
 const KEEP_ALIVE_MS = 75_000;
@@ -75,6 +76,7 @@ export interface S3ServerOptions {
   readonly listen: string;
   /** Serves HTTPS instead of HTTP. */
   readonly certificate?: CertificateSource | undefined;
+  readonly endpoint?: ServedEndpoint | undefined;
   readonly accessLog?: AccessLog;
   readonly trustedProxies?: () => readonly IpRange[] | undefined;
   readonly timeouts?: Partial<Timeouts>;
@@ -96,7 +98,7 @@ export class S3Server {
   readonly #socketsAfter503 = new WeakSet<Socket>();
   /** The latest streamed response of each connection. */
   readonly #streamedResponses = new WeakMap<Socket, ServerResponse>();
-  readonly #abortHandshakes: (() => void) | undefined;
+  readonly #abortHandshakes: () => void;
 
   constructor(options: S3ServerOptions) {
     this.#options = options;
@@ -122,10 +124,9 @@ export class S3Server {
         else abortConnection(socket);
       },
     });
-    const { certificate, gateway } = options;
-    this.#abortHandshakes =
-      certificate &&
-      requireHttps(this.#app.server, { certificate, handshakeMs: headersMs, log: gateway.log });
+    const { certificate, endpoint, gateway } = options;
+    const https = { certificate, endpoint, handshakeMs: headersMs, log: gateway.log };
+    this.#abortHandshakes = acceptHttps(this.#app.server, https);
     this.#app.server.on("connection", (socket) => options.admission.track(socket));
     // Handle requests in the first hook, before Fastify validates method, type or length.
     // The response is hijacked, because Fastify would rewrite the Content-Type of stored objects.
@@ -173,7 +174,7 @@ export class S3Server {
     // Connections that become idle during shutdown would otherwise stay open for keep-alive.
     const timer = setInterval(() => {
       this.#app.server.closeIdleConnections();
-      this.#abortHandshakes?.();
+      this.#abortHandshakes();
     }, IDLE_CHECK_MS);
     await closing.finally(() => clearInterval(timer));
   }

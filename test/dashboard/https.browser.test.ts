@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 import { startOidcProvider } from "./oidc-provider.ts";
+import { createThirdPartyCa } from "../support/third-party-ca.ts";
 
 describeInBrowser("the dashboard over HTTPS", () => {
   const cluster = useLocalCluster("--tls", "--monitors", "1", "--osds", "1");
@@ -56,5 +57,28 @@ describeInBrowser("the dashboard over HTTPS", () => {
 
     await cluster.kelp("oidc", "rm", "corp", "--yes");
     await page.getByText("Your session has ended").waitFor();
+  });
+
+  test("sets the endpoint, and uploads a file under its name", async () => {
+    // Chromium resolves the subdomains of localhost itself.
+    const name = "s3.kelp.localhost";
+    const page = await open("#/configuration?search=proxies", { expectedErrors: /status of 404/ });
+    const ca = await createThirdPartyCa("Operator CA");
+    await page.getByRole("button", { name: "Set endpoint" }).click();
+    await page.getByLabel("DNS name").fill(name);
+    await page.getByLabel("Use my own certificate").check();
+    await page.getByLabel("New chain").fill(await ca.issue("CN=a", { names: [name] }));
+    await page.getByRole("button", { name: "Save" }).click();
+    await page.getByText("Operator CA").waitFor();
+    await expectPresentable(page, "endpoint");
+    const link = new URL(await cluster.kelp("dashboard"));
+    expect(await (await page.goto(link.href))?.securityDetails()).toMatchObject({ issuer: "Operator CA" });
+    await page.getByRole("link", { name: "Buckets", exact: true }).click();
+    await page.getByRole("link", { name: "photos" }).click();
+    const upload = page.waitForRequest((request) => request.method() === "PUT");
+    const file = { name: "b.txt", mimeType: "text/plain", buffer: Buffer.from("b") };
+    await page.getByLabel("Upload files").setInputFiles(file);
+    expect(new URL((await upload).url()).hostname).toBe(name);
+    await page.getByRole("main").getByRole("link", { name: "b.txt" }).waitFor();
   });
 });

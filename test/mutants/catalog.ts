@@ -42,6 +42,7 @@ import { TRANSITION_MUTANTS } from "./catalog/transitions.ts";
 import { VOLUME_MUTANTS } from "./catalog/volumes.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
+import { ENDPOINT_MUTANTS } from "./catalog/endpoint.ts";
 
 export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
@@ -49,6 +50,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
+  ...ENDPOINT_MUTANTS,
   ...EXPOSURE_MUTANTS,
   ...KEY_ROTATION_MUTANTS,
   ...NBD_MUTANTS,

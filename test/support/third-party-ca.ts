@@ -18,6 +18,8 @@ export interface LeafOptions {
   /** Host names, IP addresses and URIs. */
   readonly names?: readonly string[];
   readonly isRsa?: boolean;
+  readonly notBefore?: Date;
+  readonly notAfter?: Date;
 }
 
 export interface ThirdPartyCa {
@@ -42,7 +44,7 @@ export async function createThirdPartyCa(name: string): Promise<ThirdPartyCa> {
     publicKey: keys.publicKey,
     extensions: [new x509.BasicConstraintsExtension(true, 0, true)],
   });
-  const issue: ThirdPartyCa["issue"] = async (subject, { names, isRsa } = {}) => {
+  const issue: ThirdPartyCa["issue"] = async (subject, { names, isRsa, ...dates } = {}) => {
     const own = await webcrypto.subtle.generateKey(isRsa ? RSA : EC, true, ["sign", "verify"]);
     const alternatives = (names ?? ["localhost", "127.0.0.1"]).map((value) => ({
       type: value.includes("/")
@@ -55,6 +57,7 @@ export async function createThirdPartyCa(name: string): Promise<ThirdPartyCa> {
     const leaf = await x509.X509CertificateGenerator.create({
       ...signer,
       ...validity,
+      ...dates,
       subject: new x509.Name(subject),
       publicKey: own.publicKey,
       extensions: [new x509.SubjectAlternativeNameExtension(alternatives)],

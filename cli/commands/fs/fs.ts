@@ -243,7 +243,11 @@ function registerMountCommand(fs: Command): void {
     .argument("<fs>", "file system name")
     .argument("[directory]", "existing directory to mount on (default: ./NAME)")
     .addOption(new Option("--os <name>", "the client's system, if not this one").choices(PLATFORMS))
-    .option("--server <address>", "HOST or HOST:PORT (default: the active server)", parseServer)
+    .option(
+      "--server <address>",
+      "HOST or HOST:PORT (default: the endpoint or the active server)",
+      parseServer,
+    )
     .action(async (name, directory, flags) => {
       const { os = process.platform === "darwin" ? "macos" : "linux" } = flags;
       const server = await withContext(flags, async (context) => {
@@ -269,8 +273,8 @@ function registerMountCommand(fs: Command): void {
     });
 }
 
-function findServer({ servers, group }: FileSystemEntry) {
-  const server = splitServerAddress(servers[0]?.address ?? "");
+function findServer({ mountAddress, servers, group }: FileSystemEntry) {
+  const server = splitServerAddress(mountAddress ?? servers[0]?.address ?? "");
   if (server !== undefined) return server;
   const hint = `${adviseOnServer(group)}, or name one with --server.`;
   throw errorWithHint("REJECTED", `no NFS server of group ${group} is running`, hint);

@@ -5,6 +5,7 @@ import { S3Client } from "../../../client/s3/s3-client.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
+  type AdvertisedUrl,
   addEndpointOptions,
   type EndpointFlags,
   resolveEndpoint,
@@ -70,12 +71,13 @@ export function s3Subcommand(s3: Command, name: string, summary: string) {
 
 export async function withS3<T>(
   flags: EndpointFlags,
-  body: (client: S3Client) => Promise<T>,
+  body: (client: S3Client, advertised: AdvertisedUrl) => Promise<T>,
 ): Promise<T> {
-  const client = new S3Client(...(await resolveEndpoint(withEndpointVariable(flags))), HINTS);
+  const [url, endpoint, advertised] = await resolveEndpoint(withEndpointVariable(flags));
+  const client = new S3Client(url, endpoint, HINTS);
   client.onRetry = ({ message }) => warn(`retrying after an error: ${message}`);
   try {
-    return await body(client);
+    return await body(client, advertised);
   } finally {
     client.close();
   }

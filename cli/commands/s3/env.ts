@@ -22,28 +22,29 @@ export function registerEnv(program: Command): void {
     .option("--json", "print the variables as JSON")
     .addHelpText("after", HELP)
     .action(async (flags) => {
-      const [url, { accessKey, secretKey, region, ca }] = await resolveEndpoint(flags);
+      const [, { accessKey, secretKey, region, ca }, { origin, caFile }] =
+        await resolveEndpoint(flags);
       // The JavaScript SDK ignores AWS_CA_BUNDLE and needs NODE_EXTRA_CA_CERTS. Keep an existing
       // value, because other programs such as npm may depend on it.
-      const { NODE_EXTRA_CA_CERTS: nodeCa } = process.env;
-      const setsNodeCa = ca !== undefined && (!nodeCa || nodeCa === ca.file);
-      if (ca !== undefined && !setsNodeCa) {
-        process.stderr.write(
-          `kelp: NODE_EXTRA_CA_CERTS is already set; for Node, add ${ca.file}\n`,
-        );
+      const { NODE_EXTRA_CA_CERTS: nodeCa, AWS_CA_BUNDLE: awsCa } = process.env;
+      const setsNodeCa = caFile !== undefined && (!nodeCa || nodeCa === caFile);
+      if (caFile !== undefined && !setsNodeCa) {
+        process.stderr.write(`kelp: NODE_EXTRA_CA_CERTS is already set; for Node, add ${caFile}\n`);
       }
       const variables = {
-        AWS_ENDPOINT_URL: url.origin,
+        AWS_ENDPOINT_URL: origin,
         AWS_ACCESS_KEY_ID: accessKey,
         AWS_SECRET_ACCESS_KEY: secretKey,
         AWS_REGION: region,
         AWS_DEFAULT_REGION: region,
-        ...(ca && { AWS_CA_BUNDLE: ca.file }),
-        ...(setsNodeCa && { NODE_EXTRA_CA_CERTS: ca.file }),
+        ...(caFile && { AWS_CA_BUNDLE: caFile }),
+        ...(setsNodeCa && { NODE_EXTRA_CA_CERTS: caFile }),
       };
       if (flags.json) return await printJson(variables);
       await writeOut(process.stdout, [
         ...CONFLICTING.filter((name) => name in process.env).map((name) => `unset ${name};\n`),
+        // The cluster's CA, from an earlier run, would replace the CAs that the endpoint needs.
+        !caFile && ca && awsCa === ca.file ? "unset AWS_CA_BUNDLE;\n" : "",
         ...Object.entries(variables).map(([name, text]) => `export ${name}=${shellQuote(text)}\n`),
         process.stdout.isTTY ? '# To apply these variables, run: eval "$(kelp env)"\n' : "",
       ]);

@@ -27,12 +27,12 @@ function registerShare(s3: Command): void {
     .option("--upload", "create a link for uploading with PUT instead")
     .option(...JSON_OPTION)
     .action((object, flags) =>
-      withS3(flags, async (client) => {
+      withS3(flags, async (client, { origin }) => {
         const method = flags.upload ? "PUT" : "GET";
         // Signing is local, so check that the link can work.
         await client.send({ method: "HEAD", ...object, ...(flags.upload && { key: "" }) });
         const nowMs = Date.now();
-        const url = client.presign(method, object, flags.expires, nowMs);
+        const url = client.presign(method, { ...object, endpoint: origin }, flags.expires, nowMs);
         const expires = new Date(nowMs + flags.expires * 1_000).toISOString();
         await (flags.json
           ? printJson({ url, method, expires })
@@ -53,7 +53,7 @@ function registerPublic(s3: Command): void {
         "statements in the bucket policy are kept.",
     )
     .action((url, flags) =>
-      withS3(flags, async (client) => {
+      withS3(flags, async (client, { origin, caFile }) => {
         const granted = flags.write ? "read-write" : "read";
         const access: PublicAccess = flags.off ? "private" : granted;
         const request = { ...url, query: { policy: "" } };
@@ -67,8 +67,8 @@ function registerPublic(s3: Command): void {
             : { method: "PUT", ...request, body: [Buffer.from(policy)] },
         );
         const isPublic = access !== "private" || (await hasPublicStatus(client, url));
-        const [bucket, base] = [formatS3Url(url), `${client.url.origin}/${url.bucket}/`];
-        const curl = client.caFile ? `curl --cacert ${shellQuote(client.caFile)}` : "curl";
+        const [bucket, base] = [formatS3Url(url), `${origin}/${url.bucket}/`];
+        const curl = caFile ? `curl --cacert ${shellQuote(caFile)}` : "curl";
         const messages = {
           private: isPublic
             ? `${bucket} is still public through its ACL or another policy statement\n`

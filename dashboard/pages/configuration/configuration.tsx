@@ -18,6 +18,7 @@ import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, Loaded, Notice, Page } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
 import { useSearch } from "../../ui/search.tsx";
+import { EndpointCard } from "./endpoint.tsx";
 import "./configuration.css";
 
 export function ConfigurationPage() {
@@ -28,6 +29,7 @@ export function ConfigurationPage() {
       title="Configuration"
       description="Settings stored in the cluster. A daemon's own flags and environment take precedence."
     >
+      <EndpointCard />
       <Loaded query={query}>
         {(view) => <Settings key={initial} {...view} initial={initial} onChange={query.reload} />}
       </Loaded>

@@ -115,8 +115,9 @@ export function NoServerNotice({ group }: { group: string }) {
   );
 }
 
-export function MountDialog({ entry: { name, group, servers }, onClose }: FileSystemDialogProps) {
-  const server = splitServerAddress(servers[0]?.address ?? "");
+export function MountDialog({ entry, onClose }: FileSystemDialogProps) {
+  const { name, group, mountAddress, servers } = entry;
+  const server = splitServerAddress(mountAddress ?? servers[0]?.address ?? "");
   return (
     <Dialog title={`Mount ${name}`} isWide onClose={onClose}>
       {server === undefined ? (

@@ -341,6 +341,12 @@ export const HEALTH_CODES = {
       "The old cluster key still works. Until it is retired, hosts cannot join and certificates are not renewed. Finish the rotation with the key file that it created.",
     command: "kelp auth rotate-cluster-key FILE --retire",
   },
+  ENDPOINT_CERTIFICATE: {
+    severity: WARN,
+    explanation:
+      "The endpoint's certificate expires soon or is damaged, or its renewed files are unusable. Clients refuse an expired certificate.",
+    command: "kelp endpoint set --cert CERT --key KEY",
+  },
   CERTIFICATE_EXPIRING: {
     severity: WARN,
     explanation:

@@ -128,6 +128,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
   CATALOG_BACKUP_STALE: "a catalog or the key store cannot be backed up",
   USAGE_UPDATE_FAILED: "the last update of S3 usage had errors",
   CATALOG_UPDATE_FAILED: "the last update of the bucket catalog had errors",
+  ENDPOINT_CERTIFICATE: "the endpoint's certificate is not being renewed",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
   SERVER_DOWN: "S3, NBD or NFS servers are down",
   FS_OFFLINE: "file systems have no NFS server",

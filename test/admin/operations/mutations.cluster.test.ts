@@ -58,6 +58,8 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
     "",
     { input: { accessKey: "own" }, undo: "user key create root --access-key own" },
   ],
+  "endpoint.set": "endpoint set --name one.test --proxy 192.0.2.1",
+  "endpoint.remove": ["endpoint rm --yes", { undo: "endpoint set --name two.test" }],
   "kms.create": "kms create one",
   "kms.rotate": "kms rotate one",
   "kms.update": "kms disable one",

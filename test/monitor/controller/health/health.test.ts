@@ -133,6 +133,9 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   },
   SERVER_DOWN: { jobAlerts: [{ code: "SERVER_DOWN", count: 1, details: ["a"] }] },
   FS_OFFLINE: { jobAlerts: [{ code: "FS_OFFLINE", count: 1, details: ["a"] }] },
+  ENDPOINT_CERTIFICATE: {
+    jobAlerts: [{ code: "ENDPOINT_CERTIFICATE", count: 1, details: ["a"] }],
+  },
   KEY_ROTATION_UNFINISHED: {
     jobAlerts: [{ code: "KEY_ROTATION_UNFINISHED", count: 1, details: ["a"] }],
   },

@@ -1,0 +1,87 @@
+/** Copies a renewed certificate from this host's files to the endpoint record (invariant S12). */
+import { createHash } from "node:crypto";
+import { existsSync } from "node:fs";
+import { connect } from "node:net";
+import { text } from "node:stream/consumers";
+import { setTimeout as delay } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
+import { isExpected } from "../../admin/operations/context.ts";
+import {
+  type CertificatePaths,
+  readPem,
+  type ServerCertificate,
+} from "../../cluster/auth/certificate-files.ts";
+import { configError, isClusterError } from "../../cluster/base/error.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { updateEndpoint } from "../../cluster/coordination/endpoint.ts";
+import {
+  coversBuckets,
+  type EndpointAccess,
+  parseOperatorCertificate,
+  sealCertificate,
+  unsealCertificate,
+} from "../../cluster/coordination/endpoint-certificates.ts";
+import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
+
+const POLL_INTERVAL_MS = 15_000;
+const READER_TIMEOUT_MS = 10_000;
+
+interface RenewalContext extends EndpointAccess {
+  readonly host: string;
+  readonly log: Log;
+}
+
+/** The socket of certificate-reader.ts. A reader of other files has another path. */
+export function readerSocketOf({ certFile, keyFile }: CertificatePaths): string {
+  const hash = createHash("sha256").update(`${certFile}\0${keyFile}`).digest("hex");
+  return `/run/kelp-certificate-${hash.slice(0, 16)}.sock`;
+}
+
+export async function watchCertificateFiles(
+  context: RenewalContext,
+  isStopped: () => boolean,
+  intervalMs = POLL_INTERVAL_MS,
+): Promise<void> {
+  const alert = new AlertReporter({ ...context, name: `agent.${context.host}.certificate` });
+  for (let failures = 0; !isStopped(); await delay(intervalMs, undefined, { ref: false })) {
+    try {
+      await publishRenewal(context);
+      failures = 0;
+      alert.clear();
+    } catch (error) {
+      if (!isExpected(error)) throw error;
+      const details = [`${context.host} cannot renew the certificate: ${error.message}`];
+      // A single failure may be a renewal that has replaced only one of the two files so far.
+      if (isClusterError(error, "CONFIG_INVALID") && ++failures > 1)
+        alert.raise({ code: "ENDPOINT_CERTIFICATE", count: 1, details });
+    }
+  }
+}
+
+/** Throws CONFIG_INVALID, and keeps the stored certificate, if the files are unusable. */
+export async function publishRenewal({ client, keyring, host, log }: RenewalContext) {
+  await updateEndpoint(client, async (old) => {
+    if (old?.certificateFiles?.host !== host) return old;
+    const { name, certificateFiles: paths } = old;
+    const renewed = parseOperatorCertificate(name, await readFiles(paths), paths);
+    const stored = unsealCertificate(keyring, old.operatorCertificate);
+    if (isDeepStrictEqual(renewed, stored)) return old;
+    if (stored && coversBuckets(stored, name) && !coversBuckets(renewed, name))
+      throw configError(`${paths.certFile} no longer covers *.${name}`);
+    log.info(`publishing the renewed certificate ${paths.certFile}`);
+    return { ...old, operatorCertificate: sealCertificate(keyring, renewed) };
+  });
+}
+
+async function readFiles(paths: CertificatePaths): Promise<ServerCertificate> {
+  try {
+    return { cert: await readPem(paths.certFile), key: await readPem(paths.keyFile) };
+  } catch (error) {
+    const path = readerSocketOf(paths);
+    if (!existsSync(path)) throw error;
+    const socket = connect({ path, signal: AbortSignal.timeout(READER_TIMEOUT_MS) });
+    const both = await text(socket.on("error", () => {})).catch(() => "");
+    if (both !== "") return { cert: both, key: both };
+    throw configError(`cannot read ${paths.certFile}; see journalctl -u 'kelp-certificate@*'`);
+  }
+}

@@ -1,0 +1,124 @@
+/** `kelp endpoint`: the name, floating address and certificate that clients use. */
+import { lookup } from "node:dns/promises";
+import { resolve } from "node:path";
+import type { Command } from "@commander-js/extra-typings";
+import { getEndpoint, removeEndpoint, setEndpoint } from "../../../admin/operations/endpoint.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
+import type { EndpointStatus, EndpointView } from "../../../admin/view/endpoint-schemas.ts";
+import {
+  isInSharedDirectory,
+  updateCertificateReader,
+} from "../../../agent/host/certificate-reader.ts";
+import { findLayout } from "../../../agent/layout/data-directory.ts";
+import { readPem } from "../../../cluster/auth/certificate-files.ts";
+import { formatTime } from "../../../cluster/base/format.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
+import { floatingIpOf } from "../../../cluster/coordination/endpoint.ts";
+import { parseCount } from "../../args/parsers.ts";
+import { addConfirmOption, type FlagsOf, subcommand } from "../../args/subcommand.ts";
+import { type CommandContext, perform, withContext } from "../../connect/controller.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
+import { print } from "../../output/output.ts";
+import { formatFields, type TableOptions } from "../../output/table.ts";
+
+export function registerEndpoint(program: Command): void {
+  const endpoint = subcommand(program, "endpoint", "give the cluster one name and address");
+  declareSet(endpoint).action(runSet);
+  addQueryOptions(subcommand(endpoint, "info", "show the URLs, address and certificate")).action(
+    async (flags) => print(flags, await perform(flags, getEndpoint, {}), formatStatus),
+  );
+  addConfirmOption(addQueryOptions(subcommand(endpoint, "rm", "remove the endpoint"))).action(
+    (flags) =>
+      withContext(flags, async (context) => {
+        const result = await runOperation(context, removeEndpoint, {});
+        const local = findLocalHost(context, flags.dir);
+        if (local) await updateCertificateReader(local.directory);
+        await print(flags, result, () => []);
+      }),
+  );
+}
+
+function declareSet(endpoint: Command) {
+  return addQueryOptions(subcommand(endpoint, "set", "set or change the endpoint on all hosts"))
+    .option("--name <name>", "DNS name, such as s3.example.com")
+    .option("--address <ip/prefix>", "floating address, which moves to a working host")
+    .option("--no-address", "remove the floating address")
+    .option("--cert <file>", "PEM certificate chain for the name; watched for renewals")
+    .option("--key <file>", "PEM private key for --cert")
+    .option("--no-cert", "use a certificate from the cluster's CA")
+    .option("--proxy <cidr...>", "trust these reverse proxies, and accept their plain HTTP")
+    .option("--no-proxy", "remove the proxies")
+    .option(
+      "--port <port>",
+      "port in the S3 URL (default: the gateways', or 443 with a proxy)",
+      parseCount,
+    )
+    .option("--dashboard-url <url>", "URL of the dashboard behind a proxy")
+    .addHelpText("after", "\nSettings that you omit keep their values. No daemon restarts.");
+}
+
+async function runSet(flags: FlagsOf<typeof declareSet>): Promise<void> {
+  const { name, address, cert, key, proxy, port, dashboardUrl } = flags;
+  const paths = cert && key ? { certFile: resolve(cert), keyFile: resolve(key) } : undefined;
+  if (!paths && (typeof cert === "string" || key !== undefined))
+    throw usageError("--cert and --key must be given together");
+  const input = {
+    name,
+    port,
+    dashboardUrl,
+    address: address === false ? "" : address,
+    proxies: proxy === false ? [] : proxy,
+    ...(cert === false && { cert: "" }),
+    ...(paths && { cert: await readPem(paths.certFile), key: await readPem(paths.keyFile) }),
+  };
+  const status = await withContext(flags, async (context) => {
+    const local = findLocalHost(context, flags.dir);
+    // In a directory such as /tmp, any user could supply the next certificate.
+    const host = Object.values(paths ?? {}).some(isInSharedDirectory) ? undefined : local?.name;
+    const result = await runOperation(context, setEndpoint, input, paths && { host, ...paths });
+    if (local && cert !== undefined) await updateCertificateReader(local.directory, paths);
+    return result;
+  });
+  await print(flags, status, formatStatus);
+  if (!flags.json && (name || address)) await checkDns(status.endpoint);
+}
+
+/** Returns this machine's host if its agent can write the endpoint record. */
+function findLocalHost({ session }: CommandContext, dir: string | undefined) {
+  const { directory = "", layout } = findLayout(dir) ?? {};
+  if (layout?.cluster !== session.cluster.id || !layout.member?.hasClusterKey) return undefined;
+  return { directory, name: layout.member.name };
+}
+
+/** Only warns, because the clients may use another resolver. */
+async function checkDns(endpoint: EndpointView): Promise<void> {
+  const { name, proxies } = endpoint;
+  const expected = proxies.length > 0 ? undefined : floatingIpOf(endpoint);
+  const found = await lookup(name, { all: true }).catch(() => []);
+  if (found.some(({ address }) => address === (expected ?? address))) return;
+  process.stderr.write(
+    `kelp: ${name} does not resolve${expected ? ` to ${expected}` : ""} on this host\n` +
+      `  Add DNS records for ${name} and *.${name}.\n`,
+  );
+}
+
+function formatStatus({ endpoint }: EndpointStatus, options: TableOptions): string[] {
+  if (!endpoint) return ["No endpoint is set. To set one, run kelp endpoint set --name NAME.\n"];
+  const { s3Url, certificate, certificateFiles: files } = endpoint;
+  const caveat = certificate?.coversBuckets === false ? " (only with the cluster's CA)" : "";
+  const renewal = files ? `from ${files.host}:${files.certFile}` : "manual, with kelp endpoint set";
+  const fields = Object.entries({
+    S3: s3Url,
+    Buckets: s3Url.replace("//", "//BUCKET.") + caveat,
+    Dashboard: endpoint.dashboardUrl,
+    Address: endpoint.address,
+    Proxies: endpoint.proxies.join(", "),
+    Certificate: `from ${certificate?.issuer ?? "the cluster's CA; see kelp auth ca"}`,
+    Expires: certificate && `${formatTime(certificate.expiresMs)} UTC`,
+    Renewal: certificate ? renewal : "automatic",
+  });
+  return formatFields(
+    fields.flatMap(([title, value]) => (value ? [[title, value] as const] : [])),
+    options,
+  );
+}
