@@ -11,7 +11,12 @@ import { formatTime } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
-import { CREDENTIALS_PATH, ENDPOINT_PATH, HOSTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import {
+  CREDENTIALS_PATH,
+  ENDPOINT_PATH,
+  HOSTS_PATH,
+  PATHS,
+} from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";

@@ -639,6 +639,60 @@ components:
                 problem:
                   type: string
                   description: Why the conversion waits, or its first failure.
+    EndpointStatus:
+      type: object
+      properties:
+        endpoint:
+          type: object
+          required:
+            - name
+            - port
+            - s3Url
+            - proxies
+          properties:
+            name:
+              type: string
+            address:
+              type: string
+            port:
+              type: integer
+            s3Url:
+              type: string
+            dashboardUrl:
+              type: string
+            proxies:
+              type: array
+              items:
+                type: string
+            certificate:
+              type: object
+              required:
+                - issuer
+                - expiresMs
+                - coversBuckets
+              description: The operator's certificate. Absent if clients must trust the
+                cluster's CA.
+              properties:
+                issuer:
+                  type: string
+                expiresMs:
+                  type: integer
+                  description: Milliseconds since 1970-01-01 UTC.
+                coversBuckets:
+                  type: boolean
+            certificateFiles:
+              type: object
+              required:
+                - host
+                - certFile
+                - keyFile
+              properties:
+                host:
+                  type: string
+                certFile:
+                  type: string
+                keyFile:
+                  type: string
     FileSystem:
       type: object
       required:
@@ -719,6 +773,10 @@ components:
               type: integer
               minimum: 0
               maximum: 9007199254740991
+        mountAddress:
+          type: string
+          description: The host:port that follows a failover, if there is a floating
+            address.
         servers:
           type: array
           items:
@@ -2002,6 +2060,93 @@ paths:
           name: name
           required: true
       x-operation: oidc.remove
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/endpoint:
+    get:
+      summary: Get the name, address and certificate that clients use
+      x-operation: endpoint.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/EndpointStatus"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    patch:
+      summary: Set the endpoint, or change some of its fields
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                name:
+                  type: string
+                  maxLength: 189
+                address:
+                  type: string
+                  maxLength: 300
+                  description: The floating address, as IP/PREFIX. An empty string removes it.
+                port:
+                  type: integer
+                  minimum: 1
+                  maximum: 65535
+                  description: The port in the S3 URL.
+                dashboardUrl:
+                  type: string
+                  maxLength: 300
+                  description: The origin at which browsers open the dashboard. An empty string
+                    removes it.
+                proxies:
+                  type: array
+                  items:
+                    type: string
+                    maxLength: 64
+                  maxItems: 32
+                cert:
+                  type: string
+                  maxLength: 24576
+                  description: A PEM certificate chain. An empty string removes it.
+                key:
+                  type: string
+                  maxLength: 24576
+                  description: The PEM private key of cert.
+      x-operation: endpoint.set
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/EndpointStatus"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Remove the endpoint, with its floating address and certificates
+      x-operation: endpoint.remove
       x-audience: admin
       responses:
         "204":

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { createThirdPartyCa } from "../support/third-party-ca.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 import { startOidcProvider } from "./oidc-provider.ts";
-import { createThirdPartyCa } from "../support/third-party-ca.ts";
 
 describeInBrowser("the dashboard over HTTPS", () => {
   const cluster = useLocalCluster("--tls", "--monitors", "1", "--osds", "1");
@@ -72,7 +72,9 @@ describeInBrowser("the dashboard over HTTPS", () => {
     await page.getByText("Operator CA").waitFor();
     await expectPresentable(page, "endpoint");
     const link = new URL(await cluster.kelp("dashboard"));
-    expect(await (await page.goto(link.href))?.securityDetails()).toMatchObject({ issuer: "Operator CA" });
+    expect(await (await page.goto(link.href))?.securityDetails()).toMatchObject({
+      issuer: "Operator CA",
+    });
     await page.getByRole("link", { name: "Buckets", exact: true }).click();
     await page.getByRole("link", { name: "photos" }).click();
     const upload = page.waitForRequest((request) => request.method() === "PUT");

@@ -9,6 +9,7 @@ import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
+import { ENDPOINT_MUTANTS } from "./catalog/endpoint.ts";
 import { ERASURE_MUTANTS } from "./catalog/erasure.ts";
 import { EXPOSURE_MUTANTS } from "./catalog/exposure.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
@@ -42,7 +43,6 @@ import { TRANSITION_MUTANTS } from "./catalog/transitions.ts";
 import { VOLUME_MUTANTS } from "./catalog/volumes.ts";
 import { ZOOKEEPER_MUTANTS } from "./catalog/zookeeper.ts";
 import type { Mutant } from "./mutant.ts";
-import { ENDPOINT_MUTANTS } from "./catalog/endpoint.ts";
 
 export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,

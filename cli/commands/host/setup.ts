@@ -243,6 +243,7 @@ async function printSummary(
     "yields the cluster key. It works for two hosts, within 24 hours.",
     `  ${paint("strong", `kelp join ${token} --disk DIR${flags.systemd ? " --systemd" : ""}`)}`,
     "",
+    "To give clients one name and address for all hosts, use kelp endpoint set.",
     describeRestart(flags),
   ];
   await writeOut(process.stdout, [`${lines.join("\n")}\n`]);

@@ -47,7 +47,10 @@ test("serves the name and its subdomains with the cluster's CA", async () => {
   await expect.poll(() => get(url)).toBe("200 hello");
   expect((await json("s3 public s3://photos")).url).toBe(`${s3Url}/photos/`);
   expect(await get(`${s3Url.replace("//", "//photos.")}/a`)).toBe("200 hello");
-  expect(await json("env")).toMatchObject({ AWS_ENDPOINT_URL: s3Url, AWS_CA_BUNDLE: cluster.info.caFile });
+  expect(await json("env")).toMatchObject({
+    AWS_ENDPOINT_URL: s3Url,
+    AWS_CA_BUNDLE: cluster.info.caFile,
+  });
   expect(new URL((await json("dashboard")).dashboard).hostname).toBe(NAME);
   expect(await get(`${dashboardUrl}/v1/session`)).toMatch(/^200/);
   expect(await get(`${dashboardUrl.replace("//", "//photos.")}/v1/session`)).toMatch(/^403/);
@@ -57,7 +60,8 @@ test("health reports an expiring certificate, and its advice replaces it", async
   const ca = await createThirdPartyCa("Operator CA");
   const notAfter = new Date(Date.now() + 3_600_000);
   writeFileSync(file, await ca.issue("CN=old", { names: [NAME], notAfter }));
-  const { s3Url, dashboardUrl } = (await json(`endpoint set --cert ${file} --key ${file}`)).endpoint;
+  const { s3Url, dashboardUrl } = (await json(`endpoint set --cert ${file} --key ${file}`))
+    .endpoint;
   writeFileSync(file, await ca.issue("CN=new", { names: [NAME] }));
   await followAdvice(kelp, "ENDPOINT_CERTIFICATE", { values: { CERT: file, KEY: file } });
   expect(await get(`${s3Url}/photos/a`, { ca: ca.pem })).toBe("200 hello");
@@ -73,7 +77,13 @@ test("trusts a proxy that sends plain HTTP", async () => {
   const headers = { host: NAME, "x-forwarded-proto": "https", ...keys };
   const proxy = { localAddress: "127.0.0.2", port: new URL(s3.endpoint).port };
   await expect.poll(() => get(`http://photos.${NAME}/a`, proxy)).toBe("200 hello");
-  const login = http.get({ ...proxy, host: "127.0.0.1", path: "/auth/v1.0", headers, agent: false });
+  const login = http.get({
+    ...proxy,
+    host: "127.0.0.1",
+    path: "/auth/v1.0",
+    headers,
+    agent: false,
+  });
   const [response] = await once(login, "response");
   expect(response.resume().headers["x-storage-url"]).toContain(`https://${NAME}/`);
   const toDashboard = { ...proxy, port: new URL(dashboard).port };

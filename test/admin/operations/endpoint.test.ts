@@ -20,7 +20,12 @@ import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { SILENT_LOG as log } from "../../../cluster/base/log.ts";
 import { readEndpoint, updateEndpoint } from "../../../cluster/coordination/endpoint.ts";
-import { findCertificateProblem, issueClusterCertificate, renewClusterCertificate, unsealCertificate } from "../../../cluster/coordination/endpoint-certificates.ts";
+import {
+  findCertificateProblem,
+  issueClusterCertificate,
+  renewClusterCertificate,
+  unsealCertificate,
+} from "../../../cluster/coordination/endpoint-certificates.ts";
 import { digestOf } from "../../../cluster/coordination/identity.ts";
 import { ENDPOINT_PATH, JOB_REPORTS_PATH } from "../../../cluster/coordination/paths.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
@@ -38,7 +43,8 @@ const cluster = KelpCluster.use(beforeAll, { withController: false });
 const directory = useTemporaryDirectory(beforeAll);
 const file = join(directory, "both.pem");
 const ca = await createThirdPartyCa("Operator CA");
-const issue = (options?: LeafOptions) => ca.issue("CN=operator", { names: [NAME, `*.${NAME}`], ...options });
+const issue = (options?: LeafOptions) =>
+  ca.issue("CN=operator", { names: [NAME, `*.${NAME}`], ...options });
 const pem = await issue();
 const both = (text: string) => ({ cert: text, key: text });
 const serialOf = (text = "") => new X509Certificate(text).serialNumber;
@@ -47,7 +53,11 @@ const sessionOf = (keyring = cluster.keyring) => ({ client: cluster.client, keyr
 
 function set(input: object, host?: string) {
   const context = new OperationContext(sessionOf(), { role: "admin", author: "ann" });
-  return setEndpoint.run(context, input, host ? { host, certFile: file, keyFile: file } : undefined);
+  return setEndpoint.run(
+    context,
+    input,
+    host ? { host, certFile: file, keyFile: file } : undefined,
+  );
 }
 
 beforeEach(async () => {
@@ -60,7 +70,7 @@ const BAD_CERTIFICATES = {
   "another name": await issue({ names: ["other.test", `*.${NAME}`] }),
   expired: await issue({ notAfter: new Date(Date.now() - 1_000) }),
   "not yet valid": await issue({ notBefore: new Date(Date.now() + DAY_MS / 2) }),
-  "another key": (await issue()).split("-----BEGIN CERT")[0] + `${new X509Certificate(pem)}`,
+  "another key": `${new X509Certificate(pem)}${await issue()}`,
   truncated: pem.slice(0, -100),
   "damaged chain": pem + ca.pem.slice(0, 200),
 };
@@ -72,7 +82,9 @@ test("bad input changes nothing", async () => {
     ...Object.values(BAD_CERTIFICATES).map(both),
     ...names.map((name) => ({ name, cert: "" })),
     ...["10.0.0.1", "10.0.0.1/33", "10.0.0/24", "::1/0"].map((address) => ({ address })),
-    ...[`https://${NAME}:9000`, `https://a.${NAME}:9000`, "http://a.test", "https://a.test/b"].map((dashboardUrl) => ({ dashboardUrl })),
+    ...[`https://${NAME}:9000`, `https://a.${NAME}:9000`, "http://a.test", "https://a.test/b"].map(
+      (dashboardUrl) => ({ dashboardUrl }),
+    ),
     { name: "other.test" },
     { cert: pem },
     { proxies: ["proxy.test"] },
@@ -84,7 +96,11 @@ test("bad input changes nothing", async () => {
 
 test("concurrent changes keep each other's settings", async () => {
   await Promise.all([set({ port: 8443 }), set({ dashboardUrl: "https://a.test" })]);
-  expect(await read()).toMatchObject({ port: 8443, dashboardUrl: "https://a.test", certificateFiles: { host: "h1" } });
+  expect(await read()).toMatchObject({
+    port: 8443,
+    dashboardUrl: "https://a.test",
+    certificateFiles: { host: "h1" },
+  });
   expect((await set({ proxies: ["10.0.0.0/8"] })).endpoint.s3Url).toBe(`https://${NAME}`);
 });
 
@@ -92,7 +108,8 @@ test("only gateways can decrypt the key, and no credential can change the record
   const { data } = await cluster.client.getData(ENDPOINT_PATH);
   expect(Buffer.from(data).toString()).not.toContain("PRIVATE KEY");
   const { operatorCertificate } = await read();
-  const openAs = async (role: "gateway" | "nfs") => unsealCertificate(await issueKeyring(cluster.keyring, role, "a"), operatorCertificate);
+  const openAs = async (role: "gateway" | "nfs") =>
+    unsealCertificate(await issueKeyring(cluster.keyring, role, "a"), operatorCertificate);
   expect(pem).toContain((await openAs("gateway"))?.key);
   await expect(openAs("nfs")).rejects.toMatchObject({ code: "FORBIDDEN" });
   const writers = cluster.client.aclFor(ENDPOINT_PATH).filter(({ perms }) => perms !== PERMS.READ);
@@ -142,7 +159,9 @@ describe("the agent", () => {
     await publishRenewal(contextOf("h1"));
     for (const bad of [...Object.values(BAD_CERTIFICATES), await issue({ names: [NAME] })]) {
       writeFileSync(file, bad);
-      await expect(publishRenewal(contextOf("h1"))).rejects.toMatchObject({ code: "CONFIG_INVALID" });
+      await expect(publishRenewal(contextOf("h1"))).rejects.toMatchObject({
+        code: "CONFIG_INVALID",
+      });
     }
     writeFileSync(file, await issue());
     await publishRenewal(contextOf("h2"));
@@ -220,7 +239,10 @@ describe("a port", () => {
     const holders = async () => (await Promise.all(names.map(holderOf))).join(" ");
     expect(await holders()).toBe("operator operator monitor monitor");
     await set(both(await issue({ names: [NAME, "localhost"], isRsa: true })));
-    const clusterCertificate = await issueClusterCertificate(cluster.keyring, { name: NAME, address: `${host}/8` });
+    const clusterCertificate = await issueClusterCertificate(cluster.keyring, {
+      name: NAME,
+      address: `${host}/8`,
+    });
     await updateEndpoint(cluster.client, (old) => old && { ...old, clusterCertificate });
     await expect.poll(holders, POLL).toBe("operator endpoint monitor endpoint");
   });

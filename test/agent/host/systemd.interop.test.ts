@@ -121,27 +121,30 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       expect(await connect()).toContain("/app");
     });
 
-    test.runIf(KELP_LONG)("S12: a renewal of root's certificate files needs no restart", async () => {
-      const ca = await createThirdPartyCa("Operator CA");
-      const renew = async (name: string) =>
-        run(`mkdir -pm 700 /etc/acme; cd /etc/acme; ln -sf ${name}.pem live.pem
+    test.runIf(KELP_LONG)(
+      "S12: a renewal of root's certificate files needs no restart",
+      async () => {
+        const ca = await createThirdPartyCa("Operator CA");
+        const renew = async (name: string) =>
+          run(`mkdir -pm 700 /etc/acme; cd /etc/acme; ln -sf ${name}.pem live.pem
           echo '${await ca.issue(`CN=${name}`, { names: ["s3.kelp.test"] })}' > ${name}.pem`);
-      const readSubject = () =>
-        run(`openssl s_client -connect ${ADDRESS}:443 -servername s3.kelp.test < /dev/null | grep ^subject`);
-      await renew("first");
-      const pid = await pidOf("gateway");
-      const set = "kelp endpoint set --name s3.kelp.test --cert /etc/acme/$f --key /etc/acme/$f";
-      console.log(await run(`for f in first.pem live.pem; do ${set} 2>&1; done`)); //TMP
-      await run(`for f in first.pem live.pem; do ${set}; done`);
-      await expect.poll(readSubject, WAIT).toContain("first");
-      await renew("second");
-      await expect.poll(readSubject, WAIT).toContain("second");
-      expect(await pidOf("gateway")).toBe(pid);
-      expect(await run("stat -c '%U %a' /run/kelp-certificate-*")).toBe("kelp 600");
-      console.log(await run(`journalctl -n 12; kelp endpoint set --name b.test 2>&1 || true; kelp endpoint set --help`)); //TMP
-      await run("kelp endpoint rm --yes");
-      expect(await run("find /run /etc/systemd -name 'kelp-certificate*.sock*'")).toBe("");
-    });
+        const readSubject = () =>
+          run(
+            `openssl s_client -connect ${ADDRESS}:443 -servername s3.kelp.test < /dev/null | grep ^subject`,
+          );
+        await renew("first");
+        const pid = await pidOf("gateway");
+        const set = "kelp endpoint set --name s3.kelp.test --cert /etc/acme/$f --key /etc/acme/$f";
+        await run(`for f in first.pem live.pem; do ${set}; done`);
+        await expect.poll(readSubject, WAIT).toContain("first");
+        await renew("second");
+        await expect.poll(readSubject, WAIT).toContain("second");
+        expect(await pidOf("gateway")).toBe(pid);
+        expect(await run("stat -c '%U %a' /run/kelp-certificate-*")).toBe("kelp 600");
+        await run("kelp endpoint rm --yes");
+        expect(await run("find /run /etc/systemd -name 'kelp-certificate*.sock*'")).toBe("");
+      },
+    );
 
     test.runIf(KELP_LONG)("the servers follow a rotation of the cluster key", async () => {
       const rotate = "kelp auth rotate-cluster-key /mnt/new.key --force";
