@@ -12,6 +12,7 @@ import { encodeBinary } from "../../crush/format/binary.ts";
 import { changeMap } from "../operations/cluster.ts";
 import { previewOperation, runOperation } from "../operations/operation.ts";
 import { addOsd, controlOsd, requireOsd } from "../operations/osds.ts";
+import { replacementOptions, replaceOsd } from "../operations/replace-osd.ts";
 import { json, noExtraProperties, type View } from "../view/json-schema.ts";
 import { listPools } from "../view/pools.ts";
 import type { PlacementView } from "../view/schemas.ts";
@@ -25,6 +26,7 @@ import {
   pgView,
   placementView,
   poolsView,
+  replacementView,
   statusView,
 } from "../view/schemas.ts";
 import type { AdminContext } from "./context.ts";
@@ -165,6 +167,18 @@ function addOsdRoutes({ app, contextOf }: RouteContext): void {
     "/v1/osds",
     { ...AGENT_ROUTE, schema: { ...describeOperation(addOsd), body: newOsd, response } },
     (request) => runOperation(contextOf(request), addOsd, request.body),
+  );
+  const schema = {
+    ...describeOperation(replaceOsd),
+    params: json.object({ osd: osdParameter }),
+    body: json.object(replacementOptions, noExtraProperties),
+    response: { 200: replacementView },
+  };
+  app.post("/v1/osds/:osd/replace", { ...AGENT_ROUTE, schema }, (request) =>
+    runOperation(contextOf(request), replaceOsd, {
+      ...request.body,
+      osd: Number(request.params.osd),
+    }),
   );
   const params = json.object({ ...controlOsd.input, osd: osdParameter });
   app.post(

@@ -7,6 +7,7 @@ import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
 import { removeSetting, setSetting } from "../operations/config.ts";
+import { listDisks } from "../operations/disks.ts";
 import { getEndpoint, removeEndpoint, setEndpoint } from "../operations/endpoint.ts";
 import {
   createFileSystem,
@@ -115,6 +116,7 @@ export function addOperationRoutes(routes: RouteContext): void {
   add("GET /v1/account", getAccount);
   add("POST /v1/account/keys", createOwnKey, 201);
   add("DELETE /v1/account/keys/:accessKey", removeOwnKey, 204);
+  add("GET /v1/disks", listDisks);
   add("GET /v1/hosts", listHosts);
   add("PUT /v1/hosts/:host/drain", drainHost, 202);
   add("DELETE /v1/hosts/:host/drain", cancelDrain);

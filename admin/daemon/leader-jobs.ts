@@ -62,6 +62,7 @@ export class LeaderJobs {
     });
     await Promise.all([
       ...loops,
+      this.#checkDisks(),
       this.#report("KEY_ROTATION_UNFINISHED", () => this.#describeKeyRotation()),
       this.#report("ENDPOINT_CERTIFICATE", () => this.#maintainEndpoint()),
     ]);
@@ -131,6 +132,14 @@ export class LeaderJobs {
       checks.update(fileSystems.backup);
       await this.#pause(MIN_PAUSE_MS);
     }
+    checks.stop();
+  }
+
+  async #checkDisks(): Promise<void> {
+    const { DiskChecks } = await import("./disk-checks.ts");
+    if (this.#isStopped) return;
+    const checks = new DiskChecks(this.#context);
+    for (; !this.#isStopped; await this.#pause(MIN_PAUSE_MS)) checks.update();
     checks.stop();
   }
 

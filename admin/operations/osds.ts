@@ -113,15 +113,15 @@ export const removeOsd = defineOperation({
 });
 
 export function requireOsd(map: OsdMap, id: number) {
-  for (const [osd, { host }] of map.osds) if (osd === id) return { osd, host };
+  for (const [osd, info] of map.osds) if (osd === id) return { osd, info };
   throw unknownOsdError(id);
 }
 
 /** Throws unless the OSD exists and its host has an agent. */
 export async function locateOsd(context: OperationContext, id: number) {
   const { client, keyring } = context.session;
-  const { osd, host } = requireOsd(await context.map(), id);
-  return { osd, agent: { ...findAgent(host, await readAgents(client)), keyring } };
+  const { osd, info } = requireOsd(await context.map(), id);
+  return { osd, agent: { ...findAgent(info.host, await readAgents(client)), keyring } };
 }
 
 async function findAgentForNewOsd(
@@ -167,7 +167,7 @@ async function requireSafeToDestroy(context: OperationContext, osd: OsdId): Prom
   if (reason === undefined) return;
   const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
   const isDown = (await context.map()).osds.get(osd)?.up === false;
-  const reuse = ' If no other OSD can take it, see "Replacing a disk" in the operations guide.';
+  const reuse = ` To give it a new disk instead, run kelp osd replace ${osd}.`;
   throw errorWithHint("REJECTED", reason, isDown ? hint + reuse : hint);
 }
 

@@ -13,6 +13,7 @@ const DATA_LOSS_COMMANDS: readonly CommandName[] = [
   "osdDestroy",
   "osdPurge",
   "osdLost",
+  "osdReplace",
   "pgRecreate",
   "pgDeclareLost",
   "lostPgsClear",

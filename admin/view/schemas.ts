@@ -349,6 +349,31 @@ export const hostView = json.object(
 );
 export type HostView = View<typeof hostView>;
 
+export const diskView = json.object({
+  osd: count,
+  host: text,
+  role: json.string({ description: "data or metadata." }),
+  path: text,
+  state: json.string({
+    description: "ok, failing, failed, hung, read-only, unmounted, or unknown without an agent.",
+  }),
+  smart: json.optional(json.string({ description: "passed, or the problem." })),
+  isSystemDisk: json.boolean(),
+  drives: json.array(json.object({ device: text, model: text, serial: text })),
+});
+export type DiskView = View<typeof diskView>;
+
+export const replacementView = json.object(
+  {
+    osd: count,
+    step: json.enum(["draining", "swap", "copying", "done"] as const),
+    successor: json.optional(count),
+    text,
+  },
+  { description: "After draining or swap, repeat the request. Copying finishes by itself." },
+);
+export type ReplacementView = View<typeof replacementView>;
+
 export const gatewayView = json.object({ name: text, url: text });
 export type GatewayView = View<typeof gatewayView>;
 

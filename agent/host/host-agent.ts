@@ -31,6 +31,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
+import { DiskMonitor } from "../disks/disk-monitor.ts";
 import { PeerCache } from "../doctor/peer-cache.ts";
 import {
   addressOf,
@@ -50,14 +51,13 @@ import {
   type JoinedLayout,
   keyPath,
   layoutPath,
-  listMetadataDisks,
   osdPorts,
   osdsOf,
   tlsDirectory,
   withDaemon,
   withoutDaemon,
 } from "../layout/layout.ts";
-import { checkDisk, findOsdPort, requireFreePorts } from "../layout/preflight.ts";
+import { findOsdPort, listSystemDiskWarnings, requireFreePorts } from "../layout/preflight.ts";
 import {
   type AgentResponse,
   DaemonAgent,
@@ -65,9 +65,16 @@ import {
   done,
   type PendingStart,
   refuse,
+  stillRunning,
 } from "../supervisor/daemon-agent.ts";
 import { handleJoin } from "./admission.ts";
 import { watchCertificateFiles } from "./certificate-renewal.ts";
+import {
+  checkOsdDisks,
+  checkReplacement,
+  deleteMetadata,
+  type OsdDisks,
+} from "./disk-replacement.ts";
 import { describeShortfall, growPools, planMonitors, REDUNDANCY } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
@@ -77,11 +84,6 @@ const RENEWAL_INTERVAL_MS = 10_000;
 /** Time allowed for closing the session; the monitors may be unreachable. */
 const SESSION_CLOSE_TIMEOUT_MS = 1_000;
 const DELETE = { recursive: true, force: true } as const;
-
-export interface OsdDisks {
-  readonly disk: string;
-  readonly metadataDisk?: string | undefined;
-}
 
 export interface HostAgentOptions extends DaemonAgentOptions<JoinedLayout> {
   readonly version: string;
@@ -93,6 +95,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   readonly #client: ZooKeeperClient;
   readonly #renewal: Shutdown;
   readonly #alert: AlertReporter;
+  readonly #disks: DiskMonitor;
   #joinServer: JoinServer | undefined;
   /** Both are undefined until they are first read, and on a host without the cluster key. */
   #hosts: Hosts | undefined;
@@ -105,6 +108,8 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     super(options);
     const { coordinator, name } = layout.member;
     this.#options = options;
+    const listOsds = () => osdsOf(this.layout);
+    this.#disks = new DiskMonitor({ ...options, cluster: layout.cluster, listOsds });
     this.#client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
     this.#renewal = new Shutdown(log);
     this.#alert = new AlertReporter({ client: this.#client, name: `agent.${name}`, log });
@@ -125,6 +130,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       fail,
     );
     if (keyring.hasClusterKey) await this.#startCoordinating(fail);
+    await this.#disks.start();
     await this.listen();
     this.#reconcileForever().catch(fail);
     this.#renewForever().catch(fail);
@@ -133,6 +139,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   override async close(): Promise<void> {
     this.#isClosing = true;
     this.#joinServer?.close();
+    this.#disks.close();
     await this.#renewal.close();
     await Promise.race([this.#client.close(), delay(SESSION_CLOSE_TIMEOUT_MS)]);
     await super.close();
@@ -147,6 +154,22 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
         return await this.enqueue(async () => done((await this.#checkDisks(message)).disk));
       case "addDisk":
         return await this.enqueue(() => this.#addDisk(message));
+      case "queryDisks": {
+        const { osd } = message;
+        return {
+          type: "disks",
+          disks: osd === undefined ? this.#disks.list() : await this.#disks.inspect(osd),
+        };
+      }
+      case "checkReplacement": {
+        const current = await this.#disks.inspect(message.osd);
+        return await this.enqueue(() =>
+          checkReplacement(this.options.directory, this.layout, message, current),
+        );
+      }
+      case "replaceDisk":
+      case "forgetOsd":
+        return await this.enqueue(() => this.#retireDisk(message));
       case "checkServer":
         return await this.enqueue(async () => done((await this.#planServer(message)).name));
       case "addServer":
@@ -171,24 +194,34 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     }
   }
 
-  /** Returns the real paths. */
-  async #checkDisks(requested: OsdDisks): Promise<OsdDisks> {
-    const { directory } = this.options;
-    const dataDisks = this.layout.daemons.flatMap((entry) => entry.disk ?? []);
-    const others = [...dataDisks, ...listMetadataDisks(this.layout)];
-    const disk = await checkDisk(requested.disk, { directory, others });
-    if (requested.metadataDisk === undefined) return { disk };
-    const context = { directory, others: [...dataDisks, disk], isMetadata: true };
-    return { disk, metadataDisk: await checkDisk(requested.metadataDisk, context) };
+  #checkDisks(requested: OsdDisks, layout = this.layout): Promise<OsdDisks> {
+    return checkOsdDisks(this.options.directory, layout, requested);
   }
 
-  async #addDisk(message: Extract<AgentMessage, { type: "addDisk" }>) {
+  async #addDisk(message: OsdDisks & EnrolledOsd, layout = this.layout) {
     const { osd } = message;
-    const { name } = this.layout.member;
-    if (this.findOsd(osd) !== undefined) return refuse(`${name} already has an osd.${osd}`);
-    const disks = await this.#checkDisks(message);
-    await this.saveLayout(await installOsd(this.options.directory, this.layout, disks, message));
-    return this.launch(`osd.${osd}`, `osd.${osd} added on ${name}`, osd);
+    const { name } = layout.member;
+    if (findEntry(layout, `osd.${osd}`)) return refuse(`${name} already has an osd.${osd}`);
+    const disks = await this.#checkDisks(message, layout);
+    await this.saveLayout(await installOsd(this.options.directory, layout, disks, message));
+    this.#disks.forget(osd);
+    const lines = [`osd.${osd} added on ${name}`, ...(await listSystemDiskWarnings([disks.disk]))];
+    return this.launch(`osd.${osd}`, lines.join("\n"), osd);
+  }
+
+  async #retireDisk(message: Extract<AgentMessage, { type: "replaceDisk" | "forgetOsd" }>) {
+    const { osd } = message;
+    const [name, entry] = [`osd.${osd}`, this.findOsd(osd)];
+    if (entry && (!entry.isStopped || (await this.options.supervisor.isRunning(name))))
+      return stillRunning(osd);
+    const isResumed = message.type === "replaceDisk" && entry?.metadata?.endsWith(message.uuid);
+    const current = this.#disks.list().filter((disk) => disk.osd === osd);
+    if (entry && !isResumed) await deleteMetadata(entry, current);
+    const layout = withoutDaemon(this.layout, name);
+    if (message.type === "replaceDisk") return await this.#addDisk(message, layout);
+    await rm(credentialPath(this.options.directory, name), DELETE);
+    await this.saveLayout(layout);
+    return done(`${name} removed`, osd);
   }
 
   /** Returns the layout with the server. Throws if the server could not listen. */

@@ -82,8 +82,9 @@ import { checkDisk, requireFreePorts, requireLocalAddress } from "../layout/pref
 import { bootstrapCluster } from "../local/bootstrap.ts";
 import { SNAPSHOTS } from "../local/local-cluster.ts";
 import { admitHost } from "./admission.ts";
+import type { OsdDisks } from "./disk-replacement.ts";
 import { POOL_SIZE_SETTING } from "./growth.ts";
-import { installOsd, type OsdDisks } from "./host-agent.ts";
+import { installOsd } from "./host-agent.ts";
 import { findOwnAddress, requestJoin } from "./join-client.ts";
 import {
   type Applicant,

@@ -1,4 +1,4 @@
-/** Checks that a host's address, ports and disks are usable. Nothing here changes anything. */
+/** Checks that a host's address, ports and disks are usable. Only the owner of an empty disk may change. */
 
 import { randomInt } from "node:crypto";
 import { constants } from "node:fs";
@@ -9,7 +9,9 @@ import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { errorWithHint, isSystemError, usageError } from "../../cluster/base/operation-error.ts";
 import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
 import { LOST_AND_FOUND, readIdentity } from "../../osd/daemon/data-directory.ts";
+import { findMount } from "../../osd/store/block-devices.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
+import { requestOwnership } from "../disks/helper.ts";
 import { addressOf, ipOf, portOf } from "./daemons.ts";
 import { type Layout, LOOPBACK, MAX_PORT } from "./layout.ts";
 
@@ -128,10 +130,15 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
     if (!(await stat(path)).isDirectory()) {
       throw problem("it is not a directory; mount a file system and pass the mount point");
     }
-    await access(path, constants.W_OK | constants.X_OK);
     const other = context.others.find((each) => contains(each, path) || contains(path, each));
     if (other !== undefined) throw problem(`it repeats or overlaps disk ${other}`);
     if (contains(path, context.directory)) throw problem(`it contains ${context.directory}`);
+    const requireWritable = () => access(path, constants.W_OK | constants.X_OK);
+    await requireWritable().catch(async ({ code }) => {
+      const refusal = code === "EACCES" && (await requestOwnership(path));
+      if (refusal) throw problem(`${refusal}; to use it anyway, run chown kelp: ${path}`);
+      await requireWritable();
+    });
     if (context.isMetadata) {
       if (holdsOnlyMetadata(await readdir(path))) return path;
       throw problem("it holds other files; use a directory of its own");
@@ -149,6 +156,14 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
       error.syscall === "access" ? `it is not writable (${error.code})` : error.message,
     );
   }
+}
+
+/** Takes real paths. */
+export async function listSystemDiskWarnings(disks: readonly string[]): Promise<string[]> {
+  const mounts = await Promise.all(disks.map((disk) => findMount(disk)));
+  return disks
+    .filter((_, index) => mounts[index]?.isSystemDisk)
+    .map((disk) => `warning: ${disk} is on the system disk; is its own disk mounted?`);
 }
 
 function contains(outer: string, inner: string): boolean {

@@ -20,6 +20,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
+import { claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { addressOf } from "../layout/daemons.ts";
 import { type Layout, osdDirectory, osdsOf } from "../layout/layout.ts";
 import {
@@ -27,6 +28,7 @@ import {
   DaemonAgent,
   type PendingStart,
   refuse,
+  stillRunning,
   unknownOsd,
 } from "../supervisor/daemon-agent.ts";
 import { reconcileCredentials } from "./bootstrap.ts";
@@ -73,6 +75,16 @@ export class LocalAgent extends DaemonAgent<Layout> {
       }
       case "corruptReplica":
         return await this.enqueue(() => this.#corruptReplica(message.osd));
+      case "queryDisks": {
+        const osds = osdsOf(this.layout).filter(({ id }) => id === (message.osd ?? id));
+        const common = { role: "data", state: "ok", isSystemDisk: false, drives: [] } as const;
+        const disks = osds.map(({ id, name }) => ({ osd: osdId(id), path: name, ...common }));
+        return { type: "disks", disks };
+      }
+      case "resetOsd": {
+        const refusal = await this.enqueue(() => this.#resetOsd(message.osd, message.uuid));
+        return refusal ?? (await super.handle({ type: "startOsd", osd: message.osd }));
+      }
       case "checkDisk":
         return refuse("the OSDs of kelp up are stored in its data directory; omit the disk");
       default:
@@ -114,6 +126,14 @@ export class LocalAgent extends DaemonAgent<Layout> {
     await this.saveLayout(layout);
     this.#registerHost(host);
     return this.launch(`osd.${osd}`, `osd.${osd} added on ${host}`, osd);
+  }
+
+  async #resetOsd(osd: OsdId, uuid: string): Promise<AgentResponse | undefined> {
+    if (!this.findOsd(osd)?.isStopped) return stillRunning(osd);
+    const { cluster, blobStore } = this.layout;
+    await this.deleteFiles(`osd.${osd}`);
+    await claimDirectory(osdDirectory(this.options.directory, osd), cluster, blobStore, uuid);
+    return undefined;
   }
 
   async #corruptReplica(osd: OsdId): Promise<AgentResponse | PendingStart> {

@@ -22,6 +22,7 @@ import {
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
 import { deleteOsdData } from "../../osd/daemon/data-directory.ts";
+import { withDeadline } from "../disks/probe.ts";
 import { HostInspector } from "../doctor/host-inspector.ts";
 import type { Daemon } from "../layout/daemons.ts";
 import { addressOf, listDaemons } from "../layout/daemons.ts";
@@ -42,6 +43,9 @@ import {
   withoutDaemon,
 } from "../layout/layout.ts";
 import type { Supervisor } from "./supervisor.ts";
+
+/** A process that waits for a hung disk survives SIGKILL, and must not block the queue. */
+const OSD_EXIT_TIMEOUT_MS = 20_000;
 
 /** A Supervisor in this process or in its parent. */
 export interface DaemonControl
@@ -64,7 +68,16 @@ export interface DaemonAgentOptions<L extends Layout = Layout> {
 
 export type AgentResponse = Extract<
   AgentMessage,
-  { readonly type: "agentDone" | "agentError" | "agent" | "daemons" | "keyStatus" }
+  {
+    readonly type:
+      | "agentDone"
+      | "agentError"
+      | "agent"
+      | "daemons"
+      | "disks"
+      | "newDisk"
+      | "keyStatus";
+  }
 >;
 
 export interface PendingStart {
@@ -239,7 +252,8 @@ export abstract class DaemonAgent<L extends Layout> {
     if (entry === undefined) return unknownOsd(osd);
     if (entry.isStopped) return done(`osd.${osd} is already stopped`, osd);
     await this.saveLayout(withDaemon(this.layout, { ...entry, isStopped: true }));
-    await this.options.supervisor[method](`osd.${osd}`);
+    const exit = this.options.supervisor[method](`osd.${osd}`).then(() => true);
+    if (!(await withDeadline(exit, OSD_EXIT_TIMEOUT_MS))) return stillRunning(osd);
     const outcome = method === "stop" ? "stopped" : "killed";
     const text = `osd.${osd} ${outcome}; restart it with kelp osd start ${osd}`;
     this.options.notify(text);
@@ -251,7 +265,7 @@ export abstract class DaemonAgent<L extends Layout> {
     const { supervisor } = this.options;
     const name = `osd.${osd}`;
     if (this.findOsd(osd)?.isStopped && (await supervisor.isRunning(name))) {
-      await supervisor.kill(name);
+      await withDeadline(supervisor.kill(name), OSD_EXIT_TIMEOUT_MS);
     }
   }
 
@@ -312,6 +326,10 @@ export function done(text: string, osd?: OsdId): AgentResponse {
 
 export function refuse(message: string): AgentResponse {
   return { type: "agentError", message };
+}
+
+export function stillRunning(osd: OsdId): AgentResponse {
+  return refuse(`osd.${osd} has not exited; if its disk hangs, unplug the disk or reboot the host`);
 }
 
 export function unknownOsd(osd: OsdId): AgentResponse {

@@ -1,7 +1,12 @@
 /** Exit codes, and the messages that failed commands print. Only bugs get a stack trace. */
+import { constants } from "node:os";
 import { CommanderError, InvalidArgumentError } from "@commander-js/extra-typings";
-import { isClusterError, messageOf } from "../../cluster/base/error.ts";
-import { isOperationError, type OperationErrorCode } from "../../cluster/base/operation-error.ts";
+import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
+import {
+  isOperationError,
+  isSystemError,
+  type OperationErrorCode,
+} from "../../cluster/base/operation-error.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
@@ -70,6 +75,11 @@ export interface Failure {
 /** Line width when stderr is not a terminal, or reports a width of 0 as a serial console does. */
 const DEFAULT_COLUMNS = 80;
 
+/** Linux reports file system corruption with this code, which Node has no name for. */
+const EUCLEAN = 117;
+const { EIO, EROFS, ENXIO, ENODEV, EBADMSG } = constants.errno;
+const DISK_ERRORS = [EIO, EROFS, ENXIO, ENODEV, EBADMSG, EUCLEAN].map((errno) => -errno);
+
 export function describeFailure(error: unknown, columns?: number): Failure {
   const format = (lines: readonly string[]): string =>
     lines.map((line) => `${wrapHanging(line, columns || DEFAULT_COLUMNS)}\n`).join("");
@@ -98,6 +108,9 @@ export function describeFailure(error: unknown, columns?: number): Failure {
       text: format([...prefixedLines(error.explain()), ...formatCauses(error)]),
       exitCode: isClusterError(error, "INTERRUPTED") ? EXIT_CODE.interrupted : EXIT_CODE.failure,
     };
+  }
+  if (isSystemError(error) && DISK_ERRORS.includes(error.errno ?? 0)) {
+    return describeFailure(new ClusterError("STORE_FAILED", error.message), columns);
   }
   if (isZooKeeperError(error) || error instanceof ServiceError) {
     return { text: format(prefixedLines(error.message)), exitCode: EXIT_CODE.failure };

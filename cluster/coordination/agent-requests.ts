@@ -96,8 +96,13 @@ export function requireDone(
   endpoint: AgentLocation,
 ): AgentDone {
   if (response?.type === "agentDone") return response;
-  if (response?.type === "agentError") throw new OperationError("REJECTED", response.message);
-  throw new OperationError(
+  throw agentFailure(response, endpoint);
+}
+
+/** Returns the error for a response other than the expected one. */
+export function agentFailure(response: AgentMessage | undefined, endpoint: AgentLocation): Error {
+  if (response?.type === "agentError") return new OperationError("REJECTED", response.message);
+  return new OperationError(
     "TIMEOUT",
     `no response from the agent at ${endpoint.address}; check that kelp up or kelp agent is running`,
   );

@@ -17,11 +17,14 @@ import {
 } from "../wire/codec.ts";
 import { createRegistry, type MessageOf, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
+import { diskReport } from "./disk.ts";
 import { DOCTOR_MESSAGES } from "./doctor.ts";
 
 const MAX_DAEMONS = 4_096;
 
 const serverRole = oneOf("gateway", "nbd", "nfs");
+const osdDisks = { disk: str, metadataDisk: optional(str) };
+const newOsd = messageBody({ ...osdDisks, osd: osdIdCodec, uuid: str, credential: str });
 const done = record({ text: str, osd: optional(osdIdCodec) });
 
 /** The key files that a host needs, and the public key to encrypt them for. */
@@ -65,18 +68,28 @@ export const agentRegistry = createRegistry(
     /** Stops a daemon gracefully and starts it again. The response waits until it is ready. */
     restartDaemon: { id: 0x0609, body: messageBody({ name: str }) },
     /** Checks that `addDisk` would accept the directory. */
-    checkDisk: { id: 0x060a, body: messageBody({ disk: str, metadataDisk: optional(str) }) },
+    checkDisk: { id: 0x060a, body: messageBody(osdDisks) },
     /** Runs an OSD whose ID and credential the sender has obtained. */
-    addDisk: {
-      id: 0x060b,
-      body: messageBody({
-        disk: str,
-        metadataDisk: optional(str),
-        osd: osdIdCodec,
-        uuid: str,
-        credential: str,
-      }),
+    addDisk: { id: 0x060b, body: newOsd },
+    /** With `osd`, probes and reports only that OSD's disks. */
+    queryDisks: { id: 0x0670, body: messageBody({ osd: optional(osdIdCodec) }) },
+    disks: { id: 0x0671, body: messageBody({ disks: list(diskReport, { max: MAX_DAEMONS }) }) },
+    /** Checks the new disks for `osd`. An interrupted attempt may have left the store `uuid` there. */
+    checkReplacement: {
+      id: 0x0672,
+      body: messageBody({ ...osdDisks, osd: osdIdCodec, uuid: str, keepsOld: bool, force: bool }),
     },
+    /** `uuid` is absent if the disk is empty. */
+    newDisk: {
+      id: 0x0673,
+      body: messageBody({ uuid: optional(str), bytes: u53, deviceClass: optional(str) }),
+    },
+    /** Like `addDisk`, but takes the place of a stopped OSD with the same ID. */
+    replaceDisk: { id: 0x0674, body: newOsd },
+    /** Like `removeOsd`, but does not touch the data disk. */
+    forgetOsd: { id: 0x0675, body: messageBody({ osd: osdIdCodec }) },
+    /** Restarts a stopped OSD of `kelp up` with an empty store. */
+    resetOsd: { id: 0x0676, body: messageBody({ osd: osdIdCodec, uuid: str }) },
     /** Stops the daemons of a host that has no OSDs left, and deletes its keys. */
     leaveCluster: { id: 0x060c, body: messageBody({}) },
     /** Checks that `addServer` could listen. */

@@ -65,6 +65,16 @@ const COMMANDS = {
   osdLost: { id: 9, body: record({ osd: osdIdCodec, confirm: bool }) },
   osdSafeToDestroy: { id: 10, body: record({ osds }) },
   osdOkToStop: { id: 11, body: record({ osds }) },
+  /** Gives a down OSD that no PG needs a new store. Without `store`, only checks that. */
+  osdReplace: {
+    id: 12,
+    body: record({
+      osd: osdIdCodec,
+      store: optional(record({ uuid: str, bytes: optional(u53), deviceClass: optional(str) })),
+    }),
+  },
+  /** Drains `osd`, and gives `successor` the CRUSH weight for a disk of `bytes`. */
+  osdHandOver: { id: 13, body: record({ osd: osdIdCodec, successor: osdIdCodec, bytes: u53 }) },
 
   poolCreate: {
     id: 20,

@@ -20,6 +20,9 @@ export const JOB_HEALTH_CODES = [
   "USAGE_UPDATE_FAILED",
   "TRANSITION_FAILED",
   "ENDPOINT_CERTIFICATE",
+  "DISK_FAILED",
+  "DISK_UNMOUNTED",
+  "DISK_FAILING",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

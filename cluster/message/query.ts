@@ -247,6 +247,8 @@ export const clusterStatus = record({
     record({ pool: poolIdCodec, name: str, profile: erasureProfileCodec, degraded: f64 }),
     { max: MAX_LISTED_POOLS },
   ),
+  /** The free space of the main pool, after replication or erasure coding. */
+  usable: optional(record({ bytes: f64, size: u32, erasure: optional(erasureProfileCodec) })),
   pgCount: u32,
   pgStates: list(record({ state: u32, count: u32 }), { max: MAX_LISTED_PG_STATES }),
   objects: f64,

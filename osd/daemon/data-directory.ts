@@ -184,13 +184,15 @@ async function readIdentityFile(
   names: readonly string[],
 ): Promise<DataIdentity> {
   const path = join(directory, IDENTITY_FILE);
-  const identity = parseIdentity(await readFile(path, "utf8"), path);
+  const text = await readFile(path, "utf8").catch((cause: unknown) => {
+    throw storeFailure(`cannot read ${path}`, cause);
+  });
+  const identity = parseIdentity(text, path);
   if (identity.osd === undefined || names.includes(STORE_DIRECTORY)) return identity;
   const { osd } = identity;
   throw new ClusterError(
     "STORE_CORRUPT",
-    `${directory} belongs to osd.${osd} but has no store; check that the disk is mounted. If the store is lost, run ` +
-      `kelp osd destroy ${osd}, then kelp osd mkfs --osd ${osd} with an empty directory`,
+    `${directory} belongs to osd.${osd} but has no store; check that the disk is mounted. If the store is lost, run kelp osd replace ${osd}`,
   );
 }
 
@@ -220,7 +222,8 @@ function parseIdentity(text: string, path: string): DataIdentity {
   );
 }
 
-function parseObject(text: string): Readonly<Record<string, unknown>> {
+/** Returns an empty object unless the text is a JSON object. */
+export function parseObject(text: string): Readonly<Record<string, unknown>> {
   try {
     const value: unknown = JSON.parse(text);
     return typeof value === "object" && value !== null ? { ...value } : {};

@@ -19,7 +19,7 @@ import {
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 
 const LINK = "metadata";
-const GENERATION_FILE = "generation";
+export const GENERATION_FILE = "generation";
 
 export const metadataPathOf = (mount: string, uuid: string): string =>
   resolve(mount, `osd-${uuid}`);

@@ -152,7 +152,7 @@ export class KelpCluster {
   }
 
   /** Registers and boots an existing OSD. Clients reach it at `clientAddress`, if one is given. */
-  async bootOsd(osd: OsdId, clientAddress?: string): Promise<void> {
+  async bootOsd(osd: OsdId, clientAddress?: string, host = `h${osd}`): Promise<void> {
     const transport = this.createMessenger(`osd.${osd}`, controllerRegistry).attach({
       receive: () => {},
       handleRequest: async () => ({
@@ -166,9 +166,9 @@ export class KelpCluster {
     const identity = {
       address,
       nonce: 100 + osd,
-      host: `h${osd}`,
+      host,
       version: "0.1.0",
-      uuid: uuidOf(osd),
+      uuid: this.map.osds.get(osd)?.uuid || uuidOf(osd),
     };
     const options = { client, kind: "osd", name: String(osd), daemon: identity } as const;
     await new Promise<void>((onRegistered) => {

@@ -143,6 +143,20 @@ describeInBrowser("the dashboard", () => {
       expect.objectContaining({ name: "coded", erasure: { k: 2, m: 1 }, failureDomain: "osd" }),
     );
   });
+
+  test("Hosts replaces a disk", async () => {
+    const readOsd = () => query<{ uuid: string; up: boolean }>("osd", "info", "0");
+    const { uuid } = await readOsd();
+    await cluster.kelp("osd", "stop", "0");
+    const page = await open("#/hosts");
+    await page.getByRole("row", { name: /^osd.0 .* down osd.0/ }).waitFor();
+    await expectPresentable(page, "hosts-disks");
+    await chooseAction(page, "osd.0", "Replace disk");
+    await expectPresentable(page, "hosts-replace");
+    await page.getByRole("dialog").getByRole("button", { name: "Replace" }).click();
+    await page.getByRole("dialog").waitFor({ state: "detached" });
+    expect(await readOsd()).toMatchObject({ up: true, uuid: expect.not.stringMatching(uuid) });
+  });
 });
 
 async function chooseAction(page: Page, osd: string, action: string): Promise<void> {

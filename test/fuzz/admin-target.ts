@@ -120,6 +120,7 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminGetBucketOptions: createDraft(`GET /v1/buckets/${name}/options`),
     AdminGetStatus: createDraft("GET /v1/status"),
     AdminListOsds: createDraft("GET /v1/osds"),
+    AdminListDisks: createDraft("GET /v1/disks"),
     AdminListHosts: createDraft("GET /v1/hosts"),
     AdminListPools: createDraft("GET /v1/pools"),
     AdminGetPlacement: createDraft("GET /v1/placement"),
@@ -197,6 +198,7 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminCancelDrain: createDraft(`DELETE /v1/hosts/${name}/drain`),
     AdminEnterMaintenance: json(`PUT /v1/hosts/${name}/maintenance`, { force: false }),
     AdminExitMaintenance: createDraft(`DELETE /v1/hosts/${name}/maintenance`),
+    AdminReplaceOsd: json("POST /v1/osds/0/replace", { disk: "/disk", force: true }),
     AdminStartOsd: createDraft("POST /v1/osds/0/start"),
     AdminLocate: createDraft(`GET /v1/buckets/${name}/location?key=a&versionId=null`),
   };

@@ -8,6 +8,7 @@ import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
+import { DISK_REPLACEMENT_MUTANTS } from "./catalog/disk-replacement.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
 import { ENDPOINT_MUTANTS } from "./catalog/endpoint.ts";
 import { ERASURE_MUTANTS } from "./catalog/erasure.ts";
@@ -51,6 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
   ...ENDPOINT_MUTANTS,
+  ...DISK_REPLACEMENT_MUTANTS,
   ...EXPOSURE_MUTANTS,
   ...KEY_ROTATION_MUTANTS,
   ...NBD_MUTANTS,

@@ -1,5 +1,6 @@
 /** `kelp agent`: runs the daemons of a host that `kelp bootstrap` or `kelp join` has set up. */
 import { type Command, Option } from "@commander-js/extra-typings";
+import { runDiskHelper } from "../../../agent/disks/helper.ts";
 import { runIsolated } from "../../../agent/host/isolated-server.ts";
 import {
   findServicePid,
@@ -38,11 +39,13 @@ function declareAgent(program: Command) {
     .addOption(new Option("--systemd", "install and start a systemd service").conflicts("detach"))
     .addOption(new Option("--isolate-servers", "start servers through their units").hideHelp())
     .addOption(new Option("--refresh-units", "update the units after an upgrade").hideHelp())
+    .addOption(new Option("--disk-helper <user>", "serve one request as root").hideHelp())
     .addOption(new Option("--runner", "run one server for --isolate-servers").hideHelp())
     .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp());
 }
 
 async function run(flags: Flags, version: string): Promise<void> {
+  if (flags.diskHelper) return await runDiskHelper(flags.diskHelper);
   if (flags.runner) return await runIsolated(kelpProgram());
   if (flags.refreshUnits) return await refreshUnits();
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);

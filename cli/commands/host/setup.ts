@@ -17,6 +17,7 @@ import {
   withDirectoryErrors,
 } from "../../../agent/layout/data-directory.ts";
 import { type JoinedLayout, osdsOf } from "../../../agent/layout/layout.ts";
+import { listSystemDiskWarnings } from "../../../agent/layout/preflight.ts";
 import { bootstrapCluster } from "../../../agent/local/bootstrap.ts";
 import { createConnectionInfo } from "../../../agent/local/local-cluster.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
@@ -173,6 +174,8 @@ export async function startHost(
   flags.systemd ??= usesSystemdByDefault(directory);
   if (flags.systemd) requireSystemd();
   const layout = await withDirectoryErrors(directory, () => setUp(directory));
+  const disks = layout.daemons.flatMap(({ disk }) => disk ?? []);
+  for (const warning of await listSystemDiskWarnings(disks)) notify(warning);
   notify(`starting the daemons of ${layout.member.name}`);
   if (flags.systemd) await installUnit(directory, layout);
   else if ((await findServicePid(directory)) === undefined) await startService(directory);

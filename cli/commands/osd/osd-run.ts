@@ -105,7 +105,7 @@ function parseMemory(text: string): number {
 async function startOsd(flags: Flags, version: string): Promise<void> {
   const { dir, listen, advertise, http, host, sessionTimeout, logLevel } = flags;
   if (flags.existing && (await readIdentity(dir)) === undefined) {
-    const hint = "Mount its disk. To replace a lost disk, run kelp osd rm, then kelp osd add.";
+    const hint = "Mount its disk. To replace a lost disk, run kelp osd replace.";
     throw errorWithHint("FAILED", `${dir} holds no OSD`, hint);
   }
   const location = resolveCluster({ ...flags, dir: undefined });

@@ -49,6 +49,7 @@ import {
 } from "../../output/table.ts";
 import { deviceClassOf } from "../crush/crush-items.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
+import { registerOsdDisks } from "./osd-disks.ts";
 import { matchesFilters, OSD_FILTERS, osdIds, osdStatus, STATUS_STYLE } from "./osd-state.ts";
 import { buildOsdTree, formatOsdTree } from "./osd-tree.ts";
 
@@ -61,6 +62,7 @@ export function registerOsd(program: Command): void {
   );
   registerOsdDirectory(osd);
   registerOsdAgent(osd);
+  registerOsdDisks(osd);
   registerOsdRemove(osd);
   registerListings(osd);
   registerStateAndWeightCommands(osd);

@@ -206,6 +206,7 @@ export function formatStatus(
       ["nbd", formatServers(nbdServers, columns - NAME_WIDTH)],
       ["nfs", formatServers(nfsServers.map(describeNfsServer), columns - NAME_WIDTH)],
       ["data", [formatData(status, paint)]],
+      ["free", status.usable ? [`${formatBytes(status.usable.bytes)} usable`] : []],
       ["erasure", formatErasurePools(status, columns - NAME_WIDTH, paint)],
       ["client", [formatClientIo(status)]],
       ["pgs", formatPgBar(countPgKinds(status.pgStates), barWidth(columns), paint)],

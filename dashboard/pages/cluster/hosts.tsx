@@ -1,14 +1,13 @@
 /** The Hosts page: the servers, their disks and the gateways. */
-import { Unplug } from "lucide";
-import type { GatewayView, HostView } from "../../../admin/view/schemas.ts";
+import { Plus, Unplug } from "lucide";
+import type { DiskView, GatewayView, HostView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { OsdDfRow } from "../../../cluster/message/query.ts";
-import { request } from "../../client/api.ts";
+import { request, session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
-import { linkTo } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { usePolling, useQuery } from "../../client/use-query.ts";
-import { Copyable } from "../../ui/controls.tsx";
+import { Button, Copyable } from "../../ui/controls.tsx";
 import {
   Badge,
   Card,
@@ -17,11 +16,14 @@ import {
   Loaded,
   Meter,
   Page,
+  Stat,
   Table,
   type Tone,
 } from "../../ui/layout.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { toneOfUsage } from "../../ui/quota.tsx";
+import { OsdMenu, openAddDialog } from "./osd-actions.tsx";
+import { UsableSpace } from "./usable-space.tsx";
 
 /** Listing the hosts queries every agent. */
 const POLL_INTERVAL_MS = 10_000;
@@ -58,7 +60,9 @@ const HOST_COLUMNS: Column<HostView>[] = [
   { title: "Data", kind: "number", cell: ({ dataBytes }) => formatBytes(dataBytes) },
 ];
 
-const DISK_COLUMNS: Column<OsdDfRow>[] = [
+const hasProblem = ({ state }: DiskView): boolean => state !== "ok" && state !== "unknown";
+
+const DISK_COLUMNS: Column<OsdDfRow & { disks: DiskView[] }>[] = [
   { title: "OSD", cell: ({ osd }) => `osd.${osd}` },
   { title: "Host", cell: ({ host }) => host },
   {
@@ -69,6 +73,10 @@ const DISK_COLUMNS: Column<OsdDfRow>[] = [
         {reweight === 0 && <Badge>out</Badge>}
       </div>
     ),
+  },
+  {
+    title: "Disk",
+    cell: ({ disks }) => disks.map((disk) => <DiskIdentity key={disk.role} disk={disk} />),
   },
   { title: "Class", kind: "secondary", cell: ({ deviceClass }) => deviceClass },
   {
@@ -85,7 +93,28 @@ const DISK_COLUMNS: Column<OsdDfRow>[] = [
         <span class="muted">unknown</span>
       ),
   },
+  { title: "Actions", kind: "actions", cell: (row) => <OsdMenu row={row} /> },
 ];
+
+function DiskIdentity({ disk }: { disk: DiskView }) {
+  const { role, path, state, smart, isSystemDisk, drives } = disk;
+  return (
+    <div>
+      <div class="row">
+        {role === "metadata" && "Metadata:"}
+        {path ? <code>{path}</code> : <span class="muted">unknown</span>}
+        {hasProblem(disk) && <Badge tone={state === "failing" ? "warning" : "bad"}>{state}</Badge>}
+        {isSystemDisk && role === "data" && <Badge tone="warning">system disk</Badge>}
+      </div>
+      {drives.map(({ device, model, serial }) => (
+        <div key={device} class="muted">
+          {[device, model, serial && `serial ${serial}`].filter(Boolean).join(", ")}
+        </div>
+      ))}
+      {smart && <div class="muted">SMART: {smart}</div>}
+    </div>
+  );
+}
 
 function DiskUsage(props: NonNullable<OsdDfRow["metadata"]> & { label: string; prefix?: string }) {
   const { label, prefix, usedBytes, totalBytes } = props;
@@ -115,10 +144,10 @@ export function HostsPage() {
     () => request<GatewayView[]>("GET", "/s3/gateways"),
     version,
   );
-  const disks = useStore(live.osds)?.rows ?? [];
-  const paging = usePaging<number>();
-  const start = paging.cursor ?? 0;
-  const end = start + DISKS_PER_PAGE;
+  const osds = useStore(live.osds)?.rows ?? [];
+  const upCount = osds.filter(({ isUp }) => isUp).length;
+  const loadDisks = () => request<DiskView[]>("GET", "/disks");
+  const { data: disks = [] } = useQuery("disks", loadDisks, `${version} ${upCount}`);
   return (
     <Page
       title="Hosts"
@@ -128,6 +157,12 @@ export function HostsPage() {
         </>
       }
     >
+      <div class="stats">
+        <UsableSpace />
+        <Stat label="Disks in service" value={`${upCount} of ${osds.length}`}>
+          {disks.some(hasProblem) && `${disks.filter(hasProblem).length} with problems`}
+        </Stat>
+      </div>
       <Card>
         <Loaded query={hosts}>
           {(rows) => (
@@ -135,6 +170,7 @@ export function HostsPage() {
           )}
         </Loaded>
       </Card>
+      <DisksCard osds={osds} disks={disks} />
       <Card title="Gateways" description="Each one serves all buckets.">
         <Loaded query={gateways}>
           {(rows) =>
@@ -151,23 +187,31 @@ export function HostsPage() {
           }
         </Loaded>
       </Card>
-      <Card
-        title="Disks"
-        description="Each OSD stores data on one disk."
-        actions={
-          <a class="button" href={linkTo("cluster")}>
-            Manage OSDs
-          </a>
-        }
-      >
-        <Table
-          label="Disks"
-          columns={DISK_COLUMNS}
-          rows={disks.slice(start, end)}
-          keyOf={({ osd }) => osd}
-        />
-      </Card>
-      <Pager paging={paging} next={end < disks.length ? end : undefined} />
     </Page>
+  );
+}
+
+/** Lists the disks with problems first. */
+function DisksCard({ osds, disks }: { osds: readonly OsdDfRow[]; disks: readonly DiskView[] }) {
+  const paging = usePaging<number>();
+  const start = paging.cursor ?? 0;
+  const end = start + DISKS_PER_PAGE;
+  const troubled = new Set(disks.filter(hasProblem).map(({ osd }) => osd));
+  const rows = osds
+    .toSorted((left, right) => Number(troubled.has(right.osd)) - Number(troubled.has(left.osd)))
+    .slice(start, end)
+    .map((row) => ({ ...row, disks: disks.filter(({ osd }) => osd === row.osd) }));
+  const actions = useStore(session)?.canManageOsds && (
+    <Button icon={Plus} onClick={openAddDialog}>
+      Add OSD
+    </Button>
+  );
+  return (
+    <>
+      <Card title="Disks" description="Each OSD stores data on one disk." actions={actions}>
+        <Table label="Disks" columns={DISK_COLUMNS} rows={rows} keyOf={({ osd }) => osd} />
+      </Card>
+      <Pager paging={paging} next={end < osds.length ? end : undefined} />
+    </>
   );
 }

@@ -1,5 +1,16 @@
 /** What an operator can do to an OSD. Actions that move data show a preview first. */
-import { Bug, CircleMinus, CirclePlus, Droplets, Play, Power, Scale, Weight, Zap } from "lucide";
+import {
+  Bug,
+  CircleMinus,
+  CirclePlus,
+  Droplets,
+  HardDrive,
+  Play,
+  Power,
+  Scale,
+  Weight,
+  Zap,
+} from "lucide";
 import type { ComponentType } from "preact";
 import type { OsdAction } from "../../../admin/view/schemas.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
@@ -10,6 +21,7 @@ import { live } from "../../client/live.ts";
 import { Field, Menu, useInput } from "../../ui/controls.tsx";
 import { CommandDialog, ImpactPreview, usePreview } from "../../ui/map-change.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
+import { ReplaceDialog } from "./replace-dialog.tsx";
 
 interface OsdDialogProps {
   readonly osd: OsdId;
@@ -32,6 +44,7 @@ export function OsdMenu({ row: { osd, isUp, reweight, crushWeight } }: { row: Os
     { label: "Reweight", icon: Scale, onSelect: open(ReweightDialog) },
     { label: "Set CRUSH weight", icon: Weight, onSelect: open(CrushWeightDialog) },
     crushWeight > 0 && { label: "Drain", icon: Droplets, onSelect: open(DrainDialog) },
+    { label: "Replace disk", icon: HardDrive, onSelect: open(ReplaceDialog) },
     ...(canManage && isUp
       ? [
           { label: "Stop", icon: Power, onSelect: () => openStopDialog(osd, "stop") },

@@ -2,14 +2,12 @@ import { Bell, BellOff, FolderOpen, Server, Shuffle, X, Zap } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import type { TotalUsage } from "../../../admin/view/bucket-schemas.ts";
-import type { PoolsView } from "../../../admin/view/schemas.ts";
 import {
   formatBytes,
   formatCount,
   formatPercent,
   formatQuantity,
 } from "../../../cluster/base/format.ts";
-import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
 import { capitalize, isReadOnly, path, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
@@ -24,6 +22,7 @@ import { EventsCard } from "../cluster/events.tsx";
 import { openStopDialog } from "../cluster/osd-actions.tsx";
 import { RecoveryCard } from "../cluster/recovery.tsx";
 import { SampleDataButton } from "../cluster/sample-data-button.tsx";
+import { UsableSpace } from "../cluster/usable-space.tsx";
 import { LatencyChart, ThroughputChart } from "./charts.tsx";
 import "./overview.css";
 
@@ -86,26 +85,6 @@ function Stats() {
 }
 
 const POLL_INTERVAL_MS = 15_000;
-
-/** Pools share their disks, so their free space cannot be added. This shows the largest pool's. */
-function UsableSpace() {
-  const { data } = useQuery(
-    "pools",
-    () => request<PoolsView>("GET", "/pools"),
-    usePolling(POLL_INTERVAL_MS),
-  );
-  const [largest] =
-    data?.pools.toSorted(
-      (left, right) => (right.usage?.storedBytes ?? 0) - (left.usage?.storedBytes ?? 0),
-    ) ?? [];
-  const bytes = largest?.usage?.maxAvailBytes;
-  return (
-    <Stat label="Usable free space" value={bytes === undefined ? "…" : formatBytes(bytes)}>
-      {largest &&
-        `With ${largest.erasure ? `erasure coding ${formatProfile(largest.erasure)}` : formatQuantity(largest.size, "replica")}`}
-    </Stat>
-  );
-}
 
 /** The count comes from the bucket indexes, because pool statistics count stripes and metadata. */
 function DataStored({ bytes }: { bytes: number }) {

@@ -39,6 +39,7 @@ import { formatList } from "./format.ts";
 import { maintenanceEnter, maintenanceExit } from "./maintenance.ts";
 import { osdDestroy, osdLost, osdNew, osdPurge } from "./osd-lifecycle.ts";
 import { osdDown, osdIn, osdOut, osdPrimaryAffinity, osdReweight } from "./osd-marks.ts";
+import { osdHandOver, osdReplace } from "./osd-replace.ts";
 import { osdOkToStop, osdSafeToDestroy } from "./osd-safety.ts";
 import {
   lostPgsClear,
@@ -84,6 +85,8 @@ const HANDLERS: { readonly [Name in CommandName]: Handler<Name> } = {
   osdDestroy,
   osdPurge,
   osdLost,
+  osdReplace,
+  osdHandOver,
   osdSafeToDestroy,
   osdOkToStop,
   poolCreate,

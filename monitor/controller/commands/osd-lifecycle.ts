@@ -130,7 +130,7 @@ export function osdLost(
 }
 
 /** The OSD must be down in a published map: its state changes once per epoch (invariant C5). */
-function findDownOsd(pending: OsdMap, osd: OsdId, action: string): OsdState | Rejection {
+export function findDownOsd(pending: OsdMap, osd: OsdId, action: string): OsdState | Rejection {
   const state = findOsd(pending, osd);
   if (isRejection(state)) return state;
   const { up, downAt } = state.info;

@@ -27,7 +27,7 @@ import { buildPgMap } from "../stats/pg-map.ts";
 import { recommendPgNum } from "../stats/pg-num-recommendation.ts";
 import { listPgPage } from "../stats/pg-query.ts";
 import { summarizePgs } from "../stats/pg-stats.ts";
-import { computePoolDf } from "../stats/pool-df.ts";
+import { computePoolDf, computeUsableSpace } from "../stats/pool-df.ts";
 import { listProgressEvents } from "../stats/progress.ts";
 import type { ControllerRequest, ControllerState, LeaderState } from "./controller-state.ts";
 import { formatAuthor, formatChange } from "./log-text.ts";
@@ -288,6 +288,7 @@ export function buildStatus(input: StatusInput): ClusterStatus {
       profile,
       degraded: pgs.pools.get(pool)?.sums.degraded ?? 0,
     })),
+    usable: computeUsableSpace(osdStats, map, pgs),
     pgCount: pgs.pgCount,
     pgStates,
     objects,

@@ -62,6 +62,24 @@ export const HEALTH_CODES = {
       "The OSDs of these hosts are not marked out while they are down, so their data is not re-replicated.",
     command: "kelp host maintenance exit HOST",
   },
+  DISK_FAILED: {
+    severity: WARN,
+    explanation:
+      "A disk has failed. Check its cables and the kernel log. The command checks that no data depends on it, and guides you through the replacement.",
+    command: "kelp osd replace OSD",
+  },
+  DISK_UNMOUNTED: {
+    severity: WARN,
+    explanation:
+      "An OSD's disk is not at its mount point. Mount it, and the OSD starts by itself. If you have mounted a new disk there instead, run the command.",
+    command: "kelp osd replace OSD",
+  },
+  DISK_FAILING: {
+    severity: WARN,
+    explanation:
+      "SMART reports that a disk is about to fail. Mount a new disk beside it, and the command copies the data. If there is no free slot, omit --disk.",
+    command: "kelp osd replace OSD --disk DIR",
+  },
   OSD_UNREACHABLE: {
     severity: WARN,
     explanation:

@@ -15,6 +15,7 @@ import { ratio } from "../stats/osd-df.ts";
 import { isOsdIn } from "../stats/osd-stats.ts";
 import { findSilentOsds } from "../stats/pg-stats.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
+import { findDisklessOsds } from "./health-disk.ts";
 import type { HealthInput } from "./health-input.ts";
 
 export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
@@ -50,7 +51,8 @@ function* maintenanceChecks({ map: { maintenance } }: HealthInput): Generator<He
   });
 }
 
-function* downChecks({ map }: HealthInput): Generator<HealthCheck> {
+function* downChecks(input: HealthInput): Generator<HealthCheck> {
+  const { map } = input;
   const down = findDownOsds(map).filter((osd) => !isInMaintenance(map, osd));
   if (down.length === 0) return;
   const listedOsds = down.slice(0, MAX_HEALTH_DETAILS);
@@ -60,7 +62,10 @@ function* downChecks({ map }: HealthInput): Generator<HealthCheck> {
     details: listedOsds.map((osd) => `osd.${osd}${locationSuffix(map, osd)} is down`),
     detailCount: down.length,
   });
-  const subtrees = findDownSubtrees(map, down);
+  const diskless = findDisklessOsds(input);
+  const subtrees = findDownSubtrees(map, down).filter(
+    ({ osds }) => !osds.some((osd) => diskless.has(osd)),
+  );
   const hasBucketType = (...types: string[]) => {
     return ({ bucket }: DownSubtree): boolean => types.includes(typeNameOf(map.crush, bucket));
   };

@@ -8,6 +8,7 @@ import { pgEntries } from "../../../cluster/map/pg-table.ts";
 import { JOB_HEALTH_CODES, type JobHealthCode } from "../../../cluster/message/job-report.ts";
 import { HEALTH_STATUSES, type HealthCheck } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES, healthCheck } from "./health-codes.ts";
+import { type DiskCode, diskChecks, isDiskCode } from "./health-disk.ts";
 import type { HealthInput } from "./health-input.ts";
 import { osdChecks } from "./health-osd.ts";
 import { pgChecks } from "./health-pg.ts";
@@ -20,6 +21,7 @@ const ORDER = Object.keys(HEALTH_CODES);
 export function healthChecks(input: HealthInput): HealthCheck[] {
   return sortChecks([
     ...monitorChecks(input),
+    ...diskChecks(input),
     ...osdChecks(input),
     ...poolChecks(input),
     ...pgChecks(input),
@@ -118,7 +120,7 @@ function* versionChecks({ mixedVersions }: HealthInput): Generator<HealthCheck> 
   });
 }
 
-const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
+const JOB_SUMMARIES: Readonly<Record<Exclude<JobHealthCode, DiskCode>, string>> = {
   GC_FAILED: "the last garbage collection pass had errors",
   GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
   TRANSITION_FAILED: "objects could not be moved to another storage class",
@@ -139,7 +141,7 @@ const JOB_SUMMARIES: Readonly<Record<JobHealthCode, string>> = {
 function* jobChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {
   for (const code of JOB_HEALTH_CODES) {
     const raised = jobAlerts.filter((alert) => alert.code === code);
-    if (raised.length === 0) continue;
+    if (raised.length === 0 || isDiskCode(code)) continue;
     const count = raised.reduce((sum, alert) => sum + alert.count, 0);
     const details = raised.flatMap((alert) => alert.details);
     yield healthCheck(code, { summary: JOB_SUMMARIES[code], count, details, detailCount: count });

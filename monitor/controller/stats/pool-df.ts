@@ -4,7 +4,11 @@ import { addTargets } from "../../../cluster/balancer/targets.ts";
 import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
-import { fragmentShare, type PoolSettings } from "../../../cluster/map/pool-info.ts";
+import {
+  fragmentShare,
+  GATEWAY_POOL_NAMES,
+  type PoolSettings,
+} from "../../../cluster/map/pool-info.ts";
 import { analyzeRule } from "../../../cluster/map/rule-constraints.ts";
 import { peakUtilization } from "../../../cluster/message/osd-report.ts";
 import { MAX_LISTED_POOLS, type PoolDfRow } from "../../../cluster/message/query.ts";
@@ -85,6 +89,31 @@ export function findQuotaFlagChanges(
     const isFull = (quotaRatioOf(settings, counts) ?? 0) >= 1;
     return isFull === info.isQuotaFull ? [] : [[id, isFull]];
   });
+}
+
+/** Smaller pools may hold only metadata, which says nothing about how the cluster will be used. */
+const MIN_MAIN_POOL_BYTES = 2 ** 30;
+
+/**
+ * Pools share their disks, so their free space cannot be added. This returns that of the largest
+ * pool, or of the S3 data pool while all are small.
+ */
+export function computeUsableSpace(
+  stats: OsdStatsTable,
+  map: OsdMap,
+  { pools }: Pick<PgSummary, "pools">,
+) {
+  const rank = ([pool, { name }]: [PoolId, PoolSettings]) =>
+    Math.max(
+      pools.get(pool)?.sums.bytes ?? 0,
+      name === GATEWAY_POOL_NAMES.data ? MIN_MAIN_POOL_BYTES : 0,
+    );
+  const [main] = [...map.poolSettings].sort((left, right) => rank(right) - rank(left));
+  if (main === undefined) return undefined;
+  const [pool, { size }] = main;
+  const rawBytes = computeAvailableBytes(stats, map, osdFractions(map, pool));
+  if (rawBytes === undefined) return undefined;
+  return { bytes: rawBytes / rawFactor(map, pool), size, erasure: map.erasureProfiles.get(pool) };
 }
 
 /** Raw bytes per stored byte. */

@@ -96,6 +96,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "host.maintenance.exit": ["host maintenance exit HOST", { undo: ENTER }],
   "osd.control": "osd start 0",
   "osd.add": ["osd add --host default", { stub: { text: "added" }, isRefused: true }],
+  "osd.replace": ["osd replace 0", { stub: { step: "done", text: "replaced" }, isRefused: true }],
   "osd.remove": ["osd rm 0", { stub: { text: "removed" } }],
   "host.drain": ["host drain HOST", { stub: { osds: [9] }, isRefused: true }],
   "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0" }],

@@ -1,14 +1,17 @@
 /** Changing and removing hosts, with a real controller and a host agent that runs no processes. */
 import { readdirSync } from "node:fs";
-import { mkdir, rename, symlink } from "node:fs/promises";
+import { mkdir, rename, rm, symlink } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
-import { beforeEach, expect, test } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { DiskChecks } from "../../../admin/daemon/disk-checks.ts";
+import { OperationContext } from "../../../admin/operations/context.ts";
+import { DiskMonitor } from "../../../agent/disks/disk-monitor.ts";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
 import { listDaemons } from "../../../agent/layout/daemons.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
-import { osdId } from "../../../cluster/base/ids.ts";
+import { osdId, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { readClusterLog } from "../../../cluster/coordination/cluster-log.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
@@ -29,6 +32,7 @@ import {
   storeDirectory,
 } from "../../../osd/daemon/data-directory.ts";
 import { CLUSTER_ID, KelpCluster } from "../../cli/kelp-cluster.ts";
+import { followAdvice, waitForCheck } from "../../support/health-advice.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
 
@@ -66,6 +70,7 @@ async function startAgent(ids: readonly number[]): Promise<void> {
     await recordOsd(diskOf(id), identity, osdId(id));
   }
   const ignore = async () => undefined;
+  const killed = new Set<string>();
   const agent = new HostAgent({
     directory: root,
     layout: { ...layoutOf(ids), blobStore: "files" },
@@ -73,9 +78,9 @@ async function startAgent(ids: readonly number[]): Promise<void> {
     supervisor: {
       run: ignore,
       stop: ignore,
-      kill: ignore,
+      kill: async (name) => void killed.add(name),
       waitForStartup: ignore,
-      isRunning: () => true,
+      isRunning: (name) => !killed.has(name),
     },
     version: "",
     log: SILENT_LOG,
@@ -239,4 +244,125 @@ test("host set changes nothing if a port or a credential's name is taken", async
   expect(await readServers()).toEqual(before);
   await kelp.out("host", "set", "h3", "--nfs-listen", `${address}:2050`);
   expect(readLayout(root)?.ports).toEqual({ "nfs.h3": 2050 });
+});
+
+describe("osd replace", () => {
+  /** Temporary directories are not mount points. */
+  const forcing = (...args: string[]) =>
+    kelp.out(...args, ...(args[1] === "replace" ? ["--force"] : []));
+  const replace = (...args: string[]) => kelp.run("osd", "replace", "3", ...args);
+  const uuidInMap = () => kelp.map.osds.get(osdId(3))?.uuid;
+  const isStopped = () => readLayout(root)?.daemons[0]?.isStopped === true;
+  let isReporting = true;
+
+  async function swapDisk(): Promise<void> {
+    await rename(diskOf(3), join(root, "old"));
+    await mkdir(diskOf(3));
+  }
+
+  function reportState(state: "failed" | "unmounted" | "failing"): void {
+    const { list } = DiskMonitor.prototype;
+    const spy = vi.spyOn(DiskMonitor.prototype, "list");
+    spy.mockImplementation(function (this: DiskMonitor) {
+      const isOld = (osd: number) => osd === 3 && uuidInMap() === uuidOf(3);
+      return list.call(this).map((disk) => (isOld(disk.osd) ? { ...disk, state } : disk));
+    });
+    onTestFinished(() => spy.mockRestore());
+  }
+
+  beforeEach(async () => {
+    await addHost("h3", ["osd"]);
+    await startAgent([3]);
+    await kelp.out("pool", "create", "images", "8", "--size", "4");
+    await kelp.reportStats();
+    const { client, keyring } = kelp;
+    const context = { client, keyring, coordinator: "", log: SILENT_LOG, fail: () => {} };
+    const checks = new DiskChecks({
+      ...context,
+      name: peerName("controller.a"),
+      map: () => kelp.map,
+    });
+    isReporting = true;
+    const timer = setInterval(() => {
+      checks.update();
+      // The controller rejects a report if the map has changed in the meantime.
+      if (isReporting) kelp.reportStats().catch(() => {});
+    }, 100);
+    return () => {
+      clearInterval(timer);
+      checks.stop();
+    };
+  });
+
+  test("guides through the swap of a failed disk, and does not blame the host", async () => {
+    reportState("failed");
+    await rm(diskOf(3), { recursive: true });
+    await symlink(diskOf(3), diskOf(3));
+    await kelp.out("osd", "down", "3");
+    expect((await waitForCheck(forcing, "DISK_FAILED")).summary).toContain(`h3: ${diskOf(3)}`);
+    expect(await kelp.out("health", "--json")).not.toContain("OSD_HOST_DOWN");
+    const fix = () => swapDisk().then(() => replace("--force"));
+    await followAdvice(forcing, "DISK_FAILED", { shows: diskOf(3), fix });
+    expect((await readIdentity(diskOf(3)))?.uuid).toBe(uuidInMap());
+  });
+
+  test("O14: refuses a bare mount point, and resumes after an interruption", async () => {
+    reportState("unmounted");
+    await swapDisk();
+    await kelp.out("osd", "down", "3");
+    expect(await replace("--yes")).toMatchObject({ exitCode: 3 });
+    expect([uuidInMap(), readdirSync(diskOf(3)), isStopped()]).toEqual([uuidOf(3), [], false]);
+    // The map has changed, but the agent never heard of it.
+    vi.spyOn(CredentialStore.prototype, "issue").mockRejectedValueOnce(new Error("interrupted"));
+    onTestFinished(() => vi.mocked(CredentialStore.prototype.issue).mockRestore());
+    await replace("--force");
+    const abandoned = uuidInMap();
+    await followAdvice(forcing, "DISK_UNMOUNTED");
+    const installed = (await readIdentity(diskOf(3)))?.uuid;
+    expect(new Set([uuidOf(3), abandoned, installed]).size).toBe(3);
+    expect(await replace()).toMatchObject({ exitCode: 0 });
+    expect([uuidInMap(), isStopped()]).toEqual([installed, false]);
+  });
+
+  test("O14: stops a working disk only if confirmed, and if I/O continues", async () => {
+    expect([(await replace()).exitCode, isStopped()]).toEqual([3, false]);
+    await kelp.out("pool", "set", "images", "min_size", "4");
+    await kelp.reportStats();
+    expect([(await replace("--yes")).exitCode, isStopped()]).toEqual([3, false]);
+    await kelp.out("pool", "set", "images", "min_size", "2");
+    await kelp.reportStats();
+    expect(await kelp.json("osd", "replace", "3", "--yes")).toMatchObject({ step: "swap" });
+    expect([uuidInMap(), isStopped()]).toEqual([uuidOf(3), true]);
+  });
+
+  test("O14: keeps a failing disk until its successor has the data", async () => {
+    reportState("failing");
+    await mkdir(diskOf(4));
+    const replacing = followAdvice(forcing, "DISK_FAILING", { values: { DIR: diskOf(4) } });
+    await expect.poll(() => readLayout(root)?.daemons.length, { timeout: 10_000 }).toBe(2);
+    await kelp.bootOsd(osdId(4), undefined, "h3");
+    isReporting = false;
+    const execute = vi.spyOn(OperationContext.prototype, "execute");
+    onTestFinished(() => execute.mockRestore());
+    await kelp.reportStats();
+    const listAfterHandOver = () => {
+      const types = execute.mock.calls.map(([{ type }]) => type);
+      return types.slice(types.indexOf("osdHandOver") + 1);
+    };
+    await expect.poll(() => listAfterHandOver().length, { timeout: 10_000 }).toBeGreaterThan(3);
+    expect(new Set(listAfterHandOver())).toEqual(new Set(["osdSafeToDestroy"]));
+    isReporting = true;
+    await replacing;
+    expect(readLayout(root)?.daemons.map(({ name }) => name)).toEqual(["osd.4"]);
+    expect([uuidInMap(), readdirSync(diskOf(3))]).toEqual([undefined, ["osd.json", "store"]]);
+  });
+
+  test("retires an OSD without an agent", async () => {
+    expect(await kelp.json("osd", "replace", "0", "--yes")).toMatchObject({ step: "swap" });
+    await kelp.out("osd", "down", "0");
+    await expect
+      .poll(() => kelp.json("osd", "replace", "0"), { timeout: 10_000 })
+      .toMatchObject({ step: "done" });
+    expect(kelp.map.osds.has(osdId(0))).toBe(false);
+  });
 });

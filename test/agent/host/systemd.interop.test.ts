@@ -2,11 +2,11 @@
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { promisify } from "node:util";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { SERVICE_ROLES } from "../../../cluster/coordination/paths.ts";
 import { checkNamespaceSupport } from "../../support/cluster/net-hosts.ts";
 import { interopTool } from "../../support/interop.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory, useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { createThirdPartyCa } from "../../support/third-party-ca.ts";
 
 const { KELP_LONG } = process.env;
@@ -102,6 +102,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
         "ls /mnt/ssd/osd-*/meta",
         "ln -s key /var/lib/kelp/keystone.json",
         `python3 -c 'import socket; socket.socket(socket.AF_UNIX).connect("/run/kelp-nbd.sock")'`,
+        `python3 -c 'import socket; socket.socket(socket.AF_UNIX).connect("/run/kelp-disk.sock")'`,
         ...others.flatMap((other) => [`kill -USR1 ${other}`, `cat /proc/${other}/environ`]),
       ];
       for (const attempt of attempts)
@@ -203,5 +204,52 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       expect(await run("tail -n 1 /var/lib/kelp/log/nbd.host1.log")).toContain("exit code 0");
       await vi.waitFor(bindDashboardPort, WAIT);
     });
+  });
+});
+
+/** Mounts a new ext4 file system in the container, and returns its device. */
+async function mountDisk(path: string): Promise<string> {
+  const create = "truncate -s 1G image; mkfs.ext4 -q image; losetup --find --show image";
+  const device = `${execFileSync("sh", ["-ec", create], { cwd: temporaryDirectory() })}`.trim();
+  onTestFinished(() => void execFileSync("losetup", ["--detach", device]));
+  await run(`mknod ${device} b $(tr : ' ' < /sys/block/$(basename ${device})/dev)
+    mkdir -p ${path}; mount ${device} ${path}`);
+  return device;
+}
+
+describe.skipIf(!KELP_LONG || checkNamespaceSupport())("disks", { timeout: TIMEOUT_MS }, () => {
+  useContainer();
+
+  test("a dead and a working disk of an erasure-coded pool are replaced without a spare", async () => {
+    const waitFor = (script: string) =>
+      vi.waitFor(() => run(script), { timeout: 45_000, interval: 2_000 });
+    const device = await mountDisk("/mnt/disk1");
+    for (const path of ["/mnt/disk2", "/mnt/disk3"]) await mountDisk(path);
+    await run(`kelp bootstrap --name host1 --address ${ADDRESS} --erasure 2+1 --disk /mnt/disk* --metadata-disk /mnt/ssd --systemd
+      head -c 9M /dev/urandom > /mnt/file; kelp s3 mb s3://photos; kelp s3 cp /mnt/file s3://photos/`);
+    await waitFor("kelp osd ok-to-stop 0");
+    // This is EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH.
+    await run(`python3 -c 'import fcntl, os, struct
+fcntl.ioctl(os.open("/mnt/disk1", os.O_RDONLY), 0x8004587d, struct.pack("I", 2))'`);
+    await waitFor(`kelp health --json | grep '/mnt/disk1.*${device}'`);
+    await waitFor("umount /mnt/disk1");
+    await expect(run("kelp osd replace 0")).rejects.toMatchObject({ code: 3 });
+    await mountDisk("/mnt/disk1");
+    await run("kelp osd replace 0");
+    await waitFor("kelp osd ok-to-stop 1");
+
+    await mountDisk("/mnt/disk4");
+    await run("kelp osd replace 1 --disk /mnt/disk4; umount /mnt/disk2");
+    // Only the two new disks remain to serve this read.
+    await run("kelp osd stop 2; kelp s3 cp s3://photos/file /mnt/copy; cmp /mnt/file /mnt/copy");
+    expect(await run("ls /mnt/ssd | wc -l")).toBe("3");
+    expect(await run("cat /var/lib/kelp/log/*")).not.toContain("is a bug");
+
+    // Invariant S11: a link below /mnt does not lead the helper to a system directory.
+    await mountDisk("/var/spool");
+    await run(`ln -s /var/spool /mnt/link; python3 -c 'import socket
+s = socket.socket(socket.AF_UNIX); s.connect("/run/kelp-disk.sock")
+s.send(b"""{"claim": "/mnt/link"}"""); s.shutdown(socket.SHUT_WR); assert s.recv(99)'`);
+    expect(await run("stat -c %U /var/spool")).toBe("root");
   });
 });

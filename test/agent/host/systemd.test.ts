@@ -20,7 +20,7 @@ const layoutOf = (...disks: string[]) => ({
 });
 
 test("a disk path cannot add a line to the unit", () => {
-  const layout = layoutOf("/mnt/a\nExecStartPre=+/bin/sh /var/lib/kelp/script\n#");
+  const layout = layoutOf("/home/a\nExecStartPre=+/bin/sh /var/lib/kelp/script\n#");
   expect(() => formatUnit(["kelp"], "/var/lib/kelp", layout)).toThrow(/control character/);
 });
 
@@ -41,14 +41,18 @@ test("S8: a host that may get a monitor later holds the dashboard's port for it"
   expect(unitsOf(false)).not.toContain("kelp.socket");
 });
 
-test("a metadata disk is writable, and changes its owner only if it holds nothing else", async () => {
+test("a metadata disk changes its owner only if it holds nothing else", async () => {
   const mount = temporaryDirectory();
   const metadata = metadataPathOf(mount, randomUUID());
   const layout = { ...layoutOf(), daemons: [{ name: "osd.0", metadata }] };
-  expect(formatUnit(["kelp"], "/kelp", layout)).toContain(`ReadWritePaths=/kelp -${mount}\n`);
   expect(listOsdDisks(layout)).toEqual([]);
   await mkdir(metadata);
   expect(listOsdDisks(layout)).toEqual([mount]);
   await mkdir(`${mount}/other`);
   expect(listOsdDisks(layout)).toEqual([]);
+});
+
+test("the unit names only the disks that its sandbox would make read-only", () => {
+  const unit = formatUnit(["kelp"], "/kelp", layoutOf("/mnt/a", "/home/b"));
+  expect(unit).toContain("ReadWritePaths=/kelp -/home/b\n");
 });

@@ -113,3 +113,10 @@ function thrownBy(body: () => void): unknown {
   }
   throw new Error("nothing was thrown");
 }
+
+test("a disk error is not reported as a bug", () => {
+  const exitCodeOf = (errno: number) =>
+    describeFailure(Object.assign(new Error("failed"), { errno, syscall: "open" })).exitCode;
+  const [eio, euclean, ebadf] = [-5, -117, -9];
+  expect([eio, euclean, ebadf].map(exitCodeOf)).toEqual([1, 1, EXIT_CODE.bug]);
+});

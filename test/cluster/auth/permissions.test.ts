@@ -54,6 +54,7 @@ const AGENT: Table = {
     queryClock inspectHost probePorts readHostFiles hostClock hostReport portOutcomes hostFiles
     startOsd killOsd addOsd shutdown queryAgent removeOsd stopOsd corruptReplica
     queryDaemons restartDaemon checkDisk addDisk leaveCluster checkServer addServer removeServer
+    queryDisks disks checkReplacement newDisk replaceDisk forgetOsd resetOsd
     queryKeys installKeys advanceKeys keyStatus agentDone agentError agent daemons`,
 };
 const BACKUP: Table = { "monitor admin": "readBackup backupChunk" };

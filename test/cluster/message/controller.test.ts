@@ -201,6 +201,8 @@ const EXAMPLES: Command[] = [
   { type: "osdLost", osd, confirm: true },
   { type: "osdSafeToDestroy", osds },
   { type: "osdOkToStop", osds },
+  { type: "osdReplace", osd, store: { uuid: "a", bytes: 1, deviceClass: "hdd" } },
+  { type: "osdHandOver", osd, successor: osd, bytes: 1 },
   {
     type: "poolCreate",
     name: "rbd",

@@ -105,7 +105,7 @@ test("rejects a directory that has an OSD ID but no store", async () => {
   await rm(storeDirectory(directory), { recursive: true });
   await expect(readIdentity(directory)).rejects.toMatchObject({
     code: "STORE_CORRUPT",
-    message: expect.stringContaining("kelp osd destroy 3"),
+    message: expect.stringContaining("kelp osd replace 3"),
   });
 });
 

@@ -147,7 +147,7 @@ describe("an OSD's disk", () => {
     expect(await disk.claim("ours")).toEqual(joined);
     await expect(disk.open(joined)).rejects.toMatchObject({
       code: "STORE_CORRUPT",
-      message: expect.stringContaining("kelp osd destroy 3, then kelp osd mkfs --osd 3"),
+      message: expect.stringContaining("kelp osd replace 3"),
     });
   });
 

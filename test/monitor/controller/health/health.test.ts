@@ -131,6 +131,13 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
       ["0.2.0", ["osd.1"]],
     ]),
   },
+  DISK_FAILED: { jobAlerts: [{ code: "DISK_FAILED", count: 1, details: ["osd.1 on h1: /mnt/a"] }] },
+  DISK_UNMOUNTED: {
+    jobAlerts: [{ code: "DISK_UNMOUNTED", count: 1, details: ["osd.1 on h1: /mnt/a"] }],
+  },
+  DISK_FAILING: {
+    jobAlerts: [{ code: "DISK_FAILING", count: 1, details: ["osd.1 on h1: /mnt/a"] }],
+  },
   SERVER_DOWN: { jobAlerts: [{ code: "SERVER_DOWN", count: 1, details: ["a"] }] },
   FS_OFFLINE: { jobAlerts: [{ code: "FS_OFFLINE", count: 1, details: ["a"] }] },
   ENDPOINT_CERTIFICATE: {

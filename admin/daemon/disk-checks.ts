@@ -1,0 +1,120 @@
+/**
+ * Raises the disk health checks, and finishes replacements. The active controller polls the agents,
+ * because one without the cluster key cannot write to the coordinator.
+ */
+import { messageOf } from "../../cluster/base/error.ts";
+import { truncate } from "../../cluster/base/format.ts";
+import { AGENT_PORT, hostRecord } from "../../cluster/coordination/host-store.ts";
+import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
+import { HOSTS_PATH } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { DiskReport, DiskState } from "../../cluster/message/disk.ts";
+import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
+import { formatAddress } from "../../cluster/net/tcp.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
+import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
+import { DISK_CODES, type DiskCode } from "../../monitor/controller/health/health-disk.ts";
+import { OperationContext } from "../operations/context.ts";
+import { describeDrives, queryDisks, selectOwnDisks } from "../operations/disks.ts";
+import { finishReplacements } from "../operations/replace-osd.ts";
+
+/** A host that has a disk problem or a down OSD is polled at every update instead. */
+const POLL_INTERVAL_MS = 8_000;
+/** A report outlasts a restart of its agent, but must not hide for long that the host is down. */
+const REPORT_LIFETIME_MS = 20_000;
+const MAX_DETAIL_LENGTH = 300;
+
+const PROBLEMS: Readonly<Partial<Record<DiskState, readonly [DiskCode, string]>>> = {
+  failed: ["DISK_FAILED", "returns I/O errors"],
+  hung: ["DISK_FAILED", "does not respond"],
+  "read-only": ["DISK_FAILED", "has become read-only"],
+  unmounted: ["DISK_UNMOUNTED", "is not mounted, or lacks the OSD's files"],
+  failing: ["DISK_FAILING", "is failing"],
+};
+
+type Context = Omit<LeaderJobContext, "settings">;
+
+export class DiskChecks {
+  readonly #context: Context;
+  readonly #operations: OperationContext;
+  readonly #closers: (() => Promise<void>)[] = [];
+  readonly #hosts: MemberList;
+  readonly #alerts: (readonly [DiskCode, AlertReporter])[];
+  readonly #reports = new Map<string, { atMs: number; disks: readonly DiskReport[] }>();
+  /** The names of the running tasks. A slow task delays only its own next run. */
+  readonly #running = new Set<string>();
+
+  constructor(context: Context) {
+    const { client, log, name } = context;
+    const onFailure = (error: unknown) => log.warn("cannot watch the hosts", { error });
+    const onClose = (close: () => Promise<void>) => this.#closers.push(close);
+    const session = { ...context, label: name, onClose };
+    this.#context = context;
+    this.#operations = new OperationContext(session, { role: "monitor", author: name });
+    this.#hosts = new MemberList({ client, path: HOSTS_PATH, onChange: () => {}, onFailure });
+    this.#alerts = DISK_CODES.map((code) => [
+      code,
+      new AlertReporter({ client, log, name: `${name}.${code}` }),
+    ]);
+  }
+
+  update(): void {
+    const map = this.#context.map();
+    if (map === undefined) return;
+    const nowMs = this.#context.client.clock.nowMs();
+    for (const [host, { atMs }] of this.#reports)
+      if (nowMs - atMs > REPORT_LIFETIME_MS) this.#reports.delete(host);
+    for (const [host, data] of this.#hosts.members) {
+      const last = this.#reports.get(host);
+      const isHealthy = last?.disks.every(
+        ({ osd, state }) => state === "ok" && map.osds.get(osd)?.up,
+      );
+      if (last && isHealthy && nowMs - last.atMs < POLL_INTERVAL_MS) continue;
+      this.#start(`query the disks of ${host}`, () => this.#poll(host, data, nowMs));
+    }
+    this.#start("finish a disk replacement", () => finishReplacements(this.#operations, map));
+    this.#raiseAlerts(map);
+  }
+
+  stop(): void {
+    for (const [, alert] of this.#alerts) alert.clear();
+    for (const close of [...this.#closers, () => this.#hosts.stop()]) close().catch(() => {});
+  }
+
+  #start(name: string, task: () => Promise<void>): void {
+    if (this.#running.has(name)) return;
+    this.#running.add(name);
+    void task()
+      .catch((error: unknown) => this.#context.log.warn(`cannot ${name}: ${messageOf(error)}`))
+      .finally(() => this.#running.delete(name));
+  }
+
+  async #poll(host: string, data: Uint8Array, atMs: number): Promise<void> {
+    const record = tryDecode(hostRecord, data);
+    if (record === undefined) return;
+    const address = formatAddress(record.address, AGENT_PORT);
+    const disks = await queryDisks({ keyring: this.#context.keyring, uuid: host, address });
+    if (disks !== undefined) this.#reports.set(host, { atMs, disks });
+  }
+
+  #raiseAlerts(map: OsdMap): void {
+    const all = [...this.#reports].flatMap(([host, { disks }]) => selectOwnDisks(map, host, disks));
+    for (const [code, alert] of this.#alerts) {
+      const affected = all.filter(({ state }) => PROBLEMS[state]?.[0] === code);
+      const details = affected.slice(0, MAX_HEALTH_DETAILS).map(describeProblem);
+      if (affected.length === 0) alert.clear();
+      else alert.raise({ code, count: affected.length, details });
+    }
+  }
+}
+
+function describeProblem(disk: DiskReport & { readonly host: string }): string {
+  const { osd, host, role, path, state, smart, drives } = disk;
+  const subject = `osd.${osd} on ${host}: ${role === "metadata" ? "metadata disk " : ""}${path}`;
+  const reason = state === "failing" ? `: ${smart}` : "";
+  return truncate(
+    `${subject} ${PROBLEMS[state]?.[1]}${reason}${describeDrives(drives)}`,
+    MAX_DETAIL_LENGTH,
+  );
+}

@@ -1,0 +1,72 @@
+/** Lists the disks of all hosts, as their agents report them. */
+import { sanitize, truncate } from "../../cluster/base/format.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import {
+  type AgentEndpoint,
+  readAgents,
+  requestAgent,
+} from "../../cluster/coordination/agent-requests.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { DiskReport, Drive } from "../../cluster/message/disk.ts";
+import { json } from "../view/json-schema.ts";
+import { type DiskView, diskView } from "../view/schemas.ts";
+import { defineOperation } from "./operation.ts";
+
+const QUERY_TIMEOUT_MS = 3_000;
+const MAX_FIELD_LENGTH = 1_024;
+
+export const listDisks = defineOperation({
+  name: "disk.list",
+  summary: "List the OSDs' disks, with their state, device and serial number",
+  allow: ["apiAdmin"],
+  input: {},
+  output: json.array(diskView),
+  async run(context) {
+    const { client, keyring } = context.session;
+    const [map, agents] = [await context.map(), await readAgents(client)];
+    const queries = [...agents].map(async ([host, agent]) =>
+      selectOwnDisks(map, host, (await queryDisks({ ...agent, keyring })) ?? []),
+    );
+    const disks: DiskView[] = (await Promise.all(queries)).flat();
+    const reported = new Set(disks.map(({ osd }) => osd));
+    const unknown = { role: "data", path: "", state: "unknown", isSystemDisk: false, drives: [] };
+    for (const [osd, { host }] of map.osds)
+      if (!reported.has(osd)) disks.push({ osd, host, ...unknown });
+    return disks.sort((left, right) => left.osd - right.osd);
+  },
+  audit: "read-only",
+});
+
+/** With `osd`, the agent probes that OSD's disks first. Returns undefined without a response. */
+export async function queryDisks(
+  agent: AgentEndpoint,
+  osd?: OsdId,
+): Promise<DiskReport[] | undefined> {
+  const timeoutMs = osd === undefined ? QUERY_TIMEOUT_MS : undefined;
+  const response = await requestAgent(agent, { type: "queryDisks", osd }, timeoutMs);
+  if (response?.type !== "disks") return undefined;
+  const clean = (text: string) => sanitize(truncate(text, MAX_FIELD_LENGTH));
+  return response.disks.map((disk) => ({
+    ...disk,
+    path: clean(disk.path),
+    smart: disk.smart && clean(disk.smart),
+    drives: disk.drives.map(({ device, model, serial }) => ({
+      device: clean(device),
+      model: clean(model),
+      serial: clean(serial),
+    })),
+  }));
+}
+
+/** Drops the reports about purged OSDs and about those of other hosts. */
+export function selectOwnDisks(map: OsdMap, host: string, disks: readonly DiskReport[]) {
+  return disks.flatMap((disk) => (map.osds.get(disk.osd)?.host === host ? { host, ...disk } : []));
+}
+
+/** Returns a suffix such as " (/dev/sdb, ST8000NM, serial ZA1)", or "". */
+export function describeDrives(drives: readonly Drive[]): string {
+  const texts = drives.map(({ device, model, serial }) =>
+    [device, model, serial && `serial ${serial}`].filter(Boolean).join(", "),
+  );
+  return texts.length === 0 ? "" : ` (${texts.join("; ")})`;
+}

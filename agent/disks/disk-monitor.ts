@@ -1,0 +1,176 @@
+/**
+ * Diagnoses the disks of a host's OSDs. It only reads, and never stops an OSD.
+ *
+ * A dead or unmounted disk cannot be asked for its serial number, so the drives of each working
+ * disk are saved in a file. That file is a cache: without it, a report only lacks the drives.
+ */
+import { readFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { type OsdId, osdId } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { type DiskReport, type DiskState, driveList } from "../../cluster/message/disk.ts";
+import { encode, map, str, tryDecode } from "../../cluster/wire/codec.ts";
+import { IDENTITY_FILE, parseObject } from "../../osd/daemon/data-directory.ts";
+import { findMount, listDrives } from "../../osd/store/block-devices.ts";
+import { GENERATION_FILE } from "../../osd/store/metadata-device.ts";
+import { readSmart } from "./helper.ts";
+import { probeFile, SMART_PASSED, SMART_TIMEOUT_MS, supportsSmart, withDeadline } from "./probe.ts";
+
+const PROBE_INTERVAL_MS = 4_000;
+const HUNG_AFTER_MS = 15_000;
+const SMART_INTERVAL_MS = 30 * 60_000;
+const CACHE_FILE = "drives";
+const drivesByFile = map(str, driveList, { max: 8_192 });
+
+export interface DiskMonitorOptions {
+  readonly directory: string;
+  readonly cluster: string;
+  readonly listOsds: () => readonly {
+    readonly id: number;
+    readonly disk?: string | undefined;
+    readonly metadata?: string | undefined;
+  }[];
+  readonly log: Log;
+  readonly hungAfterMs?: number;
+  /** The directory that holds proc and sys. */
+  readonly root?: string;
+}
+
+interface WatchedDisk {
+  /** The file whose presence shows that the right disk is mounted. */
+  readonly file: string;
+  report: DiskReport;
+  /** At most one probe runs per disk, even if it never ends. */
+  isProbing?: boolean;
+  /** Resolves when the latest probe has ended or counts as hung. */
+  verdict?: Promise<void>;
+  /** True until the OSD's first start, which creates the file on its metadata disk. */
+  isNew?: boolean;
+  smartDueMs?: number;
+}
+
+export class DiskMonitor {
+  readonly #options: DiskMonitorOptions;
+  readonly #saves = new SerialQueue();
+  readonly #smartReads = new SerialQueue();
+  #disks: WatchedDisk[] = [];
+  #cache: ReadonlyMap<string, DiskReport["drives"]> | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(options: DiskMonitorOptions) {
+    this.#options = options;
+  }
+
+  async start(): Promise<void> {
+    const data = await readFile(join(this.#options.directory, CACHE_FILE)).catch(() => undefined);
+    this.#cache = data && tryDecode(drivesByFile, data);
+    const probeAll = () => this.#listDisks().map((disk) => this.#probe(disk));
+    this.#timer = setInterval(probeAll, PROBE_INTERVAL_MS).unref();
+    await withDeadline(Promise.all(probeAll()), 1_000);
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  /** Returns the latest results without waiting. */
+  list(): DiskReport[] {
+    return this.#listDisks().map(({ report }) => report);
+  }
+
+  /** Probes the OSD's disks now. */
+  async inspect(osd: OsdId): Promise<DiskReport[]> {
+    const disks = this.#listDisks().filter(({ report }) => report.osd === osd);
+    for (const disk of disks) await this.#probe(disk);
+    return disks.map(({ report }) => report);
+  }
+
+  /** Call this once the OSD has another disk. */
+  forget(osd: OsdId): void {
+    this.#disks = this.#disks.filter(({ report }) => report.osd !== osd);
+  }
+
+  #listDisks(): WatchedDisk[] {
+    const watch = (id: number, role: DiskReport["role"], path: string, file: string) => {
+      const known = this.#disks.find((disk) => disk.file === file && disk.report.osd === id);
+      const drives = this.#cache?.get(file) ?? [];
+      const report = { osd: osdId(id), role, path, drives, isSystemDisk: false };
+      return known ?? { file, report: { ...report, state: "ok" as const } };
+    };
+    this.#disks = this.#options
+      .listOsds()
+      .flatMap(({ id, disk, metadata }) => [
+        ...(disk ? [watch(id, "data", disk, join(disk, IDENTITY_FILE))] : []),
+        ...(metadata
+          ? [watch(id, "metadata", dirname(metadata), join(metadata, GENERATION_FILE))]
+          : []),
+      ]);
+    this.#cache = undefined;
+    return this.#disks;
+  }
+
+  async #probe(disk: WatchedDisk): Promise<void> {
+    if (disk.isProbing) return await disk.verdict;
+    const { hungAfterMs = HUNG_AFTER_MS, log } = this.#options;
+    disk.isProbing = true;
+    // The probe is killed some time after the verdict, so that it does not keep the mount busy.
+    const diagnosis = this.#diagnose(disk, 2 * hungAfterMs).finally(() => (disk.isProbing = false));
+    disk.verdict = withDeadline(diagnosis, hungAfterMs).then((state = "hung") => {
+      const { osd, path, state: previous } = disk.report;
+      if (state !== previous) log.warn(`disk ${path} of osd.${osd} is now ${state}`);
+      disk.report = { ...disk.report, state };
+    });
+    await disk.verdict;
+  }
+
+  async #diagnose(disk: WatchedDisk, timeoutMs: number): Promise<DiskState> {
+    const { osd, role, path } = disk.report;
+    const { cluster, root } = this.#options;
+    // If the mount were read after the probe, an unmount in between would yield the system disk.
+    const mount = await findMount(path, root);
+    const result = await probeFile(disk.file, timeoutMs);
+    if (result === undefined) return disk.report.state;
+    const isNew = this.#disks.some((each) => each.report.osd === osd && each.isNew);
+    if (result.state === "unmounted" && role === "metadata" && isNew) return "ok";
+    if (result.state !== "ok") return result.state;
+    if (role === "data") {
+      const { cluster: foundCluster = cluster, osd: foundOsd } = parseObject(result.text);
+      if (foundCluster !== cluster || (foundOsd ?? osd) !== osd) return "unmounted";
+      disk.isNew = foundOsd === undefined;
+    }
+    const drives = await listDrives(path, root);
+    if (mount?.id === (await findMount(path, root))?.id) this.#recordDrives(disk, drives);
+    disk.report = { ...disk.report, isSystemDisk: mount?.isSystemDisk === true };
+    if (mount?.isReadOnly) return "read-only";
+    if (performance.now() >= (disk.smartDueMs ?? 0)) void this.#readSmart(disk);
+    return (disk.report.smart ?? SMART_PASSED) === SMART_PASSED ? "ok" : "failing";
+  }
+
+  #recordDrives(disk: WatchedDisk, drives: DiskReport["drives"]): void {
+    const { directory, log } = this.#options;
+    const isSame = JSON.stringify(drives) === JSON.stringify(disk.report.drives);
+    if (isSame || drives.length === 0) return;
+    disk.report = { ...disk.report, drives, smart: undefined };
+    disk.smartDueMs = 0;
+    const cache = new Map(this.#disks.map(({ file, report }) => [file, report.drives]));
+    this.#saves
+      .run(() => writeDurableFile(join(directory, CACHE_FILE), encode(drivesByFile, cache)))
+      .catch((error: unknown) => log.warn("cannot save the drives' serial numbers", { error }));
+  }
+
+  /** A drive that stops responding keeps its last result. */
+  async #readSmart(disk: WatchedDisk): Promise<void> {
+    disk.smartDueMs = performance.now() + SMART_INTERVAL_MS;
+    const { drives } = disk.report;
+    let smart: string | undefined;
+    for (const { device } of drives.filter((drive) => supportsSmart(drive.device))) {
+      const read = () => withDeadline(readSmart(device), SMART_TIMEOUT_MS);
+      const result = await this.#smartReads.run(read);
+      if (result === SMART_PASSED) smart ??= result;
+      else if (result) smart = drives.length > 1 ? `${device}: ${result}` : result;
+    }
+    if (smart !== undefined) disk.report = { ...disk.report, smart };
+  }
+}

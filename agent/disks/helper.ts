@@ -1,0 +1,90 @@
+/**
+ * The two disk operations that need root, for an agent that systemd runs unprivileged.
+ *
+ *   agent (kelp) --- /run/kelp-disk.sock ---> helper (root), one process per request
+ *
+ * The helper does not trust the agent, and reads none of its files (invariant S11).
+ */
+import { execFileSync } from "node:child_process";
+import { constants, existsSync } from "node:fs";
+import { open, readdir, readFile, readlink } from "node:fs/promises";
+import { connect } from "node:net";
+import { messageOf } from "../../cluster/base/error.ts";
+import { LOST_AND_FOUND, parseObject } from "../../osd/daemon/data-directory.ts";
+import { type Mount, readMounts } from "../../osd/store/block-devices.ts";
+import { runSmartctl, SMART_TIMEOUT_MS } from "./probe.ts";
+
+export const DISK_HELPER_SOCKET = "/run/kelp-disk.sock";
+const MAX_REQUEST_LENGTH = 8_192;
+/** The system loads no programs or configuration from these, unlike from /usr/local or /home. */
+const DISK_PARENTS = ["/mnt/", "/media/", "/srv/", "/data/"];
+const DISK_FILE_SYSTEMS = ["ext4", "xfs", "btrfs", "zfs", "f2fs"];
+
+/** Returns undefined if there is no helper, or it has no result. */
+function requestHelper(request: { claim: string } | { smart: string }) {
+  return new Promise<string | undefined>((resolve) => {
+    let response = "";
+    const socket = connect(DISK_HELPER_SOCKET).setEncoding("utf8");
+    socket.setTimeout(SMART_TIMEOUT_MS, () => socket.destroy());
+    socket.on("data", (chunk) => (response += chunk)).on("error", () => {});
+    socket.on("close", () => resolve(response || undefined)).end(JSON.stringify(request));
+  });
+}
+
+/** Asks for the ownership of an empty file system. Returns the reason if the helper refuses. */
+export const requestOwnership = (path: string) => requestHelper({ claim: path });
+
+export function readSmart(device: string): Promise<string | undefined> {
+  return existsSync(DISK_HELPER_SOCKET) ? requestHelper({ smart: device }) : runSmartctl(device);
+}
+
+/** The helper's side. Its standard input and output are the connection. */
+export async function runDiskHelper(user: string): Promise<void> {
+  let request = "";
+  for await (const chunk of process.stdin.setEncoding("utf8")) {
+    request += chunk;
+    if (request.length > MAX_REQUEST_LENGTH) return;
+  }
+  const { claim, smart } = parseObject(request);
+  const response =
+    typeof claim === "string"
+      ? await transferOwnership(claim, user).catch(messageOf)
+      : typeof smart === "string" && (await runSmartctl(smart));
+  process.stdout.write(response || "");
+}
+
+/** Every step uses one descriptor, so that the path cannot be redirected after it was checked. */
+async function transferOwnership(requested: string, user: string): Promise<string | undefined> {
+  const directory = await open(requested, constants.O_RDONLY | constants.O_DIRECTORY);
+  try {
+    const link = `/proc/self/fd/${directory.fd}`;
+    const info = await readFile(`/proc/self/fdinfo/${directory.fd}`, "utf8");
+    const refusal = whyNotTransferable({
+      path: await readlink(link),
+      mount: (await readMounts()).find(({ id }) => info.includes(`mnt_id:\t${id}\n`)),
+      owner: (await directory.stat()).uid,
+      names: await readdir(link),
+    });
+    const idOf = (option: string) => Number(execFileSync("id", [option, user]));
+    if (refusal === undefined) await directory.chown(idOf("-u"), idOf("-g"));
+    return refusal;
+  } finally {
+    await directory.close();
+  }
+}
+
+export function whyNotTransferable(directory: {
+  readonly path: string;
+  readonly mount: Pick<Mount, "point" | "subtree" | "type"> | undefined;
+  readonly owner: number;
+  readonly names: readonly string[];
+}): string | undefined {
+  const { path, mount, owner, names } = directory;
+  if (!DISK_PARENTS.some((parent) => path.startsWith(parent)))
+    return `it is not below ${DISK_PARENTS.join(" or ")}`;
+  // A bind mount can be another name for a system directory.
+  if (mount?.point !== path || mount.subtree !== "/" || !DISK_FILE_SYSTEMS.includes(mount.type))
+    return "no disk is mounted there";
+  if (owner !== 0) return "it belongs to another user";
+  return names.every((name) => name === LOST_AND_FOUND) ? undefined : "it is not empty";
+}

@@ -1,0 +1,75 @@
+/** An agent's checks of new disks. admin/operations/replace-osd.ts describes a whole replacement. */
+import { realpath, rm, statfs } from "node:fs/promises";
+import { usageError } from "../../cluster/base/operation-error.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
+import { type DiskReport, isWorking } from "../../cluster/message/disk.ts";
+import { readIdentity } from "../../osd/daemon/data-directory.ts";
+import { findMount } from "../../osd/store/block-devices.ts";
+import { detectDeviceClass } from "../../osd/store/device-class.ts";
+import {
+  type DaemonEntry,
+  type Layout,
+  listMetadataDisks,
+  withoutDaemon,
+} from "../layout/layout.ts";
+import { checkDisk } from "../layout/preflight.ts";
+
+export interface OsdDisks {
+  readonly disk: string;
+  readonly metadataDisk?: string | undefined;
+}
+
+/** Returns the real paths. The data disk must be empty, or hold the store `uuid`. */
+export async function checkOsdDisks(
+  directory: string,
+  layout: Layout,
+  requested: OsdDisks & { readonly uuid?: string },
+): Promise<OsdDisks> {
+  const dataDisks = layout.daemons.flatMap((entry) => entry.disk ?? []);
+  const others = [...dataDisks, ...listMetadataDisks(layout)];
+  const disk = await checkDisk(requested.disk, { directory, others, uuid: requested.uuid });
+  if (requested.metadataDisk === undefined) return { disk };
+  const context = { directory, others: [...dataDisks, disk], isMetadata: true };
+  return { disk, metadataDisk: await checkDisk(requested.metadataDisk, context) };
+}
+
+/** `current` describes the disks that the OSD has now. */
+export async function checkReplacement(
+  directory: string,
+  layout: Layout,
+  request: Extract<AgentMessage, { type: "checkReplacement" }>,
+  current: readonly DiskReport[],
+): Promise<Extract<AgentMessage, { type: "newDisk" }>> {
+  for (const path of [request.disk, request.metadataDisk ?? []].flat()) {
+    const old = current.find((each) => each.path === path);
+    if (old !== undefined && isWorking(old)) continue;
+    if (old !== undefined && old.state !== "unmounted")
+      throw usageError(`cannot use disk ${path} (${old.state}); mount a new disk there first`);
+    if (!request.force) await requireOwnFileSystem(path);
+  }
+  const remaining = request.keepsOld ? layout : withoutDaemon(layout, `osd.${request.osd}`);
+  const { disk } = await checkOsdDisks(directory, remaining, request);
+  const { blocks, bsize } = await statfs(disk);
+  const [identity, deviceClass] = [await readIdentity(disk), await detectDeviceClass(disk)];
+  return { type: "newDisk", uuid: identity?.uuid, bytes: blocks * bsize, deviceClass };
+}
+
+/** The mount point of an unmounted disk looks like an empty disk (invariant O14). */
+async function requireOwnFileSystem(disk: string): Promise<void> {
+  const path = await realpath(disk).catch(() => disk);
+  const mount = await findMount(path);
+  if (mount?.point === path && !mount.isSystemDisk) return;
+  const place = mount?.isSystemDisk ? "the system disk" : mount?.point;
+  throw usageError(
+    `no disk is mounted at ${disk}; mount one, or add --force to store the data on ${place}`,
+  );
+}
+
+/** Frees a replaced OSD's space on a metadata disk. Leftovers are harmless, so errors are ignored. */
+export async function deleteMetadata(
+  { metadata }: DaemonEntry,
+  current: readonly DiskReport[],
+): Promise<void> {
+  if (metadata && current.some((disk) => disk.role === "metadata" && isWorking(disk)))
+    await rm(metadata, { recursive: true, force: true }).catch(() => {});
+}

@@ -1,0 +1,28 @@
+/** What an agent reports about the disks of its OSDs. */
+import { osdIdCodec } from "../map/osd-info.ts";
+import { bool, list, oneOf, optional, record, str, type TypeOf } from "../wire/codec.ts";
+
+export const MAX_DRIVES_PER_DISK = 32;
+
+/** A physical drive, such as "/dev/sdb". The model and serial number are empty if unknown. */
+const drive = record({ device: str, model: str, serial: str });
+export type Drive = TypeOf<typeof drive>;
+export const driveList = list(drive, { max: MAX_DRIVES_PER_DISK });
+
+export const diskReport = record({
+  osd: osdIdCodec,
+  role: oneOf("data", "metadata"),
+  path: str,
+  /** A "failing" disk still works, but SMART predicts its failure. */
+  state: oneOf("ok", "failing", "failed", "hung", "read-only", "unmounted"),
+  /** "passed", or the problem. Absent without smartctl, or if the drive has no SMART. */
+  smart: optional(str),
+  isSystemDisk: bool,
+  /** As last seen while the disk worked. RAID and LVM can have several. */
+  drives: driveList,
+});
+export type DiskReport = TypeOf<typeof diskReport>;
+export type DiskState = DiskReport["state"];
+
+export const isWorking = ({ state }: Pick<DiskReport, "state">): boolean =>
+  state === "ok" || state === "failing";

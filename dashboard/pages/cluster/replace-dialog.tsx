@@ -1,0 +1,51 @@
+/** The dialog for `kelp osd replace`. */
+import { useState } from "preact/hooks";
+import type { ReplacementView } from "../../../admin/view/schemas.ts";
+import { request, session } from "../../client/api.ts";
+import { live } from "../../client/live.ts";
+import { useStore } from "../../client/store.ts";
+import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { Dialog, FormDialog, openDialog, showToast } from "../../ui/overlays.tsx";
+
+export function ReplaceDialog({ osd, onClose }: { osd: number; onClose: () => void }) {
+  const row = useStore(live.osds)?.rows.find((each) => each.osd === osd);
+  const disk = useInput();
+  const [confirm, setConfirm] = useState(false);
+  const title = `Replace the disk of osd.${osd}`;
+  const submit = async () => {
+    const body = { disk: disk.value.trim() || undefined, confirm };
+    const { step, text } = await request<ReplacementView>("POST", `/osds/${osd}/replace`, body);
+    const [outcome = ""] = text.split("\n");
+    if (step === "done" || step === "copying") return showToast(outcome);
+    openDialog((close) => (
+      <Dialog title={title} onClose={close}>
+        <p>{outcome}</p>
+        <p>When that is done, choose Replace disk again.</p>
+      </Dialog>
+    ));
+  };
+  return (
+    <FormDialog title={title} submitLabel="Replace" onSubmit={submit} onClose={onClose}>
+      <p>
+        A working disk is copied first. A failed one is rebuilt from the other OSDs. Nothing changes
+        if the disk may hold the last copy of any data.
+      </p>
+      {session.value?.needsDisk && (
+        <Field
+          label="New disk"
+          hint={`Its mount point on ${row?.host}. Leave this empty to use that of the old disk.`}
+        >
+          <input spellcheck={false} {...disk} />
+        </Field>
+      )}
+      {row?.isUp && (
+        <Checkbox
+          label="Stop this OSD before the new disk is filled"
+          hint="If no other OSD can take its data, redundancy is reduced until then."
+          checked={confirm}
+          onChange={setConfirm}
+        />
+      )}
+    </FormDialog>
+  );
+}

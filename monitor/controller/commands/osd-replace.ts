@@ -1,0 +1,83 @@
+/** The map changes of `kelp osd replace`. Unlike osd destroy, they cannot give up data (invariant O14). */
+import type { OsdId } from "../../../cluster/base/ids.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { formatPgId } from "../../../cluster/map/pg-id.ts";
+import type { CommandOf } from "../../../cluster/message/command.ts";
+import { reweightItem, setDeviceClass } from "../../../crush/map/builder.ts";
+import type { CrushMap } from "../../../crush/map/types.ts";
+import { crushWeightForSize, hasLocation } from "../edit/crush-location.ts";
+import { edit, rejected } from "../edit/edit.ts";
+import type { CommandContext, CommandResult } from "./command-context.ts";
+import { editCrush } from "./crush-tree.ts";
+import { formatList, isRejection } from "./format.ts";
+import { findDownOsd, osdDestroy, osdNew } from "./osd-lifecycle.ts";
+import { osdOut } from "./osd-marks.ts";
+import { deferLoss, listPgsAtStake } from "./osd-safety.ts";
+
+export function osdReplace(
+  pending: OsdMap,
+  { osd, store }: CommandOf<"osdReplace">,
+  context: CommandContext,
+): CommandResult {
+  const state = findDownOsd(pending, osd, "replaced");
+  if (isRejection(state)) return state;
+  const destroy = { type: "osdDestroy", osd, confirm: true } as const;
+  if (state.info.lostAt < state.info.downAt) {
+    const deferral = deferLoss(pending, destroy, context.stats);
+    if (deferral !== undefined) return deferral;
+    const pgs = listPgsAtStake(pending, osd, context.stats).map(formatPgId);
+    if (pgs.length > 0) {
+      const problem = `cannot replace osd.${osd}: PG ${formatList(pgs)} may need its data`;
+      const hint = `keep its disk, and start the OSDs that are down. To give up the data, run "kelp osd lost ${osd}"`;
+      return rejected("UNSAFE", `${problem}; ${hint}`);
+    }
+  }
+  if (store === undefined) return edit(pending, `no PG needs osd.${osd}`);
+  const destroyed = osdDestroy(pending, destroy, context);
+  if (isRejection(destroyed)) return destroyed;
+  // Any loss was recorded when the OSD was marked lost.
+  const map = { ...destroyed.map, lostPgs: pending.lostPgs };
+  const created = osdNew(map, { type: "osdNew", osd, uuid: store.uuid });
+  if (isRejection(created)) return created;
+  const change = (crush: CrushMap) =>
+    hasLocation(crush, osd) ? withDisk(crush, osd, store, customClassOf(crush, osd)) : crush;
+  return editCrush(created.map, change, `replaced the store of osd.${osd}`);
+}
+
+/** Both weights change in one epoch, so that the host never appears to gain or lose a disk. */
+export function osdHandOver(
+  pending: OsdMap,
+  { osd, successor, bytes }: CommandOf<"osdHandOver">,
+): CommandResult {
+  if (
+    successor === osd ||
+    !pending.osds.get(successor)?.up ||
+    !pending.reweights.get(successor)?.weight
+  )
+    return rejected("UNSAFE", `osd.${successor} must be up and in to take over from osd.${osd}`);
+  const out = osdOut(pending, { type: "osdOut", osds: [osd] });
+  if (isRejection(out)) return out;
+  const change = (crush: CrushMap) => {
+    const emptied = reweightItem(crush, { item: `osd.${osd}`, weight: 0 });
+    return withDisk(emptied, successor, { bytes }, customClassOf(crush, osd));
+  };
+  return editCrush(out.map, change, `moving the data of osd.${osd} to osd.${successor}`);
+}
+
+/** A class that an operator has named passes to the new disk. A detected one does not. */
+function customClassOf(crush: CrushMap, osd: OsdId): string | undefined {
+  const name = crush.classNames.get(crush.itemClasses.get(osd) ?? -1);
+  return name === "hdd" || name === "ssd" ? undefined : name;
+}
+
+function withDisk(
+  crush: CrushMap,
+  osd: OsdId,
+  disk: { readonly bytes?: number | undefined; readonly deviceClass?: string | undefined },
+  deviceClass = disk.deviceClass,
+): CrushMap {
+  if (disk.bytes === undefined) return crush;
+  const device = `osd.${osd}`;
+  const weighted = reweightItem(crush, { item: device, weight: crushWeightForSize(disk.bytes) });
+  return deviceClass ? setDeviceClass(weighted, { device, deviceClass }) : weighted;
+}

@@ -1,0 +1,56 @@
+import type { Mutant } from "../mutant.ts";
+
+const COMMANDS = "test/monitor/controller/commands/osd-replace.test.ts";
+const AGENT = "test/agent/host/host-agent.long.test.ts";
+const DISKS = "test/agent/disks/disks.test.ts";
+
+export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
+  {
+    name: "disk-replacement/gives-up-last-copy",
+    invariant: "O14: a replacement never gives up data that a PG may need.",
+    file: "monitor/controller/commands/osd-replace.ts",
+    find: "pgs.length > 0",
+    replace: "false",
+    killedBy: { test: COMMANDS, title: "is refused" },
+  },
+  {
+    name: "disk-replacement/trusts-old-reports",
+    invariant: "O14: every PG must have reported since the OSD went down.",
+    file: "monitor/controller/commands/osd-replace.ts",
+    find: "if (deferral !== undefined) return deferral;",
+    replace: "",
+    killedBy: { test: COMMANDS, title: "is refused" },
+  },
+  {
+    name: "disk-replacement/adopts-mount-point",
+    invariant: "O14: the mount point of an unmounted disk is not a new disk.",
+    file: "agent/host/disk-replacement.ts",
+    find: "!request.force",
+    replace: "false",
+    killedBy: { test: AGENT, title: "bare mount point" },
+  },
+  {
+    name: "disk-replacement/stops-before-copy",
+    invariant: "O14: a working disk runs until its successor has the data.",
+    file: "admin/operations/replace-osd.ts",
+    find: "if (!(await isDrained(context, osd))) continue;",
+    replace: "",
+    killedBy: { test: AGENT, title: "until its successor" },
+  },
+  {
+    name: "disk-replacement/helper-takes-bind-mount",
+    invariant: "S11: the helper hands over only a whole file system.",
+    file: "agent/disks/helper.ts",
+    find: 'mount.subtree !== "/"',
+    replace: "false",
+    killedBy: { test: DISKS, title: "hands over" },
+  },
+  {
+    name: "disk-replacement/helper-takes-used-disk",
+    invariant: "S11: the helper hands over only an empty file system.",
+    file: "agent/disks/helper.ts",
+    find: "names.every(",
+    replace: "names.some(",
+    killedBy: { test: DISKS, title: "hands over" },
+  },
+];
