@@ -150,9 +150,9 @@ export const definitionOf = (name: string): KindDefinition => DAEMON_KINDS[kindO
 
 function commonOptions(name: string, layout: Layout, directory: string): CommandOptions {
   const hasCredential = layout.tls && definitionOf(name).role !== undefined;
-  const httpAddress = layout.member ? layout.address : ipOf(layout, name);
+  const httpAddress = layout.member ? layout.address : ipOf(layout, `${name} http`);
   return {
-    listen: addressOf(layout, name),
+    listen: formatAddress(listenIpOf(layout, name), portOf(layout, name)),
     // Any free port will do, because daemons advertise it for Prometheus service discovery.
     http: formatAddress(httpAddress, portOf(layout, `${name} http`)),
     coordinator: connectStringOf(layout),
@@ -199,8 +199,17 @@ export function portOf({ ports }: Pick<Layout, "ports">, listener: string): numb
   return ports[listener] ?? (name === "agent" ? AGENT_PORT : (definitionOf(name).ports[key] ?? 0));
 }
 
+/** `layout.listen` applies only to listeners that authenticate their clients (invariant S16). */
+function listenIpOf(layout: Layout, listener: string): string {
+  const [name = "", key = "main"] = listener.split(" ");
+  const isAuthenticated = key === "dashboard" || (key === "main" && kindOf(name) === "gateway");
+  return findEntry(layout, name)?.address ?? ((isAuthenticated && layout.listen) || layout.address);
+}
+
+/** Returns the IP address at which local clients reach the listener. */
 export function ipOf(layout: Layout, listener: string): string {
-  return findEntry(layout, listener.split(" ", 1)[0] ?? "")?.address ?? layout.address;
+  const ip = listenIpOf(layout, listener);
+  return ip === layout.listen && ["0.0.0.0", "::"].includes(ip) ? LOOPBACK : ip;
 }
 
 export function addressOf(layout: Layout, listener: string): string {
@@ -256,9 +265,11 @@ export function formatZooCfg(name: string, layout: Layout, directory: string): s
     ...(layout.tls ? ["kelp.tls=always"] : []),
     ...(layout.member ? ["kelp.requireCredential=true"] : []),
     ...["controller", "dashboard", "http"].flatMap((key) => [
-      `kelp.${key}Address=${address}`,
+      `kelp.${key}Address=${listenIpOf(layout, `${name} ${key}`)}`,
       `kelp.${key}Port=${portOf(layout, `${name} ${key}`)}`,
     ]),
+    // The dashboard must use the scheme of S3, because browsers block HTTP requests from HTTPS pages.
+    ...(layout.listen ? [`kelp.dashboardUrl=${urlOf(layout, `${name} dashboard`)}`] : []),
     ...(layout.member?.serverLines ?? (servers.length > 1 ? servers : standalone)),
     "",
   ].join("\n");

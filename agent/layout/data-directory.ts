@@ -227,7 +227,8 @@ export async function createDataDirectory(directory: string): Promise<void> {
     await createDirectory(directory);
     return await readdir(directory);
   });
-  const others = names.filter((name) => !DETACHED_LOGS.includes(name) && !isLeftover(name));
+  const ignored = [...DETACHED_LOGS, "lost+found"];
+  const others = names.filter((name) => !ignored.includes(name) && !isLeftover(name));
   if (others.length === 0) return;
   throw configError(
     `${directory} contains other files (${others[0]}) and no cluster; use an empty directory`,

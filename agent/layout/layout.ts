@@ -65,6 +65,8 @@ export interface Layout {
   /** The cluster ID. */
   readonly cluster: string;
   readonly address: string;
+  /** `kelp up --listen`: the address of S3 and the dashboard, which may be a wildcard. */
+  readonly listen?: string | undefined;
   /** True if daemons have credentials, and every port except NFS and metrics requires TLS. */
   readonly tls: boolean;
   readonly daemons: readonly DaemonEntry[];
@@ -162,6 +164,7 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
     format: layout.format === LAYOUT_FORMAT,
     cluster: isText(layout.cluster),
     address: isIP(layout.address),
+    listen: isOptional(layout.listen, (ip) => isIP(ip) && member === undefined),
     tls: tls === true || (tls === false && member === undefined),
     member: isOptional(member, isValidMembership),
     daemons:

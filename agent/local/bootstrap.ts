@@ -3,6 +3,8 @@
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
+import { isIP } from "node:net";
+import { hostname } from "node:os";
 import { renewalTimeOf } from "../../cluster/auth/certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
@@ -14,7 +16,13 @@ import { CredentialStore, readCredential } from "../../cluster/coordination/cred
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import { parseProfile } from "../../cluster/erasure/profile.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { createKeyPair, findUnscopedKey, newUser, type User } from "../../gateway/users/user.ts";
+import {
+  createKeyPair,
+  findUnscopedKey,
+  newUser,
+  type User,
+  type UserKey,
+} from "../../gateway/users/user.ts";
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
@@ -65,12 +73,14 @@ export interface BootstrapOptions {
   readonly erasure?: string | undefined;
   /** Applied in addition to the local defaults. */
   readonly settings?: readonly InitialSetting[];
+  /** Replaces the default user's key. */
+  readonly key?: UserKey | undefined;
 }
 
 /** Idempotent. Resolves with the default user's access key. */
 export async function bootstrapCluster(
   client: ZooKeeperClient,
-  { id, keyring, hostCount, erasure, settings = [] }: BootstrapOptions,
+  { id, keyring, hostCount, erasure, settings = [], key }: BootstrapOptions,
 ): Promise<KeyHolder> {
   // Store the settings first, or a waiting gateway could create its pools with the wrong size.
   const defaults = hostCount === undefined ? [] : localSettings(hostCount, erasure);
@@ -81,7 +91,7 @@ export async function bootstrapCluster(
   const user = await findDefaultUser(users);
   // A cluster that kelp cluster init created has neither the user nor the settings.
   if (type === "exists" && user === undefined) await prepare();
-  return await ensureKey(users, user);
+  return await ensureKey(users, user, key);
 }
 
 async function applySettings(
@@ -104,10 +114,18 @@ export async function findDefaultUser(users: UserStore): Promise<User | undefine
   }
 }
 
-async function ensureKey(users: UserStore, found: User | undefined): Promise<KeyHolder> {
-  const existingKey = findUnscopedKey(found);
-  if (found !== undefined && existingKey !== undefined) return { ...existingKey, user: found };
-  const key = createKeyPair({ createdMs: Date.now(), randomBytes });
+async function ensureKey(
+  users: UserStore,
+  found: User | undefined,
+  preset?: UserKey,
+): Promise<KeyHolder> {
+  const namesake = found?.keys.find(({ accessKey }) => accessKey === preset?.accessKey);
+  const existing = namesake ?? findUnscopedKey(found);
+  const isCurrent = preset?.secretKey.reveal() === namesake?.secretKey.reveal();
+  if (found && existing && isCurrent) return { ...existing, user: found };
+  // A key that only gets a new secret keeps its policy.
+  const key = { ...namesake, ...(preset ?? createKeyPair({ createdMs: Date.now(), randomBytes })) };
+  const isKept = ({ accessKey }: UserKey) => accessKey !== existing?.accessKey;
   const user =
     found === undefined
       ? await users.create(
@@ -116,7 +134,7 @@ async function ensureKey(users: UserStore, found: User | undefined): Promise<Key
           // If the default user was removed, the new one inherits its buckets.
           { reuseId: true },
         )
-      : await users.update(USER, (old) => ({ ...old, keys: [...old.keys, key] }));
+      : await users.update(USER, (old) => ({ ...old, keys: [key, ...old.keys.filter(isKept)] }));
   return { ...key, user };
 }
 
@@ -142,9 +160,12 @@ export async function reconcileCredentials(
   for (const name of needed) {
     const { role } = definitionOf(name);
     if (role === undefined || running.some((daemon) => daemon.name === name)) continue;
-    const keyId = await readCurrentKeyId(credentialPath(directory, name));
-    if (keyId && keyId === (await readCredential(access.client, name))?.record.keyId) continue;
     const hosts = [ipOf(layout, name), "localhost"];
+    // A gateway on a wildcard address is registered under the short host name.
+    if (layout.listen) hosts.push(...hostname().split(".", 1));
+    const required = role === "gateway" ? hosts : [];
+    const keyId = await readCurrentKeyId(credentialPath(directory, name), required);
+    if (keyId && keyId === (await readCredential(access.client, name))?.record.keyId) continue;
     await saveCredential(
       directory,
       name,
@@ -153,12 +174,17 @@ export async function reconcileCredentials(
   }
 }
 
-/** Returns undefined if the file is missing or damaged, or its certificate is due for renewal. */
-async function readCurrentKeyId(path: string): Promise<string | undefined> {
+/** Returns undefined if the file is missing, damaged, due for renewal or not valid for `hosts`. */
+async function readCurrentKeyId(
+  path: string,
+  hosts: readonly string[],
+): Promise<string | undefined> {
   try {
     const { credential } = await Keyring.open(path);
     const isCurrent = credential && Date.now() < renewalTimeOf(credential.certificate);
-    return isCurrent ? credential.principal.keyId : undefined;
+    const isNamed = (host: string) =>
+      credential?.certificate[isIP(host) ? "checkIP" : "checkHost"](host);
+    return isCurrent && hosts.every(isNamed) ? credential.principal.keyId : undefined;
   } catch (error) {
     if (isClusterError(error, "CONFIG_INVALID")) return undefined;
     throw error;

@@ -29,9 +29,11 @@ import {
   urlOf,
 } from "../layout/daemons.ts";
 import { saveCredential, withDirectoryErrors } from "../layout/data-directory.ts";
-import { caPath, daemonsOf, type Layout, osdsOf } from "../layout/layout.ts";
+import { caPath, kindOf, daemonsOf, type Layout, osdsOf } from "../layout/layout.ts";
 import type { Supervisor } from "../supervisor/supervisor.ts";
 import type { LocalAgent } from "./agent.ts";
+import { ensureBucket, type Presets } from "./presets.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { bootstrapCluster, reconcileCredentials } from "./bootstrap.ts";
 import { hostCount } from "./local-layout.ts";
 
@@ -56,6 +58,7 @@ export function whyNotReady(
 const POLL_INTERVAL_MS = 100;
 /** How long to wait for clean PGs before reporting ready anyway; they may be recovering. */
 const CLEAN_TIMEOUT_MS = 30_000;
+const MAX_START_ATTEMPTS = 3;
 
 /** Snapshots share the gateway's index pool, so they add no PGs and no time to the first start. */
 export const SNAPSHOTS = [
@@ -116,7 +119,8 @@ export interface LocalClusterOptions {
   readonly directory: string;
   readonly layout: Layout;
   readonly keyring: Keyring;
-  readonly supervisor: Pick<Supervisor, "run" | "waitUntilReady">;
+  readonly supervisor: Pick<Supervisor, "run" | "waitForStartup">;
+  readonly presets?: Presets;
   readonly notify: (text: string) => void;
   readonly agent: Pick<LocalAgent, "register">;
 }
@@ -124,6 +128,8 @@ export interface LocalClusterOptions {
 export class LocalCluster {
   readonly #options: LocalClusterOptions;
   readonly #zookeeper: ZooKeeperClient;
+  /** The daemons that could not start. */
+  readonly #failed: string[] = [];
 
   constructor(options: LocalClusterOptions) {
     const { layout, keyring } = options;
@@ -138,11 +144,17 @@ export class LocalCluster {
 
   /**
    * Resolves when every daemon is listening and all PGs are active+clean, or the wait for them times
-   * out.
+   * out. Rejects if a daemon that the cluster needs cannot start.
    */
-  async start(): Promise<ConnectionInfo> {
-    const { directory, layout, keyring, supervisor, agent } = this.#options;
+  start(): Promise<ConnectionInfo> {
+    return new Promise((resolve, reject) => this.#start(reject).then(resolve, reject));
+  }
+
+  async #start(abort: (error: unknown) => void): Promise<ConnectionInfo> {
+    const { directory, layout, keyring, supervisor, agent, presets, notify } = this.#options;
     const daemons = listDaemons(layout, directory);
+    const startups = daemons.map(({ name }) => this.#waitForStartup(name));
+    Promise.all(startups).catch(abort);
     const deferred = daemons.filter(({ name }) => {
       const { role, isOptional } = definitionOf(name);
       return isOptional || (layout.tls && role !== undefined);
@@ -152,12 +164,22 @@ export class LocalCluster {
     await access.client.connected();
     const { erasure } = layout;
     const options = { keyring, hostCount: hostCount(layout), erasure, settings: SNAPSHOTS };
-    const key = await bootstrapCluster(access.client, { id: layout.cluster, ...options });
+    const key = await bootstrapCluster(access.client, {
+      id: layout.cluster,
+      key: presets?.key,
+      ...options,
+    });
     if (layout.tls) await saveCredential(directory, "ca", await keyring.exportAuthorities());
     await withDirectoryErrors(directory, () => reconcileCredentials(access, directory, layout));
     for (const daemon of deferred) supervisor.run(daemon);
     agent.register(access.client);
-    await Promise.all(daemons.map(({ name }) => supervisor.waitUntilReady(name)));
+    await Promise.all(startups);
+    for (const bucket of presets?.buckets ?? []) {
+      // A full or damaged cluster must still start, so that it can be repaired.
+      await ensureBucket(this.#options, key, bucket).catch(({ message }: Error) =>
+        notify(`cannot create bucket ${bucket}: ${message}`),
+      );
+    }
     await this.#waitForClean();
     return await createConnectionInfo(access, directory, layout, key);
   }
@@ -171,9 +193,29 @@ export class LocalCluster {
     await this.#zookeeper.close();
   }
 
+  /** Tolerates some failed monitors and OSDs, because their repair needs a running cluster. */
+  async #waitForStartup(name: string): Promise<void> {
+    const { layout, supervisor, notify } = this.#options;
+    const reason = await supervisor.waitForStartup(name, MAX_START_ATTEMPTS);
+    if (reason === undefined) return;
+    this.#failed.push(name);
+    const kind = kindOf(name);
+    const problem = `${name} failed to start ${MAX_START_ATTEMPTS} times: ${reason}`;
+    if (kind !== "mon" && kind !== "osd") {
+      const option = kind === "gateway" ? "--gateways 0" : `--no-${kind}`;
+      throw errorWithHint("FAILED", problem, `See its log. To start without it, use ${option}.`);
+    }
+    const failedCount = this.#failed.filter((each) => kindOf(each) === kind).length;
+    if (failedCount >= daemonsOf(layout, kind).length / (kind === "mon" ? 2 : 1))
+      throw errorWithHint("FAILED", problem, "See its log, and docs/how-to/disaster-recovery.md.");
+    notify(`${problem}; continuing without it`);
+  }
+
   async #waitForClean(): Promise<void> {
     const { layout, keyring, notify } = this.#options;
-    const running = osdsOf(layout).filter(({ isStopped }) => !isStopped);
+    const running = osdsOf(layout).filter(
+      ({ name, isStopped }) => !isStopped && !this.#failed.includes(name),
+    );
     const expected = {
       osds: running.length,
       requireClean: running.length === osdsOf(layout).length,

@@ -26,6 +26,9 @@ export interface LayoutOptions {
   readonly hosts?: number | undefined;
   readonly nbd?: boolean | undefined;
   readonly nfs?: boolean | undefined;
+  readonly listen?: string | undefined;
+  /** Selects the defaults of a single server for a new cluster. */
+  readonly single?: boolean | undefined;
   readonly port?: number | undefined;
   readonly memory?: number | undefined;
   readonly blobStore?: BlobStoreKind | undefined;
@@ -39,10 +42,10 @@ export function newLayout(cluster: string, options: LayoutOptions): Layout {
   const erasure = profile && formatProfile(profile);
   const size = profile ? profile.k + profile.m : 3;
   // One more OSD than a PG needs lets the cluster recover from the loss of one.
-  const { osds = size + 1, hosts = size + 1 } = options;
+  const { single, osds = single ? 1 : size + 1, hosts = single ? 1 : size + 1 } = options;
   if (erasure && osds < size)
     throw usageError(`--erasure ${erasure} needs at least ${size} OSDs, got --osds ${osds}`);
-  const { monitors = 3, gateways = 1, nbd = true, nfs = true } = options;
+  const { monitors = single ? 1 : 3, gateways = 1, nbd = !single, nfs = !single } = options;
   const daemons = numberedDaemons("mon", monitors);
   for (let id = 0; id < osds; id++) daemons.push({ name: `osd.${id}`, host: `h${id % hosts}` });
   const base = { format: LAYOUT_FORMAT, cluster, address: LOOPBACK, tls: false } as const;
@@ -79,8 +82,8 @@ export function findLayoutConflict(layout: Layout, options: LayoutOptions): stri
 }
 
 export function updateLayout(old: Layout, options: LayoutOptions): Layout {
-  const { osds = 0, memory = old.memory, tls = old.tls } = options;
-  let layout: Layout = { ...old, memory, tls };
+  const { osds = 0, memory = old.memory, tls = old.tls, listen = old.listen } = options;
+  let layout: Layout = { ...old, memory, tls, listen };
   while (osdsOf(layout).length < osds) layout = withOsd(layout, emptiestHost(osdsOf(layout)));
   for (const kind of SERVICE_ROLES) {
     const count = options[kind === "gateway" ? "gateways" : kind];

@@ -31,7 +31,7 @@ import {
   RESTORE_ADVICE,
 } from "../layout/layout.ts";
 import { isDirectoryLocked } from "../layout/lock.ts";
-import { assignPorts, isPortFree } from "../layout/preflight.ts";
+import { assignPorts, isPortFree, requireLocalAddress } from "../layout/preflight.ts";
 import { findLayoutConflict, type LayoutOptions, newLayout, updateLayout } from "./local-layout.ts";
 
 const MIB = 1 << 20;
@@ -72,6 +72,7 @@ export async function prepareDirectory(
   const layout =
     existing === undefined ? newLayout(randomUUID(), options) : updateLayout(existing, options);
   requireMemory(layout);
+  if (layout.listen) await requireLocalAddress(layout.listen);
   if (existing !== undefined) {
     requireMonitorStores(directory);
     requireListedMonitor(directory, existing);

@@ -52,7 +52,9 @@ export interface SupervisorOptions {
   /** Called for each process that is started. */
   readonly onSpawn?: (name: string, child: ChildProcess) => void;
   /** Starts a daemon by other means, or returns undefined to have it spawned as a child. */
-  readonly launch?: (daemon: Daemon, events: ProcessEvents) => DaemonProcess | undefined;
+  readonly launch?:
+    | ((daemon: Daemon, events: ProcessEvents) => DaemonProcess | undefined)
+    | undefined;
 }
 
 export class Supervisor {
@@ -62,8 +64,8 @@ export class Supervisor {
   readonly #children = new Map<string, DaemonProcess>();
   /** The first stdout line of each daemon, which signals that it is ready. */
   readonly #readyLines = new Map<string, string>();
-  /** The last exit reason of each daemon since `run` was called for it. */
-  readonly #exitReasons = new Map<string, string>();
+  /** The exits of each daemon since `run` was called for it, and the last reason. */
+  readonly #exits = new Map<string, { count: number; reason: string }>();
   readonly #changes = new Waiters();
   #timer: Timer | undefined;
 
@@ -79,7 +81,7 @@ export class Supervisor {
   /** Starts the daemon and keeps it running. */
   run(daemon: Daemon): void {
     this.#daemons.set(daemon.name, daemon);
-    this.#exitReasons.delete(daemon.name);
+    this.#exits.delete(daemon.name);
     this.#step({ type: "startRequested", name: daemon.name, layer: daemon.layer });
   }
 
@@ -111,11 +113,16 @@ export class Supervisor {
   }
 
   /**
-   * Resolves with undefined once the daemon is ready, or with the exit reason if it exits first.
+   * Resolves with undefined once the daemon is ready, or with the exit reason if it exits
+   * `attempts` times first.
    */
-  async waitForStartup(name: string): Promise<string | undefined> {
-    await this.#waitFor(() => this.#readyLines.has(name) || this.#exitReasons.has(name));
-    return this.#readyLines.has(name) ? undefined : this.#exitReasons.get(name);
+  async waitForStartup(name: string, attempts = 1): Promise<string | undefined> {
+    await this.#waitFor(() => this.#readyLines.has(name) || this.#countExits(name) >= attempts);
+    return this.#readyLines.has(name) ? undefined : this.#exits.get(name)?.reason;
+  }
+
+  #countExits(name: string): number {
+    return this.#exits.get(name)?.count ?? 0;
   }
 
   async close(): Promise<void> {
@@ -164,7 +171,7 @@ export class Supervisor {
         this.#readyLines.delete(name);
         this.#logExit(logPath, { name, pid: child.pid, msg: `exited with ${reason}` });
         const description = reason.startsWith("exit code") ? `${reason} (${logPath})` : reason;
-        this.#exitReasons.set(name, description);
+        this.#exits.set(name, { count: this.#countExits(name) + 1, reason: description });
         this.#step({ type: "exited", name, reason: description });
         this.#changes.wakeAll();
       },

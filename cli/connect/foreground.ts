@@ -44,10 +44,13 @@ export function onParentExit(callback: () => void): void {
   else process.once("disconnect", callback);
 }
 
+/** Gives a daemon its log and lifecycle, in a process of its own or in a shared one. */
+export type DaemonRunner = typeof runInForeground;
+
 /** Starts a daemon. If startup fails, closes everything registered so far and rethrows. */
 export async function runInForeground(
   { name, label, level }: { name: string; label: string; level: LogLevel },
-  start: (foreground: Foreground) => Promise<void>,
+  start: (foreground: Foreground, announce: (readyLine: string) => void) => Promise<void>,
 ): Promise<void> {
   const log = createLog({ name, level });
   const shutdown = new Shutdown(log);
@@ -63,7 +66,7 @@ export async function runInForeground(
     process.exit(exitCode);
   };
   try {
-    await start({ log, shutdown, fail });
+    await start({ log, shutdown, fail }, (line) => process.stdout.write(line));
   } catch (error) {
     await shutdown.close().catch(() => {});
     // A disconnect listener keeps the IPC channel, and so the process, alive.

@@ -8,10 +8,12 @@ import type { Paint } from "./text.ts";
 export interface BannerOptions {
   readonly paint: Paint;
   readonly tookMs: number;
-  /** Environment assignment to put before example commands; empty for the default directory. */
-  readonly prefix: string;
-  /** The OSD used in the `kelp osd kill` example. */
-  readonly osd: number;
+  /** The start of each example command, such as "KELP_DIR=/data npx kelp". */
+  readonly kelp: string;
+  /** The OSD used in the `kelp osd kill` example. Undefined omits all examples. */
+  readonly osd: number | undefined;
+  /** Keeps a secret key that the operator has chosen out of logs. */
+  readonly hidesSecret?: boolean;
   /** True if the cluster runs in the background. */
   readonly isDetached: boolean;
 }
@@ -19,18 +21,19 @@ export interface BannerOptions {
 /** The banner must fit an 80x24 terminal. */
 export function formatBanner(info: ConnectionInfo, options: BannerOptions): string[] {
   const { dashboard, s3, swift, nbd, nfs, zookeeper, caFile } = info;
-  const { paint, tookMs, prefix, osd, isDetached } = options;
+  const { paint, tookMs, kelp, osd, isDetached, hidesSecret } = options;
   const { endpoint, accessKey, secretKey } = s3;
   const seconds = (tookMs / 1_000).toFixed(1);
-  const end = isDetached
-    ? `Stop with ${prefix}npx kelp down.`
-    : "Press Ctrl-C to stop; data is kept.";
-  return [
-    `${paint("good", "Ready")} after ${seconds} s. ${end}`,
+  const end = isDetached ? `Stop with ${kelp} down.` : "Press Ctrl-C to stop; data is kept.";
+  const gateway = [
     `  S3          ${paint("strong", endpoint)}`,
     `  Swift auth  ${swift.authUrl}`,
     `  access key  ${accessKey}`,
-    `  secret key  ${secretKey}`,
+    `  secret key  ${hidesSecret ? "(from the environment)" : secretKey}`,
+  ];
+  const summary = [
+    `${paint("good", "Ready")} after ${seconds} s. ${end}`,
+    ...(endpoint ? gateway : []),
     ...(nbd === undefined ? [] : [`  NBD         ${nbd}`]),
     ...(nfs === undefined ? [] : [`  NFS         ${nfs}`]),
     `  ZooKeeper   ${zookeeper}`,
@@ -39,20 +42,25 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
     ...(caFile === undefined ? [] : ["Import the CA certificate into your browser first."]),
     "Open the dashboard. The link works once; kelp dashboard prints another.",
     `  ${paint("strong", dashboard)}`,
+  ];
+  const examples = [
     "",
     "Or try it from another terminal:",
-    `  ${prefix}npx kelp s3 mb s3://photos`,
-    `  ${prefix}npx kelp s3 cp README.md s3://photos/`,
+    `  ${kelp} s3 mb s3://photos`,
+    `  ${kelp} s3 cp README.md s3://photos/`,
     "",
     "Use the AWS CLI or an SDK:",
-    `  eval "$(${prefix}npx kelp env)"`,
+    `  eval "$(${kelp} env)"`,
     // Older versions ignore AWS_ENDPOINT_URL and would send the request to Amazon.
     `  aws --endpoint-url ${endpoint} s3 ls`,
     "",
     "Watch the cluster recover from a failure:",
-    `  ${prefix}npx kelp watch`,
-    `  ${prefix}npx kelp osd kill ${osd}`,
-  ].map((line) => `${line}\n`);
+    `  ${kelp} watch`,
+    `  ${kelp} osd kill ${osd}`,
+  ];
+  return [...summary, ...(endpoint && osd !== undefined ? examples : [])].map(
+    (line) => `${line}\n`,
+  );
 }
 
 /** Quotes text as a single POSIX shell word. */

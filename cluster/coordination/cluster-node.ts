@@ -139,7 +139,9 @@ function formatAclList(acl: readonly Acl[]): string {
   return acl.map(formatAcl).join(" ");
 }
 
-const POLL_INTERVAL_MS = 1_000;
+/** `kelp up` initializes the cluster just after its daemons connect, so the first polls are quick. */
+const MIN_POLL_INTERVAL_MS = 50;
+const MAX_POLL_INTERVAL_MS = 1_000;
 const LOG_INTERVAL_MS = 30_000;
 
 /** Polls until the cluster has been initialized. Rejects with INTERRUPTED on shutdown. */
@@ -160,7 +162,7 @@ export async function waitForCluster(
       isShuttingDown = true;
     },
   });
-  for (;;) {
+  for (let pauseMs = MIN_POLL_INTERVAL_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_POLL_INTERVAL_MS)) {
     let problem = "no cluster found at the coordinator yet; run kelp cluster init";
     const cluster = await readCluster(client).catch((error: unknown) => {
       if (!isClusterError(error, "UNREACHABLE")) throw error;
@@ -172,6 +174,6 @@ export async function waitForCluster(
       loggedAtMs = clock.nowMs();
       log.warn(problem);
     }
-    await sleep(clock, POLL_INTERVAL_MS);
+    await sleep(clock, pauseMs);
   }
 }

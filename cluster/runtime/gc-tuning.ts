@@ -27,8 +27,12 @@ interface GcEntry extends PerformanceEntry {
   readonly detail: { readonly kind: number };
 }
 
-/** Call once at startup in daemons on the data path. */
+let isTuned = false;
+
+/** Call at startup in daemons on the data path. Only the first call in a process has an effect. */
 export function tuneGarbageCollector(target = DEFAULT_HEAP_TARGET): void {
+  if (isTuned) return;
+  isTuned = true;
   // Buffers that are freed synchronously are reused by the allocator. With concurrent sweeping, new
   // buffers fault in fresh pages instead.
   setFlagsFromString("--no-concurrent-array-buffer-sweeping");

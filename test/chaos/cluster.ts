@@ -319,7 +319,7 @@ export class ChaosCluster {
       agent: { register: () => {} },
       supervisor: {
         run: (daemon) => this.supervisor.run(this.#customize(daemon)),
-        waitUntilReady: (name) => this.supervisor.waitUntilReady(name),
+        waitForStartup: (name, attempts) => this.supervisor.waitForStartup(name, attempts),
       },
     });
     try {

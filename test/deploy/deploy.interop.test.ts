@@ -139,6 +139,7 @@ describe.skipIf(skipReason !== undefined)(`containers (${skipReason ?? "as root"
     afterEach(() => containers.removeAll(), 120_000);
     afterAll(() => containers.close(), 120_000);
 
+    test("is a durable single server without arguments", TIMEOUT, testSingleServer);
     withCompose("with the Compose file", () =>
       test("serves S3 as non-root, also after down and up", TIMEOUT, testCompose),
     );
@@ -390,4 +391,28 @@ function describeChart(directory: string): void {
     await helm("upgrade", "external", values);
     expect(await findEndpoint(), "an upgrade keeps the endpoint").toBe(standby);
   });
+}
+
+async function testSingleServer(): Promise<void> {
+  const host = containers.addHost();
+  const env = ["KELP_ACCESS_KEY=app", "KELP_SECRET_KEY=password", "KELP_BUCKETS=photos"];
+  const options = ["--read-only", "--cap-drop=all", "--volume=single:/var/lib/kelp"];
+  const args = [...options, ...env.map((each) => `--env=${each}`), "kelp"];
+  const start = (name: string) => containers.start({ name, host, args }).waitForLine(/^Ready/);
+  const credentials = { accessKeyId: "app", secretAccessKey: "password" };
+  const endpoint = `http://${host.address}:9000`;
+  const client = new S3Client({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
+  onTestFinished(() => client.destroy());
+  await start("first");
+  await client.send(new PutObjectCommand({ ...OBJECT, Body: BODY }));
+  const status = await containers.podman("exec", "first", "cat", "/proc/1/status");
+  expect(Number(/^VmHWM:\s+(\d+)/m.exec(status)?.[1])).toBeLessThan(250 << 10);
+  const sockets = await run(["ss", "-N", host.namespace, "-Hltn", "not src 127.0.0.1"]);
+  expect(sockets.match(/:\d+/g)?.sort()).toEqual([":9000", ":9080"]);
+  await containers.podman("kill", "first");
+  await start("second");
+  const { Body } = await client.send(new GetObjectCommand(OBJECT));
+  expect(BODY.equals((await Body?.transformToByteArray()) ?? Buffer.of())).toBe(true);
+  expect(await kelp("second", "s3 ls")).toContain("photos");
+  expect((await fetch(`http://${host.address}:9080/`)).status).toBe(200);
 }

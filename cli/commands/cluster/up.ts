@@ -1,5 +1,8 @@
 /** `kelp up`: runs a complete cluster on this machine, one process per daemon. */
-import { closeSync } from "node:fs";
+import { closeSync, existsSync } from "node:fs";
+import { isIP, SocketAddress } from "node:net";
+import { type Presets, takePresets } from "../../../agent/local/presets.ts";
+import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "@commander-js/extra-typings";
@@ -49,9 +52,10 @@ const SHUTDOWN_TIMEOUT_MS = 40_000;
 const DEREGISTER_TIMEOUT_MS = 1_000;
 /** Highest S3 port, leaving room for the ports of additional gateways. */
 const MAX_S3_PORT = 65_000;
+const CHECKOUT_MARKER = new URL("../../../../tsconfig.json", import.meta.url);
 
 export function registerUp(program: Command): void {
-  declareUp(program).action(up);
+  declareUp(program).action((flags) => up(flags, program.version() ?? ""));
 }
 
 type Flags = FlagsOf<typeof declareUp>;
@@ -63,13 +67,17 @@ function declareUp(program: Command) {
       "Start a complete cluster on this machine: monitors, OSDs on simulated hosts, an S3 " +
         "gateway, and NBD and NFS servers, each as a separate process. Prints the endpoints, " +
         "credentials and example commands. Daemons that crash are restarted. Ctrl-C stops " +
-        "the cluster; its data is kept for the next start.",
+        "the cluster; its data is kept for the next start. KELP_ACCESS_KEY and " +
+        "KELP_SECRET_KEY set the S3 keys, and KELP_BUCKETS lists buckets to create. Append " +
+        "_FILE to a variable to read its value from a file.",
     )
     .option(
       "--dir <path>",
       `data directory (default: $${DIRECTORY_VARIABLE} or ./${DEFAULT_DIRECTORY})`,
     )
     .option("--port <port>", `S3 port; 0 picks a free port (default: ${S3_PORT})`, parsePort)
+    .option("--listen <ip>", "address of S3 and the dashboard (default: 127.0.0.1)", parseIp)
+    .option("--single", "use one process, by default with one monitor and OSD, and no NBD or NFS")
     .option("--monitors <n>", "number of monitors: 1, 3 or 5 (default: 3)", parseMonitorCount)
     .option("--osds <n>", "number of OSDs (default: 4)", parsePositive)
     .option("--hosts <n>", "number of simulated hosts (default: 4)", parsePositive)
@@ -78,7 +86,7 @@ function declareUp(program: Command) {
       "erasure-code S3 data, by default as 4+2 and on K+M+1 OSDs and hosts",
       parseErasure,
     )
-    .option("--gateways <n>", "number of S3 gateways (default: 1)", parsePositive)
+    .option("--gateways <n>", "number of S3 gateways (default: 1)", parseCount)
     .option("--memory <size>", "memory target for all daemons together, e.g. 2GiB", parseSize)
     .addOption(blobStoreOption())
     .option("--tls", "require TLS on every port except NFS, and give the daemons credentials")
@@ -92,9 +100,11 @@ function declareUp(program: Command) {
     .option("--json", "print the connection details as JSON when ready");
 }
 
-async function up(flags: Flags): Promise<void> {
+async function up(flags: Flags, version: string): Promise<void> {
   const startMs = performance.now();
   const directory = resolveDirectory(flags.dir);
+  // A detached process needs to inherit the variables.
+  const presets = takePresets(flags.detach ? { ...process.env } : process.env);
   if (flags.fresh && readLayout(directory) !== undefined) {
     requireConfirmation(flags, `--fresh deletes the cluster in ${directory} with all its data`);
   }
@@ -105,7 +115,7 @@ async function up(flags: Flags): Promise<void> {
   const connection =
     flags.detach === true
       ? await startDetached({ command: [...kelpProgram(), ...args], log, notify })
-      : await run(directory, flags);
+      : await run(directory, flags, presets, version);
   if (connection === undefined) return;
   const tookMs = performance.now() - startMs;
   // Suggested commands need KELP_DIR only if this is not the default directory.
@@ -113,8 +123,16 @@ async function up(flags: Flags): Promise<void> {
   const prefix = isDefault ? "" : `${DIRECTORY_VARIABLE}=${shellQuote(directory)} `;
   const layout = readLayout(directory);
   const osds = layout ? osdsOf(layout) : [];
-  const osd = osds[osds.length >> 1]?.id ?? 0;
-  const options = { ...terminalOptions(), tookMs, prefix, osd, isDetached: flags.detach === true };
+  // Outside a project that contains Kelp, npx would download an unrelated package.
+  const needsNpx = "npm_command" in process.env || existsSync(CHECKOUT_MARKER);
+  const options = {
+    ...terminalOptions(),
+    tookMs,
+    kelp: `${prefix}${needsNpx ? "npx " : ""}kelp`,
+    osd: flags.single ? undefined : osds[osds.length >> 1]?.id,
+    isDetached: flags.detach === true,
+    hidesSecret: presets.key !== undefined,
+  };
   // Bypass the pager: it would take over the terminal and swallow Ctrl-C.
   if (flags.json === true) await printJson(connection);
   else await writeOut(process.stdout, formatBanner(connection, options));
@@ -124,12 +142,19 @@ async function up(flags: Flags): Promise<void> {
  * Resolves when the cluster is ready, or with undefined if shutdown starts first. The cluster keeps
  * running until the process receives a signal.
  */
-async function run(directory: string, flags: Flags): Promise<ConnectionInfo | undefined> {
+async function run(
+  directory: string,
+  flags: Flags,
+  presets: Presets,
+  version: string,
+): Promise<ConnectionInfo | undefined> {
   const layout = await prepareDirectory(directory, flags, notify, lockDirectory);
+  const launch =
+    flags.single && (await import("./in-process.ts")).createInProcessLauncher(version, fail);
   const shutdown = new Shutdown(SILENT_LOG);
   const log = { ...SILENT_LOG, error: notify, flush: () => {} };
   exitOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: SHUTDOWN_TIMEOUT_MS });
-  const supervisor = createSupervisor(directory, { notify });
+  const supervisor = createSupervisor(directory, { notify, launch });
   shutdown.register({ name: "daemons", phase: "drain", close: () => supervisor.close() });
   const openAgent = async () => {
     const keyring = await openKeyring(keyPath(directory));
@@ -143,7 +168,7 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
     const restart = () => void restartAgent().catch(fail);
     const agent = new LocalAgent({ ...context, shutdown: requestShutdown, restart, fail });
     await agent.listen();
-    return { agent, cluster: new LocalCluster({ ...context, agent }) };
+    return { agent, cluster: new LocalCluster({ ...context, agent, presets }) };
   };
   const restartAgent = async (): Promise<void> => {
     await started;
@@ -175,6 +200,8 @@ async function run(directory: string, flags: Flags): Promise<ConnectionInfo | un
   });
   notify(`starting ${describeLayout(layout)} in ${displayPath(directory)}`);
   if (layout.erasure) notify(`S3 data uses erasure coding ${layout.erasure}`);
+  if (layout.listen && !isLoopbackHost(layout.listen) && !layout.tls)
+    notify(`S3 and the dashboard use plain HTTP on ${layout.listen}; --tls enables HTTPS`);
   const started = cluster.start();
   try {
     const connection = await started;
@@ -238,13 +265,19 @@ function describeLayout(layout: Layout): string {
 
 function displayPath(directory: string): string {
   const relativePath = relative("", directory);
-  return relativePath.startsWith("..") ? directory : `./${relativePath}`;
+  return relativePath === "" || relativePath.startsWith("..") ? directory : `./${relativePath}`;
 }
 
 function parsePort(text: string): number {
   const port = parseCount(text);
   if (port <= MAX_S3_PORT) return port;
   throw usageError(`--port must be at most ${MAX_S3_PORT}, got ${text}`);
+}
+
+function parseIp(address: string): string {
+  if (!isIP(address))
+    throw usageError(`--listen needs an IP address without a port, got "${address}"`);
+  return new SocketAddress({ address, family: isIP(address) === 4 ? "ipv4" : "ipv6" }).address;
 }
 
 function parseMonitorCount(text: string): number {

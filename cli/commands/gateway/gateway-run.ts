@@ -20,13 +20,13 @@ import { addCertificateOptions, readCertificatePaths } from "../../args/certific
 import { parseCount, parseDuration } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
-import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
+import { addDaemonOptions, type DaemonRunner, runInForeground } from "../../connect/foreground.ts";
 
 const DAY_MS = 86_400_000;
 const ADMIN_ADDRESS = "127.0.0.1:9001";
 
-export function registerRun(gateway: Command, version: string): void {
-  declareRun(gateway).action((flags) => run(flags, version));
+export function registerRun(gateway: Command, version: string, runDaemon = runInForeground): void {
+  declareRun(gateway).action((flags) => run(flags, version, runDaemon));
 }
 
 type Flags = FlagsOf<typeof declareRun>;
@@ -102,7 +102,7 @@ function listHostNames({ listen, domain, publicUrl }: Flags, shortName: string):
   ]);
 }
 
-async function run(flags: Flags, version: string): Promise<void> {
+async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Promise<void> {
   const { listen, admin, http, domain, publicUrl, region, workers, lifecycleDay } = flags;
   const { sessionTimeout, logLevel } = flags;
   if (workers > 1 && http !== undefined) {
@@ -122,10 +122,10 @@ async function run(flags: Flags, version: string): Promise<void> {
   const { keystoneConfig } = flags;
   const keystone = keystoneConfig ? await readKeystoneConfig(keystoneConfig) : undefined;
   const daemon = { name: "gateway", label: "the gateway", level: logLevel };
-  await runInForeground(daemon, async (foreground) => {
+  await runDaemon(daemon, async (foreground, announce) => {
     if (workers > 1 && !cluster.isWorker) {
       const lines = await startWorkers(workers, foreground);
-      process.stdout.write(lines.join(""));
+      announce(lines.join(""));
       return;
     }
     tuneGarbageCollector();
@@ -160,6 +160,6 @@ async function run(flags: Flags, version: string): Promise<void> {
     const scheme = https === undefined ? "http" : "https";
     const line = `gateway.${name}: listening on ${scheme}://${address}${others.join("")}\n`;
     if (cluster.isWorker) reportReady(line, foreground);
-    else process.stdout.write(line);
+    else announce(line);
   });
 }

@@ -31,7 +31,7 @@ import {
 } from "../../../monitor/daemon/monitor-process.ts";
 import { setStoreAside } from "../../../monitor/daemon/store-admin.ts";
 import type { DaemonFlags, Foreground } from "../../connect/foreground.ts";
-import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
+import { addDaemonOptions, type DaemonRunner, runInForeground } from "../../connect/foreground.ts";
 
 const ACTIONS = ["run", "form", "rejoin"] as const;
 
@@ -50,7 +50,7 @@ interface Options extends DaemonFlags {
   readonly without?: readonly number[];
 }
 
-export function registerRun(monitor: Command, version: string): void {
+export function registerRun(monitor: Command, version: string, runDaemon = runInForeground): void {
   const timeoutHelp = "ZooKeeper session timeout of the embedded controller";
   addDaemonOptions(monitor, CONTROLLER_SESSION_TIMEOUT_MS, timeoutHelp)
     .usage("[options] [action | command]")
@@ -85,16 +85,16 @@ export function registerRun(monitor: Command, version: string): void {
         throw usageError(`${problem}; for example: ${example}`);
       }
       if (action === "rejoin") await rejoin(options);
-      else await run(version, options);
+      else await run(version, options, runDaemon);
     });
 }
 
-async function run(version: string, options: Options): Promise<void> {
+async function run(version: string, options: Options, runDaemon: DaemonRunner): Promise<void> {
   const { config: path, sessionTimeout, logLevel, without: absent = [], forceStandalone } = options;
   const config = await readMonitorConfig(path, options.id);
   checkAbsent(config, absent);
   const name = `mon.${config.member.id}`;
-  await runInForeground({ name, label: "the monitor", level: logLevel }, async (foreground) => {
+  await runDaemon({ name, label: "the monitor", level: logLevel }, async (foreground, announce) => {
     const running = await runMonitor({ ...foreground, config, absent, forceStandalone, version });
     const http = running.httpAddress === undefined ? "" : `, http://${running.httpAddress}`;
     const dashboard = await openDashboard(config, { ...foreground, name, logLevel });
@@ -102,7 +102,7 @@ async function run(version: string, options: Options): Promise<void> {
     const { clientAddress, secureAddress } = running;
     const secure = secureAddress === undefined ? [] : [`${secureAddress} (TLS)`];
     const addresses = clientAddress === secureAddress ? secure : [clientAddress, ...secure];
-    process.stdout.write(`${name}: listening on ${addresses.join(", ")}${http}${page}\n`);
+    announce(`${name}: listening on ${addresses.join(", ")}${http}${page}\n`);
     runController(
       config,
       { ...foreground, name, sessionTimeoutMs: sessionTimeout },

@@ -29,17 +29,22 @@ import {
   KEY_FILE_VARIABLE,
   resolveCluster,
 } from "../../connect/coordinator.ts";
-import { addDaemonOptions, rejectLoopback, runInForeground } from "../../connect/foreground.ts";
+import {
+  addDaemonOptions,
+  type DaemonRunner,
+  rejectLoopback,
+  runInForeground,
+} from "../../connect/foreground.ts";
 import { CONNECT_TIMEOUT_VARIABLE } from "../../connect/zookeeper.ts";
 
 type Flags = FlagsOf<typeof declareRun> & Partial<Record<keyof typeof osdConfig, string>>;
 
-export function registerRun(osd: Command, version: string): void {
+export function registerRun(osd: Command, version: string, runDaemon = runInForeground): void {
   const run = declareRun(osd);
   for (const [key, { about }] of Object.entries(osdConfig)) {
     run.addOption(new Option(`--${keyToName(key)} <value>`, about).hideHelp());
   }
-  run.action((flags) => startOsd(flags, version));
+  run.action((flags) => startOsd(flags, version, runDaemon));
 }
 
 function declareRun(osd: Command) {
@@ -102,7 +107,7 @@ function parseMemory(text: string): number {
   throw new InvalidArgumentError(`An OSD needs at least ${formatBytes(MIN_OSD_MEMORY)}.`);
 }
 
-async function startOsd(flags: Flags, version: string): Promise<void> {
+async function startOsd(flags: Flags, version: string, runDaemon: DaemonRunner): Promise<void> {
   const { dir, listen, advertise, http, host, sessionTimeout, logLevel } = flags;
   if (flags.existing && (await readIdentity(dir)) === undefined) {
     const hint = "Mount its disk. To replace a lost disk, run kelp osd replace.";
@@ -117,29 +122,32 @@ async function startOsd(flags: Flags, version: string): Promise<void> {
   }
   const deviceClass = flags.class ?? (await detectDeviceClass(dir)) ?? "none";
   const keyring = await openKeyring(location.keyFile);
-  await runInForeground({ name: "osd", label: "the OSD", level: logLevel }, async (foreground) => {
-    for (const warning of config.warnings) foreground.log.warn(warning);
-    const memory = memoryBudget(flags.memory);
-    tuneGarbageCollector(memory);
-    const osd = await runOsd({
-      ...foreground,
-      disk: directoryDisk(dir, memory, flags.blobStore, flags.metadataDir),
-      coordinator: location.coordinator,
-      keyring,
-      listen,
-      heartbeatListen,
-      advertise,
-      http,
-      host,
-      deviceClass: deviceClass === "none" ? "" : deviceClass,
-      osd: flags.osd,
-      sessionTimeoutMs: sessionTimeout,
-      config,
-      version,
-    });
-    const httpUrl = osd.httpAddress === undefined ? "" : `, http://${osd.httpAddress}`;
-    process.stdout.write(`osd.${osd.osd}: listening on ${osd.address}${httpUrl}\n`);
-  });
+  await runDaemon(
+    { name: "osd", label: "the OSD", level: logLevel },
+    async (foreground, announce) => {
+      for (const warning of config.warnings) foreground.log.warn(warning);
+      const memory = memoryBudget(flags.memory);
+      tuneGarbageCollector(memory);
+      const osd = await runOsd({
+        ...foreground,
+        disk: directoryDisk(dir, memory, flags.blobStore, flags.metadataDir),
+        coordinator: location.coordinator,
+        keyring,
+        listen,
+        heartbeatListen,
+        advertise,
+        http,
+        host,
+        deviceClass: deviceClass === "none" ? "" : deviceClass,
+        osd: flags.osd,
+        sessionTimeoutMs: sessionTimeout,
+        config,
+        version,
+      });
+      const httpUrl = osd.httpAddress === undefined ? "" : `, http://${osd.httpAddress}`;
+      announce(`osd.${osd.osd}: listening on ${osd.address}${httpUrl}\n`);
+    },
+  );
 }
 
 function loadSettings(flags: Flags) {

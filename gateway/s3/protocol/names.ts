@@ -26,8 +26,12 @@ export interface BucketAddress {
   readonly tenant: string | undefined;
 }
 
+export function isBucketName(name: string): boolean {
+  return BUCKET_NAME.test(name) && !IP_ADDRESS.test(name) && !RESERVED_BUCKET_NAME.test(name);
+}
+
 export function checkBucketName(name: string): void {
-  if (BUCKET_NAME.test(name) && !IP_ADDRESS.test(name) && !RESERVED_BUCKET_NAME.test(name)) return;
+  if (isBucketName(name)) return;
   throw new S3Error("InvalidBucketName", undefined, { details: { BucketName: name } });
 }
 

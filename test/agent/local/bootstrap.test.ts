@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { bootstrapCluster } from "../../../agent/local/bootstrap.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
 import {
   listCentralConfig,
   removeCentral,
@@ -64,4 +65,12 @@ test("reduces the pool size if there are fewer than three hosts", async () => {
   await bootstrapCluster(client, { id: "one", keyring, hostCount: 2 });
   const settings = (await listCentralConfig(client)).map(({ name, text }) => `${name}=${text}`);
   expect(settings).toContain("pool-default-size=2");
+});
+
+test("a preset key replaces the default user's key, and stays once it is unset", async () => {
+  const options = { id: "one", keyring };
+  await bootstrapCluster(client, options);
+  const key = { accessKey: "app", secretKey: new Secret("password"), createdMs: 1 };
+  await bootstrapCluster(client, { ...options, key });
+  expect((await bootstrapCluster(client, options)).user.keys).toMatchObject([{ accessKey: "app" }]);
 });

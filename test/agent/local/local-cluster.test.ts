@@ -15,7 +15,7 @@ test("start resolves with the default user's key once all PGs are clean", async 
     directory: "/d",
     layout: { ...layout, ports: { ...layout.ports, "mon.1": port } },
     keyring: kelp.keyring,
-    supervisor: { run: ({ name }) => started.push(name), waitUntilReady: async () => "serves" },
+    supervisor: { run: ({ name }) => started.push(name), waitForStartup: async () => undefined },
     agent: { register: (client) => expect(client.status).toBe("connected") },
     notify: (text) => expect.unreachable(text),
   });
@@ -62,4 +62,26 @@ test("a cluster is ready when all OSDs are up and all PGs clean", () => {
 test("PGs need not be clean if an OSD was deliberately stopped", () => {
   expect(notReadyReason([[64, "active", "undersized"]], 3, false)).toBeUndefined();
   expect(notReadyReason([[64, "peering"]], 3, false)).toBe("64 PGs are peering");
+});
+
+test.each([
+  ["mon.1", "FAILED"],
+  ["gateway.1", "FAILED"],
+  ["osd.0 osd.1 osd.2", "FAILED"],
+  ["osd.0 osd.1", "ready"],
+])("if %s cannot start, the result is %s", async (failing, expected) => {
+  await kelp.out("pool", "create", `pool-${failing.length}`, "1");
+  await kelp.reportStats();
+  const layout = newLayout("x", { monitors: 1, osds: 3 });
+  const waitForStartup = async (name: string) => (failing.includes(name) ? "SIGSEGV" : undefined);
+  const cluster = new LocalCluster({
+    directory: "/d",
+    layout: { ...layout, ports: { ...layout.ports, "mon.1": kelp.coordinator.port } },
+    keyring: kelp.keyring,
+    supervisor: { run: () => {}, waitForStartup },
+    agent: { register: () => {} },
+    notify: () => {},
+  });
+  const result = cluster.start().then(() => "ready", ({ code }) => code);
+  expect(await result.finally(() => cluster.close())).toBe(expected);
 });

@@ -103,3 +103,9 @@ test("reports the exit reason of a daemon that fails before it is ready", async 
   expect(await broken.waitForStartup("osd.0")).toMatch(/^exit code 7 \(.*osd\.0\.log\)$/);
   await broken.close();
 });
+
+test("waitForStartup gives up after the given number of attempts", async () => {
+  supervisor.run({ ...DAEMON, args: ["--no-such-option"] });
+  expect(await supervisor.waitForStartup("osd.0", 2)).toContain("exit code 9");
+  expect(await exitRecords()).toHaveLength(2);
+});

@@ -73,6 +73,7 @@ test("npm install builds, but npx kelp in a clone does not rebuild a running clu
 }, async () => {
   const clone = join(directory, "clone");
   await mkdir(clone);
+  await symlink(join(ROOT, "deploy"), join(clone, "deploy"));
   const { prepare } = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8")).scripts;
   const scripts = { prepare, build: "echo built >> builds" };
   const manifest = { name: "kelp", version: "0.1.0", bin: "kelp.js", scripts };

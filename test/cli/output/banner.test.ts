@@ -22,7 +22,7 @@ test("the banner fits an 80x24 terminal", () => {
   const lines = formatBanner(READY, {
     paint: plain,
     tookMs: 5_210,
-    prefix: "",
+    kelp: "npx kelp",
     osd: 2,
     isDetached: false,
   });
@@ -45,11 +45,10 @@ test("the banner fits an 80x24 terminal", () => {
 });
 
 test("example commands set KELP_DIR for a non-default directory", () => {
-  const prefix = "KELP_DIR=/elsewhere ";
   const text = formatBanner(READY, {
     paint: plain,
     tookMs: 1,
-    prefix,
+    kelp: "KELP_DIR=/elsewhere npx kelp",
     osd: 1,
     isDetached: true,
   }).join("");

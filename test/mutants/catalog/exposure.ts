@@ -45,6 +45,14 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/monitor/daemon/client-tls.test.ts", title: "without a certificate" },
   },
   {
+    name: "exposure/listen-on-every-port",
+    invariant: "S16: kelp up exposes only ports that authenticate their clients.",
+    file: "agent/layout/daemons.ts",
+    find: "(isAuthenticated && layout.listen)",
+    replace: "layout.listen",
+    killedBy: { test: "test/agent/local/listen.test.ts", title: "exposes only S3" },
+  },
+  {
     name: "exposure/files-of-another-server",
     invariant: "S8: a server gets only its own secrets.",
     file: "agent/host/isolated-server.ts",

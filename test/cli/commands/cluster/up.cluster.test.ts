@@ -10,7 +10,7 @@ import {
   PutObjectCommand,
   S3Client,
 } from "@aws-sdk/client-s3";
-import { beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { writeLayout } from "../../../../agent/layout/data-directory.ts";
 import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { newLayout } from "../../../../agent/local/local-layout.ts";
@@ -31,6 +31,8 @@ describe("kelp up refuses to start", () => {
   test.each([
     [["--monitors", "2"], /1, 3 or 5/],
     [["--port", "70000"], /--port must be at most 65000, got 70000/],
+    [["--listen", "0.0.0.0:9000"], /--listen/],
+    [["--listen", "203.0.113.77"], /203.0.113.77/],
     [["--osds", "0"], /--osds/],
   ])("with %o", async (args, why) => {
     expect(await up(...args)).toMatchObject({ exitCode: 2, err: expect.stringMatching(why) });
@@ -174,3 +176,29 @@ test("kelp down succeeds if no cluster is running", async () => {
   const { out, exitCode } = await runInProcess(["down", "--dir", "/nowhere"]);
   expect([out, exitCode]).toEqual(["no cluster is running in /nowhere\n", 0]);
 });
+
+test("--single serves preset buckets from one process, and takes new keys and addresses", async () => {
+  const start = async (secret: string, ...args: string[]) => {
+    const env = { KELP_ACCESS_KEY: "app", KELP_SECRET_KEY: secret, KELP_BUCKETS: "photos" };
+    const options = ["--single", "--tls", "--port", "0", "--dir", directory, ...args];
+    const up = spawnKelp(["up", ...options], { env });
+    onTestFinished(() => up.kill());
+    await up.waitForLine(/sign-in/);
+    expect(up.stdout + up.stderr).not.toContain(secret);
+    return up;
+  };
+  const kelp = (line: string) => runInProcess([...line.split(" "), "--dir", directory]);
+  const s3 = (secret: string, line: string) =>
+    kelp(`s3 ${line} --access-key app --secret-key ${secret}`);
+  const first = await start("first-secret");
+  expect(await processes()).toHaveLength(1);
+  expect(await s3("first-secret", "cp LICENSE s3://photos/")).toMatchObject({ exitCode: 0 });
+  expect(await kelp("restart --rolling --force")).toMatchObject({ exitCode: 0 });
+  await first.kill("SIGTERM");
+  expect(first.exitCode).toBe(0);
+  const second = await start("second-secret", "--listen", "127.0.0.2");
+  expect(second.stdout).toContain("https://127.0.0.2:");
+  expect((await s3("second-secret", "ls s3://photos")).out).toContain("LICENSE");
+  expect((await s3("first-secret", "ls s3://photos")).err).toContain("SignatureDoesNotMatch");
+  await second.kill();
+}, 90_000);
