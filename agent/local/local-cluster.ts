@@ -8,6 +8,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { formatSignInLink, SignIns } from "../../admin/operations/sign-ins.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import {
   type ControllerAccess,
   withControllerClient,
@@ -29,13 +30,12 @@ import {
   urlOf,
 } from "../layout/daemons.ts";
 import { saveCredential, withDirectoryErrors } from "../layout/data-directory.ts";
-import { caPath, kindOf, daemonsOf, type Layout, osdsOf } from "../layout/layout.ts";
+import { caPath, daemonsOf, kindOf, type Layout, osdsOf } from "../layout/layout.ts";
 import type { Supervisor } from "../supervisor/supervisor.ts";
 import type { LocalAgent } from "./agent.ts";
-import { ensureBucket, type Presets } from "./presets.ts";
-import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { bootstrapCluster, reconcileCredentials } from "./bootstrap.ts";
 import { hostCount } from "./local-layout.ts";
+import { ensureBucket, type Presets } from "./presets.ts";
 
 /**
  * Returns the reason that the cluster is not ready, or undefined. If an OSD was deliberately

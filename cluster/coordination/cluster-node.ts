@@ -162,7 +162,11 @@ export async function waitForCluster(
       isShuttingDown = true;
     },
   });
-  for (let pauseMs = MIN_POLL_INTERVAL_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_POLL_INTERVAL_MS)) {
+  for (
+    let pauseMs = MIN_POLL_INTERVAL_MS;
+    ;
+    pauseMs = Math.min(2 * pauseMs, MAX_POLL_INTERVAL_MS)
+  ) {
     let problem = "no cluster found at the coordinator yet; run kelp cluster init";
     const cluster = await readCluster(client).catch((error: unknown) => {
       if (!isClusterError(error, "UNREACHABLE")) throw error;

@@ -25,7 +25,9 @@ describe.runIf(process.platform === "linux")("install", () => {
     const daemon = spawn(join(prefix, "current/libexec/node"));
     onTestFinished(() => void daemon.kill());
     for (const version of [2, 3, 4]) install(version);
-    const releases = readdirSync(join(prefix, "releases")).join().match(/kelp-\d/g);
+    const releases = readdirSync(join(prefix, "releases"))
+      .join()
+      .match(/kelp-\d/g);
     expect(releases).toEqual(["kelp-1", "kelp-3", "kelp-4"]);
   });
 

@@ -1,8 +1,6 @@
 /** `kelp up`: runs a complete cluster on this machine, one process per daemon. */
 import { closeSync, existsSync } from "node:fs";
 import { isIP, SocketAddress } from "node:net";
-import { type Presets, takePresets } from "../../../agent/local/presets.ts";
-import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { join, relative } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "@commander-js/extra-typings";
@@ -30,9 +28,11 @@ import { LocalAgent } from "../../../agent/local/agent.ts";
 import { type ConnectionInfo, LocalCluster } from "../../../agent/local/local-cluster.ts";
 import { hostCount } from "../../../agent/local/local-layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
+import { type Presets, takePresets } from "../../../agent/local/presets.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";

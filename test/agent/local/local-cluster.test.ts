@@ -82,6 +82,9 @@ test.each([
     agent: { register: () => {} },
     notify: () => {},
   });
-  const result = cluster.start().then(() => "ready", ({ code }) => code);
+  const result = cluster.start().then(
+    () => "ready",
+    ({ code }) => code,
+  );
   expect(await result.finally(() => cluster.close())).toBe(expected);
 });
