@@ -25,7 +25,7 @@ import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
 import { isInState } from "../../cluster/map/pg-state.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
-import { count, json, text } from "../view/json-schema.ts";
+import { count, json, optionalFlag, text } from "../view/json-schema.ts";
 import { type OperationContext, type WaitOptions, waitUntil } from "./context.ts";
 import { previewDrain } from "./hosts.ts";
 import { defineOperation } from "./operation.ts";
@@ -36,21 +36,26 @@ const DEFAULT_TIMEOUT_MS = 86_400_000;
 export const SETTLE_TIMEOUT_MS = 60_000;
 const PROBE_TIMEOUT_MS = 5_000;
 
+interface RemovalOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly reduceRedundancy?: boolean | undefined;
+}
+
 export const removeHost = defineOperation({
   name: "host.remove",
   summary: "Permanently remove a drained or dead host",
   allow: [],
-  input: { host: text, timeoutMs: json.optional(count) },
-  run: (context, { host, timeoutMs }) => remove(context, host, timeoutMs),
-  dryRun: async (context, { host, timeoutMs }) =>
-    (await planRemoval(context, host, timeoutMs)).result,
+  input: { host: text, timeoutMs: json.optional(count), reduceRedundancy: optionalFlag },
+  run: (context, { host, ...options }) => remove(context, host, options),
+  dryRun: async (context, { host, ...options }) =>
+    (await planRemoval(context, host, options)).result,
   audit: ({ host }) => `removed host ${host}`,
 });
 
 async function planRemoval(
   context: OperationContext,
   name: string,
-  timeoutMs = DEFAULT_TIMEOUT_MS,
+  { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy }: RemovalOptions,
 ) {
   const { client, keyring } = context.session;
   client.followEnsemble();
@@ -70,7 +75,7 @@ async function planRemoval(
   const agent = reply === undefined ? undefined : endpoint;
   if (osds.length > 0) {
     const settleMs = Math.min(timeoutMs, SETTLE_TIMEOUT_MS);
-    await previewDrain(context, { name, osds });
+    await previewDrain(context, { name, osds }, reduceRedundancy);
     if (agent === undefined) await requireDataElsewhere(context, name, osds, settleMs);
     else await requireDrained(context, name, osds);
   }
@@ -78,14 +83,15 @@ async function planRemoval(
   return { host, agent, listOsds, hasBucket, result: { host: name, osds, keepsKey } };
 }
 
-async function remove(context: OperationContext, name: string, timeoutMs = DEFAULT_TIMEOUT_MS) {
-  const { host, agent, listOsds, hasBucket, result } = await planRemoval(context, name, timeoutMs);
+async function remove(context: OperationContext, name: string, options: RemovalOptions) {
+  const { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy } = options;
+  const { host, agent, listOsds, hasBucket, result } = await planRemoval(context, name, options);
   const { osds } = result;
   context.caller.signal?.throwIfAborted();
   await context.audit(`started removing host ${name}`);
   const hint = `Check kelp status, then run kelp host rm ${name} again.`;
   const wait = { ...context.caller, timeoutMs, hint };
-  if (osds.length > 0) await context.execute({ type: "osdOut", osds });
+  if (osds.length > 0) await context.execute({ type: "osdOut", osds, reduceRedundancy });
   // Replace the monitor first: recovery can take hours, and another failure would end the quorum.
   if (host !== undefined) await retireMonitor(context, name, host, wait);
   if (osds.length > 0) {

@@ -44,7 +44,7 @@ import { count, json, optionalFlag, type Shape, text } from "../view/json-schema
 import { hostView } from "../view/schemas.ts";
 import type { OperationContext, Session } from "./context.ts";
 import { defineOperation } from "./operation.ts";
-import { storeUsage } from "./osds.ts";
+import { omitAutomaticPools, REDUCTION_HINT, storeUsage } from "./osds.ts";
 
 const AGENT_PROBE_TIMEOUT_MS = 3_000;
 const PROBE_TIMEOUT_MS = 2_000;
@@ -165,16 +165,20 @@ export const drainHost = defineOperation({
   name: "host.drain",
   summary: "Start moving all data off a host",
   allow: ["apiAdmin"],
-  input: { host: text },
+  input: { host: text, reduceRedundancy: optionalFlag },
   output: json.object({ host: text, osds: json.array(count) }),
-  async run(context, { host }) {
+  async run(context, { host, reduceRedundancy }) {
     const osds = await requireOsds(context, host);
-    await previewDrain(context, { name: host, osds });
-    await context.execute({ type: "osdOut", osds });
+    await previewDrain(context, { name: host, osds }, reduceRedundancy);
+    await context.execute({ type: "osdOut", osds, reduceRedundancy });
     return { host, osds };
   },
-  dryRun: async (context, { host }) =>
-    await previewDrain(context, { name: host, osds: await requireOsds(context, host) }),
+  dryRun: async (context, { host, reduceRedundancy }) =>
+    await previewDrain(
+      context,
+      { name: host, osds: await requireOsds(context, host) },
+      reduceRedundancy,
+    ),
   audit: ({ host }) => `started draining host ${host}`,
 });
 
@@ -385,19 +389,23 @@ function deriveState(osds: readonly OsdDfRow[], isAgentDown: boolean): HostRepor
 export async function previewDrain(
   context: OperationContext,
   host: Pick<Host, "name" | "osds">,
+  reduceRedundancy?: boolean,
 ): Promise<Impact> {
   const { name, osds } = host;
   const refuse = (problem: string, hint: string) =>
     errorWithHint("REJECTED", `cannot drain host ${name}: ${problem}`, hint);
   const map = await context.map();
-  const undersizedCount = countUndersizedPgs(map, osds);
+  const undersizedCount = countUndersizedPgs(
+    reduceRedundancy ? omitAutomaticPools(map) : map,
+    osds,
+  );
   if (undersizedCount > 0) {
     const problem = `${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
     const coded =
       map.erasureProfiles.size > 0 ? " For an erasure-coded pool, raise fragments_per_domain." : "";
-    throw refuse(problem, `Add a host first, or lower the size of the pools.${coded}`);
+    throw refuse(problem, `Add a host first. ${REDUCTION_HINT}${coded}`);
   }
-  const impact = await context.preview({ commands: [{ type: "osdOut", osds }] });
+  const impact = await context.preview({ commands: [{ type: "osdOut", osds, reduceRedundancy }] });
   const { fullest, bytes } = impact;
   if (bytes > 0 && fullest !== undefined && fullest.utilization >= map.ratios.backfillfull) {
     const problem = `osd.${fullest.osd} would be ${formatPercent(fullest.utilization)} full`;

@@ -101,14 +101,16 @@ export const controlOsd = defineOperation({
   audit: (_, { text }) => text,
 });
 
+type RemovalOptions = Partial<Record<"drain" | "reduceRedundancy", boolean | undefined>>;
+
 /** Can be repeated after an interruption. Nothing is deleted until the OSD is safe to destroy. */
 export const removeOsd = defineOperation({
   name: "osd.remove",
   summary: "Permanently remove an OSD",
   allow: [],
-  input: { osd: json.fromCodec(osdIdCodec), drain: optionalFlag },
-  run: async (context, { osd, drain }) => ({ osd, text: await remove(context, osd, drain) }),
-  dryRun: (context, { osd, drain }) => previewRemoval(context, osd, drain),
+  input: { osd: json.fromCodec(osdIdCodec), drain: optionalFlag, reduceRedundancy: optionalFlag },
+  run: async (context, { osd, ...options }) => ({ osd, text: await remove(context, osd, options) }),
+  dryRun: (context, { osd, ...options }) => previewRemoval(context, osd, options),
   audit: ({ osd }) => `removed osd.${osd}`,
 });
 
@@ -140,25 +142,33 @@ async function findAgentForNewOsd(
 async function previewRemoval(
   context: OperationContext,
   osd: OsdId,
-  drain: boolean | undefined,
+  { drain, reduceRedundancy }: RemovalOptions,
 ): Promise<Impact> {
   const map = await context.map();
   if (!map.osds.has(osd)) throw unknownOsdError(osd);
-  if (drain === true) requireDrainable(map, osd);
+  if (drain === true) requireDrainable(reduceRedundancy ? omitAutomaticPools(map) : map, osd);
   else await requireSafeToDestroy(context, osd);
   const commands: ControllerCommand[] = [
-    ...(drain === true ? [{ type: "osdOut", osds: [osd] } as const] : []),
+    ...(drain === true ? [{ type: "osdOut", osds: [osd], reduceRedundancy } as const] : []),
     { type: "osdDown", osds: [osd] },
     { type: "osdPurge", osd, confirm: true },
   ];
   return await context.preview({ commands, isStaged: true });
 }
 
+export const REDUCTION_HINT =
+  "To continue with less redundancy, lower any fixed pool sizes and add --reduce-redundancy.";
+
+/** Leaves only the pools that `reduceRedundancy` does not fit to the remaining OSDs. */
+export function omitAutomaticPools(map: OsdMap): OsdMap {
+  return { ...map, pools: new Map([...map.pools].filter(([id]) => !map.automaticPools.get(id))) };
+}
+
 function requireDrainable(map: OsdMap, osd: OsdId): void {
   const undersizedCount = countUndersizedWithout(map, osd);
   if (undersizedCount === 0) return;
   const problem = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
-  const hint = "Add an OSD first, on a new host if necessary: kelp osd add --host NAME";
+  const hint = `Add an OSD first, on a new host if necessary: kelp osd add --host NAME. ${REDUCTION_HINT}`;
   throw errorWithHint("REJECTED", problem, hint);
 }
 
@@ -174,7 +184,7 @@ async function requireSafeToDestroy(context: OperationContext, osd: OsdId): Prom
 async function remove(
   context: OperationContext,
   osd: OsdId,
-  drain: boolean | undefined,
+  { drain, reduceRedundancy }: RemovalOptions,
 ): Promise<string> {
   const { client, keyring } = context.session;
   const map = await context.map();
@@ -193,8 +203,8 @@ async function remove(
     throw unknownOsdError(osd);
   }
   if (drain === true) {
-    requireDrainable(map, osd);
-    await context.execute({ type: "osdOut", osds: [osd] });
+    requireDrainable(reduceRedundancy ? omitAutomaticPools(map) : map, osd);
+    await context.execute({ type: "osdOut", osds: [osd], reduceRedundancy });
     context.caller.progress?.printLine(
       `marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}`,
     );

@@ -58,6 +58,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   "settings of pool": ({ poolSettings }) => ({ ...soleValue(poolSettings) }),
   "scaling of pool": ({ poolScaling }) => ({ ...soleValue(poolScaling) }),
   "pinned rule of pool": () => ({ set: true }),
+  "automatic size of pool": ({ automaticPools }) => ({ automatic: soleValue(automaticPools) }),
   "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
   feature: () => ({ enabled: true }),
   "maintenance of host": () => ({ set: true }),

@@ -1,7 +1,6 @@
 /** A pool as `kelp pool ls` and the admin API show it. */
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
-import { layoutSettingsOf } from "../../cluster/map/erasure-layout.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import {
@@ -11,6 +10,7 @@ import {
   type PoolSettings,
   scalingOf,
 } from "../../cluster/map/pool-info.ts";
+import { layoutSettingsOf } from "../../cluster/map/pool-layout.ts";
 
 export interface PoolEntry
   extends Omit<PoolInfo, "hashpspool" | "objectHash">,
@@ -18,6 +18,8 @@ export interface PoolEntry
     Partial<ReturnType<typeof layoutSettingsOf>>,
     PoolScaling {
   readonly pool: PoolId;
+  /** Whether the size, min_size and rule of a replicated pool follow the hardware. */
+  readonly isAutomatic: boolean;
   readonly erasure?: ErasureProfile | undefined;
   /** Rule name, or undefined if no rule matches the pool. */
   readonly rule: string | undefined;
@@ -39,6 +41,7 @@ export function listPools(map: OsdMap): PoolEntry[] {
       ...scalingOf(map, id),
       ...layoutSettingsOf(map, id),
       rule,
+      isAutomatic: map.automaticPools.get(id) === true,
       erasure: erasureProfileOf(map, id),
     };
   });

@@ -386,6 +386,7 @@ const poolEntry = json.raw<PoolEntry & { readonly usage?: PoolDfRow | undefined 
   type: "object",
   properties: {
     ...settingSchemas,
+    isAutomatic: { type: "boolean" },
     pool: count,
     pgNum: count,
     pgpNum: count,

@@ -75,7 +75,7 @@ import {
   deleteMetadata,
   type OsdDisks,
 } from "./disk-replacement.ts";
-import { describeShortfall, growPools, planMonitors, REDUNDANCY } from "./growth.ts";
+import { describeShortfall, planMonitors, removeLegacyPoolSize } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
 
@@ -100,7 +100,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   /** Both are undefined until they are first read, and on a host without the cluster key. */
   #hosts: Hosts | undefined;
   #running: ReadonlySet<string> | undefined;
-  #replicas = 0;
+  #hasCheckedPoolSize = false;
   #isClosing = false;
 
   constructor(options: HostAgentOptions) {
@@ -361,23 +361,21 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
 
   async #reconcile(): Promise<undefined> {
     const isExternal = this.layout.member.externalTls !== undefined;
-    // The pools must grow even while a membership change keeps failing.
-    await this.#reconcilePools(
+    await this.#reconcileCluster(
       isExternal ? undefined : this.layout.member.coordinator.split(",").length,
     );
     if (!isExternal) await this.#reconcileMonitors();
   }
 
-  /** Grows the pools and reports TOO_FEW_HOSTS. Only the running agent with the lowest ID acts. */
-  async #reconcilePools(monitors: number | undefined): Promise<void> {
+  /** Converts old settings and reports TOO_FEW_HOSTS. Only the running agent with the lowest ID acts. */
+  async #reconcileCluster(monitors: number | undefined): Promise<void> {
     const [hosts, running] = [this.#hosts, this.#running];
     if (hosts === undefined || running === undefined) return;
     const ids = [...hosts].flatMap(([name, { id }]) => (running.has(name) ? [id] : []));
     if (Math.min(...ids) !== this.layout.member.id) return this.#alert.clear();
-    if (this.#replicas < REDUNDANCY) {
-      this.#replicas = await growPools({ client: this.#client, keyring: this.options.keyring });
-    }
-    const details = describeShortfall(hosts, this.#replicas, monitors);
+    if (!this.#hasCheckedPoolSize) await removeLegacyPoolSize(this.#client);
+    this.#hasCheckedPoolSize = true;
+    const details = monitors === undefined ? [] : describeShortfall(hosts, monitors);
     if (details.length === 0) this.#alert.clear();
     else this.#alert.raise({ code: "TOO_FEW_HOSTS", count: details.length, details });
   }

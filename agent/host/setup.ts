@@ -83,7 +83,6 @@ import { bootstrapCluster } from "../local/bootstrap.ts";
 import { SNAPSHOTS } from "../local/local-cluster.ts";
 import { admitHost } from "./admission.ts";
 import type { OsdDisks } from "./disk-replacement.ts";
-import { POOL_SIZE_SETTING } from "./growth.ts";
 import { installOsd } from "./host-agent.ts";
 import { findOwnAddress, requestJoin } from "./join-client.ts";
 import {
@@ -110,6 +109,8 @@ export interface SetupOptions {
   /** False declines that role. */
   readonly nbd?: boolean | undefined;
   readonly nfs?: boolean | undefined;
+  /** Declines every role but the monitor. */
+  readonly witness?: boolean | undefined;
   readonly notify: (text: string) => void;
 }
 
@@ -251,7 +252,7 @@ async function admitFirstHost(
   try {
     if (externalTls === undefined) await start();
     return await withSession({ coordinator, keyring }, async (client) => {
-      const settings = [{ ...POOL_SIZE_SETTING, text: "1" }, ...(externalTls ? [] : SNAPSHOTS)];
+      const settings = externalTls ? [] : SNAPSHOTS;
       const erasure = profile && formatProfile(profile);
       await bootstrapCluster(client, { id: layout.cluster, keyring, erasure, settings });
       await ensurePath(client, HOSTS_PATH);
@@ -274,7 +275,11 @@ async function planSetup(
   options: SetupOptions & Pick<FirstHostOptions, "address" | "coordinator">,
 ): Promise<SetupPlan> {
   const { directory, notify, address, disk: paths = [] } = options;
-  const roles = acceptRoles(offered, options);
+  const roles = acceptRoles(offered, options).filter(
+    (role) => !options.witness || role === "monitor",
+  );
+  if (options.witness && roles.length === 0)
+    throw usageError("a witness needs the monitor role; run kelp token create --roles monitor");
   const name = options.name ?? hostname().toLowerCase().split(".")[0] ?? "";
   if (!isHostName(name)) {
     const rule = 'up to 40 lower-case letters, digits and "-"';
@@ -436,6 +441,7 @@ async function requireSameHost(layout: JoinedLayout, options: SetupOptions): Pro
   const paths = (options.disk ?? []).map((path) => realpath(path).catch(() => path));
   const { metadataDisk } = options;
   const isSame =
+    (!options.witness || daemons.every((each) => definitionOf(each.name).role === undefined)) &&
     (metadataDisk === undefined ||
       listMetadataDisks(layout).includes(await realpath(metadataDisk).catch(() => metadataDisk))) &&
     Object.entries(current).every(

@@ -14,7 +14,6 @@ import type { ControllerAccess } from "../../cluster/coordination/client-messeng
 import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
-import { parseProfile } from "../../cluster/erasure/profile.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import {
   createKeyPair,
@@ -33,7 +32,6 @@ import { saveCredential } from "../layout/data-directory.ts";
 import { credentialPath, idOf, kindOf, type Layout, tlsDirectory } from "../layout/layout.ts";
 
 const USER = "default";
-const DEFAULT_REPLICAS = 3;
 
 const TABLES = { controller: controllerConfig, osd: osdConfig };
 
@@ -45,30 +43,19 @@ export interface InitialSetting {
 
 /**
  * Settings for interactive use: recovery starts after 20 seconds instead of 10 minutes and keeps a
- * minimum bandwidth under client load. With fewer than three hosts the pool size is reduced,
- * because PGs could otherwise never become clean. With two parity fragments it is raised, so that the
- * bucket index also stays available without two OSDs.
+ * minimum bandwidth under client load.
  */
-function localSettings(hostCount: number, erasure = ""): InitialSetting[] {
-  const needsFour = (parseProfile(erasure)?.m ?? 0) >= 2 && hostCount > 4;
-  const size = {
-    who: "controller",
-    name: "pool-default-size",
-    text: `${needsFour ? 4 : hostCount}`,
-  } as const;
-  return [
-    { who: "controller", name: "down-out-interval", text: "20s" },
-    { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" },
-    ...(needsFour || hostCount < DEFAULT_REPLICAS ? [size] : []),
-  ];
-}
+const LOCAL_SETTINGS: readonly InitialSetting[] = [
+  { who: "controller", name: "down-out-interval", text: "20s" },
+  { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" },
+];
 
 export interface BootstrapOptions {
   /** Cluster ID, used only if the cluster is new. */
   readonly id: string;
   readonly keyring: Keyring;
-  /** The number of simulated hosts. If undefined, the local defaults are not applied. */
-  readonly hostCount?: number;
+  /** Applies the defaults for interactive use. */
+  readonly isLocal?: boolean;
   /** The profile of the S3 data pool, such as "4+2". By default, the pool is replicated. */
   readonly erasure?: string | undefined;
   /** Applied in addition to the local defaults. */
@@ -80,10 +67,10 @@ export interface BootstrapOptions {
 /** Idempotent. Resolves with the default user's access key. */
 export async function bootstrapCluster(
   client: ZooKeeperClient,
-  { id, keyring, hostCount, erasure, settings = [], key }: BootstrapOptions,
+  { id, keyring, isLocal, erasure, settings = [], key }: BootstrapOptions,
 ): Promise<KeyHolder> {
-  // Store the settings first, or a waiting gateway could create its pools with the wrong size.
-  const defaults = hostCount === undefined ? [] : localSettings(hostCount, erasure);
+  // Store the settings first, or a waiting gateway could create its pools with the wrong profile.
+  const defaults = isLocal ? [...LOCAL_SETTINGS] : [];
   if (erasure) defaults.push({ who: "controller", name: "gateway-data-erasure", text: erasure });
   const prepare = () => applySettings(client, [...defaults, ...settings]);
   const { type } = await initCluster(client, { id, wallMs: Date.now(), prepare });

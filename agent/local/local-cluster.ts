@@ -19,6 +19,7 @@ import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { AUTH_PATH } from "../../gateway/swift/route.ts";
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import {
@@ -34,7 +35,6 @@ import { caPath, daemonsOf, kindOf, type Layout, osdsOf } from "../layout/layout
 import type { Supervisor } from "../supervisor/supervisor.ts";
 import type { LocalAgent } from "./agent.ts";
 import { bootstrapCluster, reconcileCredentials } from "./bootstrap.ts";
-import { hostCount } from "./local-layout.ts";
 import { ensureBucket, type Presets } from "./presets.ts";
 
 /**
@@ -157,13 +157,13 @@ export class LocalCluster {
     Promise.all(startups).catch(abort);
     const deferred = daemons.filter(({ name }) => {
       const { role, isOptional } = definitionOf(name);
-      return isOptional || (layout.tls && role !== undefined);
+      return isOptional || role === "gateway" || (layout.tls && role !== undefined);
     });
     for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
     const access = { client: this.#zookeeper, keyring };
     await access.client.connected();
     const { erasure } = layout;
-    const options = { keyring, hostCount: hostCount(layout), erasure, settings: SNAPSHOTS };
+    const options = { keyring, isLocal: true, erasure, settings: SNAPSHOTS };
     const key = await bootstrapCluster(access.client, {
       id: layout.cluster,
       key: presets?.key,
@@ -171,7 +171,12 @@ export class LocalCluster {
     });
     if (layout.tls) await saveCredential(directory, "ca", await keyring.exportAuthorities());
     await withDirectoryErrors(directory, () => reconcileCredentials(access, directory, layout));
-    for (const daemon of deferred) supervisor.run(daemon);
+    for (const daemon of deferred) if (kindOf(daemon.name) !== "gateway") supervisor.run(daemon);
+    // The first gateway creates the pools, with the redundancy that the running OSDs allow.
+    if ((await readRecordedPools(access.client)) === undefined) {
+      await Promise.all(startups.filter((_, at) => kindOf(daemons[at]?.name ?? "") === "osd"));
+    }
+    for (const daemon of deferred) if (kindOf(daemon.name) === "gateway") supervisor.run(daemon);
     agent.register(access.client);
     await Promise.all(startups);
     for (const bucket of presets?.buckets ?? []) {

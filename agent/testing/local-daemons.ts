@@ -23,7 +23,6 @@ import type { ObjectStore } from "../../osd/store/object-store.ts";
 import { SESSION_MS } from "../layout/daemons.ts";
 import { LOOPBACK, osdsOf } from "../layout/layout.ts";
 import { bootstrapCluster } from "../local/bootstrap.ts";
-import { hostCount } from "../local/local-layout.ts";
 import { KillableMachine } from "./killable-machine.ts";
 import type { ClusterStorage } from "./storage.ts";
 
@@ -114,7 +113,7 @@ export class LocalDaemons {
     const user = await bootstrapCluster(this.#zookeeper, {
       id: layout.cluster,
       keyring,
-      hostCount: hostCount(layout),
+      isLocal: true,
       settings: SETTINGS,
     });
     const clientOptions = this.#clientOptions();

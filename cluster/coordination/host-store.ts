@@ -45,7 +45,7 @@ const hostTotals = versioned(
   1,
   record({
     lastId: u32,
-    /** The size that the built-in pools have been given. It grows to 3 as hosts join. */
+    /** The pool-default-size that an earlier build has set, or 0. */
     replicas: u32,
   }),
 );
@@ -70,7 +70,7 @@ export async function readJoinedHosts(client: ZooKeeperClient): Promise<Hosts> {
 export async function readHostTotals(client: ZooKeeperClient): Promise<StoredTotals> {
   await client.sync(HOSTS_PATH);
   const { data, stat } = await client.getData(HOSTS_PATH);
-  const totals = data.byteLength === 0 ? { lastId: 0, replicas: 1 } : decode(hostTotals, data);
+  const totals = data.byteLength === 0 ? { lastId: 0, replicas: 0 } : decode(hostTotals, data);
   return { ...totals, version: stat.version };
 }
 

@@ -5,7 +5,7 @@ import { type OsdId, osdId, type PoolId } from "../base/ids.ts";
 import type { OsdMap } from "./osd-map.ts";
 import type { PlacementMap, PlacementOsd } from "./placement.ts";
 import { CrushMapper, Placement } from "./placement.ts";
-import { type PlacementPool, ruleIdOf } from "./pool.ts";
+import { isGeneratedReplicatedRule, type PlacementPool, ruleIdOf } from "./pool.ts";
 import { placementPool } from "./pool-info.ts";
 
 const ABSENT: PlacementOsd = { exists: false, up: false, weight: 0, primaryAffinity: 0 };
@@ -40,7 +40,10 @@ export function placementMapOf(map: OsdMap): PlacementMap {
 export function placementPoolOf(map: OsdMap, id: PoolId): PlacementPool | undefined {
   const [info, settings] = [map.pools.get(id), map.poolSettings.get(id)];
   const pool = info && settings && placementPool(id, info, settings);
-  return pool && map.erasureProfiles.has(id) ? { hasStickyPositions: true, ...pool } : pool;
+  if (pool === undefined) return undefined;
+  if (map.erasureProfiles.has(id)) return { hasStickyPositions: true, fillsHoles: true, ...pool };
+  const rule = map.crush.rules[ruleIdOf(map.crush, pool) ?? -1];
+  return rule && isGeneratedReplicatedRule(rule) ? { fillsHoles: true, ...pool } : pool;
 }
 
 /** The ID of the CRUSH rule that the pool uses. Undefined if the pool or rule does not exist. */

@@ -7,6 +7,7 @@ import { MAX_BUCKETS } from "../../crush/map/limits.ts";
 import { type CrushMap, NONE } from "../../crush/map/types.ts";
 import { osdId } from "../base/ids.ts";
 import {
+  bool,
   type Codec,
   checked,
   f64,
@@ -167,6 +168,11 @@ export const SECTIONS: readonly Section[] = [
     id: 24,
     name: "erasure profile of pool",
     ...keyedEntries(poolIdCodec, erasureProfileCodec),
+  }),
+  field("automaticPools", NOT_UNDOABLE, {
+    id: 25,
+    name: "automatic size of pool",
+    ...keyedEntries(poolIdCodec, bool),
   }),
   field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleEntry(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),

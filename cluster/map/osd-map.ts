@@ -80,6 +80,11 @@ export interface OsdMap {
   readonly checkedLostPgs: OsdMap["lostPgs"];
   /** Metadata and erasure-coded pools whose rule an operator has chosen, and the controller keeps. */
   readonly pinnedPools: ReadonlySet<PoolId>;
+  /**
+   * True for a replicated pool whose size, min_size and rule follow the hardware (invariant C21).
+   * A built-in pool has no entry only if an earlier build created it.
+   */
+  readonly automaticPools: ReadonlyMap<PoolId, boolean>;
   /** Blocklisted client addresses, with their wall-clock expiry times. */
   readonly blocklist: ReadonlyMap<string, number>;
 }
@@ -124,5 +129,6 @@ export const BLANK_MAP: OsdMap = {
   lostPgs: EMPTY,
   checkedLostPgs: EMPTY,
   pinnedPools: new Set(),
+  automaticPools: EMPTY,
   blocklist: EMPTY,
 };

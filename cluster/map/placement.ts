@@ -8,6 +8,7 @@
  *
  * Pools with sticky positions differ from Ceph's erasure-coded pools: the holes of the raw mapping
  * are filled where possible, the first OSD is the primary, and pg_temp has no holes.
+ * The replicated rules that the controller generates have their holes filled too.
  */
 
 import { type ChooseArgs, type CrushMap, chooseArgsFor, NONE } from "../../crush/map/types.ts";
@@ -184,9 +185,10 @@ export class Placement {
     const mapper = this.map.crush.forPool(pool.id);
     const list = mapper.doRule(ruleId, x, pool.size, this.#weights) as OsdOrNone[];
     const osds = filterOsds(pool, list, this.#exists);
-    if (pool.hasStickyPositions && (osds.length < pool.size || osds.includes(NONE))) {
+    if (pool.fillsHoles && (osds.length < pool.size || osds.includes(NONE))) {
       const [block, ...others] = this.constraintsOf(pool.id)?.blocks ?? [];
       if (block !== undefined && others.length === 0) fillHoles(osds, block, x);
+      return filterOsds(pool, osds, this.#exists);
     }
     return osds;
   }

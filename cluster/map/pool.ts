@@ -1,6 +1,6 @@
 /** Maps an object name to its PG, and a PG to its CRUSH input (Ceph's pg_pool_t). */
 
-import { type CrushMap, RULE_TYPE } from "../../crush/map/types.ts";
+import { type CrushMap, OPCODE, RULE_TYPE, type Rule } from "../../crush/map/types.ts";
 import { hash2, hashString } from "../../crush/mapper/hash.ts";
 import { utf8 } from "../base/bytes.ts";
 import type { PoolId } from "../base/ids.ts";
@@ -18,6 +18,8 @@ export interface PlacementPool {
    * of a mapping is only a hint.
    */
   readonly hasStickyPositions?: true;
+  /** Set if the positions that CRUSH leaves empty are filled, which Ceph does not do. */
+  readonly fillsHoles?: true;
   /** The number of replicas, or of data plus coding shards. */
   readonly size: number;
   readonly pgNum: number;
@@ -128,4 +130,14 @@ export function ruleIdOf(map: CrushMap, pool: PlacementPool): number | undefined
       pool.size <= rule.maxSize,
   );
   return id < 0 ? undefined : id;
+}
+
+/** The controller derives replicated rules with the same `indep` steps as erasure rules. */
+export function isGeneratedReplicatedRule({ type, steps }: Rule): boolean {
+  const isIndep = (op: number) => op === OPCODE.chooseIndep || op === OPCODE.chooseleafIndep;
+  return (
+    type === RULE_TYPE.replicated &&
+    steps[0]?.op === OPCODE.setChooseleafTries &&
+    steps.some(({ op }) => isIndep(op))
+  );
 }

@@ -56,7 +56,8 @@ const COMMANDS = {
   /** `osd` defaults to the lowest free ID. */
   osdNew: { id: 1, body: record({ uuid: str, osd: optional(osdIdCodec) }) },
   osdIn: { id: 2, body: record({ osds }) },
-  osdOut: { id: 3, body: record({ osds }) },
+  /** `reduceRedundancy` also fits the automatic pools to the OSDs that remain in. */
+  osdOut: { id: 3, body: record({ osds, reduceRedundancy: optional(bool) }) },
   osdDown: { id: 4, body: record({ osds }) },
   osdReweight: { id: 5, body: record({ osd: osdIdCodec, weight: f64 }) },
   osdPrimaryAffinity: { id: 6, body: record({ osd: osdIdCodec, affinity: f64 }) },

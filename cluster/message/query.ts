@@ -223,6 +223,8 @@ const monitorStatus = record({ name: str, isInQuorum: bool, isLeader: bool });
 export type MonitorStatus = TypeOf<typeof monitorStatus>;
 const monitors = list(monitorStatus, { max: MAX_LISTED_MONITORS });
 
+const tolerance = record({ hosts: u32, disks: u32 });
+
 export const clusterStatus = record({
   clusterId: str,
   epoch: epochCodec,
@@ -241,6 +243,11 @@ export const clusterStatus = record({
     upChangedAgoMs: optional(u53),
     inChangedAgoMs: optional(u53),
   }),
+  /**
+   * The simultaneous failures after which reads and writes continue, and after which all data still
+   * exists. Undefined while any PG is inactive.
+   */
+  tolerance: optional(record({ service: tolerance, data: tolerance })),
   poolCount: u32,
   /** `degraded` counts the pool's missing fragments, which the cluster's total includes. */
   erasurePools: list(

@@ -20,6 +20,7 @@ import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../cluster/map/osd-map-placement.ts";
 import { type ControllerMessage, controllerRegistry } from "../../cluster/message/controller.ts";
+import type { OsdStat } from "../../cluster/message/osd-report.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -191,12 +192,13 @@ export class KelpCluster {
   }
 
   /** Sends healthy statistics from every up OSD: each PG is clean and holds one 1 MiB object. */
-  async reportStats(): Promise<void> {
+  async reportStats(overrides: Record<number, Partial<OsdStat>> = {}): Promise<void> {
     const { map } = this;
-    const stat = osdStat({ totalBytes: 10 * GIB, usedBytes: GIB, wallMs: Date.now() });
+    const healthy = { totalBytes: 10 * GIB, usedBytes: GIB, wallMs: Date.now() };
     const reports = fullReports(map, () => ({ objects: 1, bytes: 2 ** 20, lastClean: map.epoch }));
     for (const [osd, { up }] of map.osds) {
       const pgs = reports.find((osdReport) => osdReport.osd === osd)?.pgs ?? [];
+      const stat = osdStat({ ...healthy, ...overrides[osd] });
       if (up) await this.#sendAs(osd, { type: "stats", ...report(map, osd, { pgs, stat }) });
     }
   }

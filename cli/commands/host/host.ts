@@ -52,12 +52,14 @@ export function registerHost(program: Command): void {
   addChangeOptions(subcommand(host, "drain", "move all data off a host, and wait until it is done"))
     .argument("<host>", "host name")
     .option("--cancel", "mark the host's OSDs in again")
+    .option("--reduce-redundancy", "fit the pools to the remaining hosts, if they are too few")
     .action(async (host, flags) => {
       if (flags.cancel) return await changeHost(cancelDrain)(host, flags);
+      const input = { host, reduceRedundancy: flags.reduceRedundancy };
       if (flags.dryRun)
-        return await printDryRun(flags, await performDryRun(flags, drainHost, { host }));
+        return await printDryRun(flags, await performDryRun(flags, drainHost, input));
       const result = await withInterrupt(flags, async (context) => {
-        const { osds } = await runOperation(context, drainHost, { host });
+        const { osds } = await runOperation(context, drainHost, input);
         process.stderr.write(`draining ${host}; to cancel, run kelp host drain ${host} --cancel\n`);
         await waitUntilDrained(context, osds, host);
         return { host, osds, text: `host ${host} is drained; its OSDs are safe to destroy` };
@@ -95,9 +97,14 @@ function registerHostRemove(host: Command): void {
     .argument("<host>", "name of the host")
     .option("--dry-run", "check that the host can be removed, without changing anything")
     .option("--timeout <duration>", "how long to wait for recovery (default: 24h)", parseDuration)
+    .option("--reduce-redundancy", "fit the pools to the remaining hosts, if they are too few")
     .addHelpText("after", REMOVE_HELP)
     .action(async (name, flags) => {
-      const input = { host: name, timeoutMs: flags.timeout };
+      const input = {
+        host: name,
+        timeoutMs: flags.timeout,
+        reduceRedundancy: flags.reduceRedundancy,
+      };
       const { keepsKey, ...result } = await withInterrupt(
         { ...flags, timeout: SETTLE_TIMEOUT_MS },
         (context) =>

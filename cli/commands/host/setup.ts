@@ -1,7 +1,7 @@
 /** `kelp bootstrap` and `kelp join`: make this machine a host of a new or an existing cluster. */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { createJoinToken } from "../../../admin/operations/credentials.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { listPools } from "../../../admin/view/pools.ts";
@@ -116,6 +116,12 @@ export function registerJoin(program: Command): void {
     )
     .argument("[token]", `from kelp bootstrap or kelp token create (default: $${TOKEN_VARIABLE})`)
     .option("--token-file <path>", "read the token from a file")
+    .addOption(
+      new Option(
+        "--witness",
+        "run only a monitor, as the tie-breaker between two storage hosts",
+      ).conflicts(["disk", "metadataDisk", "port"]),
+    )
     .option(
       "--address <ip>",
       "address of this host (default: the one that routes to the cluster)",
@@ -203,8 +209,6 @@ function describeRequirements({ k, m }: ErasureProfile): string[] {
     `${k + m} disks; uploads over 16 KiB fail while there are fewer than ${k + 1}.`,
     `  reading with one host down  ${hostsFor(m)}`,
     `  writing with one host down  ${m > 1 ? hostsFor(m - 1) : "is not possible, nor with one disk down"}`,
-    "The bucket index has one replica per host. Until another host joins, the loss",
-    "of one disk therefore loses objects, despite the parity.",
     "",
   ];
 }
@@ -242,8 +246,8 @@ async function printSummary(
     `  ${dashboard}`,
     "",
     ...(flags.erasure ? describeRequirements(flags.erasure) : []),
-    "Run this on two more hosts, for three replicas. Keep the token secret: it",
-    "yields the cluster key. It works for two hosts, within 24 hours.",
+    "To survive the loss of a host, run this on two more. Keep the token secret:",
+    "it yields the cluster key. It works for two hosts, within 24 hours.",
     `  ${paint("strong", `kelp join ${token} --disk DIR${flags.systemd ? " --systemd" : ""}`)}`,
     "",
     "To give clients one name and address for all hosts, use kelp endpoint set.",

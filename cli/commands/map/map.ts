@@ -34,6 +34,7 @@ export function toMapJson(map: OsdMap): object {
     pools: listPools(map),
     erasureProfiles: Object.fromEntries(map.erasureProfiles),
     pinnedPools: [...map.pinnedPools],
+    automaticPools: Object.fromEntries(map.automaticPools),
     pgUpmap: pgTableToJson(map.pgUpmap, "osds"),
     pgUpmapItems: pgTableToJson(map.pgUpmapItems, "items"),
     pgTemp: pgTableToJson(map.pgTemp, "osds"),

@@ -258,17 +258,21 @@ function registerOsdRemove(osd: Command): void {
   addChangeOptions(subcommand(osd, "rm", "permanently remove an OSD that is safe to destroy"))
     .argument("<osd>", OSD, parseOsd)
     .option("--drain", "first mark the OSD out and wait for its data to migrate")
+    .option("--reduce-redundancy", "with --drain, fit the pools to the remaining OSDs")
     .addHelpText(
       "after",
       "\nIf an agent runs the OSD, this also kills the process and deletes its data.",
     )
-    .action(async (id, { drain, ...flags }) =>
+    .action(async (id, { drain, reduceRedundancy, ...flags }) =>
       flags.dryRun
-        ? printDryRun(flags, await performDryRun(flags, removeOsd, { osd: id, drain }))
+        ? printDryRun(
+            flags,
+            await performDryRun(flags, removeOsd, { osd: id, drain, reduceRedundancy }),
+          )
         : printResult(
             flags,
             await withInterrupt(flags, (context) =>
-              runOperation(context, removeOsd, { osd: id, drain }),
+              runOperation(context, removeOsd, { osd: id, drain, reduceRedundancy }),
             ),
           ),
     );

@@ -35,6 +35,8 @@ type Fields<Name extends "poolSet" | "poolScale"> = Omit<
 interface PoolSetting {
   readonly description: string;
   readonly isErasureOnly?: true;
+  /** How to change a read-only setting. */
+  readonly advice?: string;
   /** Undefined for a read-only setting. */
   parse?(text: string): Fields<"poolSet"> | { readonly scaling: Fields<"poolScale"> };
   read(pool: PoolEntry): string | number | boolean | undefined;
@@ -43,17 +45,23 @@ interface PoolSetting {
 /** The settings of `kelp pool info` and `set`, under their Ceph names. */
 export const POOL_SETTINGS: Readonly<Record<string, PoolSetting>> = {
   size: {
-    description: "number of replicas",
-    parse: (text) => ({ size: parseCount(text) }),
+    description: "number of replicas, or auto to follow the hardware",
+    parse: (text) => (text === "auto" ? { rule: text } : { size: parseCount(text) }),
     read: ({ size }) => size,
   },
   min_size: {
     description: "minimum number of replicas required to serve I/O",
-    parse: (text) => ({ minSize: parseCount(text) }),
+    parse: (text) => (text === "auto" ? { rule: text } : { minSize: parseCount(text) }),
     read: ({ minSize }) => minSize,
+  },
+  redundancy: {
+    description: "auto if size, min_size and crush_rule follow the hardware",
+    read: ({ isAutomatic }) => (isAutomatic ? "auto" : "fixed"),
+    advice: "set size to a number or to auto",
   },
   erasure: {
     description: "data and parity fragments",
+    advice: "create another pool and use kelp bucket convert",
     isErasureOnly: true,
     read: ({ erasure }) => erasure && formatProfile(erasure),
   },
@@ -205,11 +213,7 @@ function registerCreate(pool: Command): void {
       "initial number of PGs, ideally a power of two (default: 32)",
       parsePositive,
     )
-    .option(
-      "--size <n>",
-      "number of replicas (default: the pool-default-size setting, initially 3)",
-      parsePositive,
-    )
+    .option("--size <n>", "number of replicas (default: follows the hardware)", parsePositive)
     .option("--min-size <n>", "minimum number of replicas required to serve I/O", parsePositive)
     .option(
       "--erasure <k+m>",
@@ -271,9 +275,7 @@ function registerSettings(pool: Command): void {
     .action((name, setting, text, flags) => {
       const change = requirePoolSetting(setting).parse?.(text);
       if (change === undefined) {
-        const advice = requirePoolSetting(setting).isErasureOnly
-          ? "create another pool and use kelp bucket convert"
-          : "it follows pg_num";
+        const { advice = "it follows pg_num" } = requirePoolSetting(setting);
         throw usageError(`${setting} is read-only; ${advice}`);
       }
       if ("scaling" in change) {

@@ -29,6 +29,7 @@ import {
   type PgKinds,
   type PgStateName,
 } from "../../../cluster/map/pg-state.ts";
+import { describeTolerance } from "../../../cluster/map/tolerance.ts";
 import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/message/query.ts";
 import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/health/health-codes.ts";
 import {
@@ -208,6 +209,7 @@ export function formatStatus(
       ["data", [formatData(status, paint)]],
       ["free", status.usable ? [`${formatBytes(status.usable.bytes)} usable`] : []],
       ["erasure", formatErasurePools(status, columns - NAME_WIDTH, paint)],
+      ["tolerance", status.pgCount > 0 ? describeTolerance(status.tolerance) : []],
       ["client", [formatClientIo(status)]],
       ["pgs", formatPgBar(countPgKinds(status.pgStates), barWidth(columns), paint)],
       ["progress", formatRecovery(status, osds, columns - NAME_WIDTH, paint)],

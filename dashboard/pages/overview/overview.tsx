@@ -8,6 +8,7 @@ import {
   formatPercent,
   formatQuantity,
 } from "../../../cluster/base/format.ts";
+import { describeTolerance } from "../../../cluster/map/tolerance.ts";
 import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
 import { capitalize, isReadOnly, path, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
@@ -169,7 +170,7 @@ function Step(props: { title: string; text: string; children: ComponentChildren 
 }
 
 function HealthCard() {
-  const health = useStore(live.status)?.health;
+  const { health, tolerance } = useStore(live.status) ?? {};
   const isStale = useStore(staleness) !== undefined;
   if (health === undefined) return <Loading />;
   const { label, tone: currentTone } = HEALTH[health.status];
@@ -181,6 +182,7 @@ function HealthCard() {
         <div>
           <h2>{isStale ? `Last known health: ${label}` : label}</h2>
           <p class="muted">{summarize(health)}</p>
+          <p class="muted">Failure tolerance: {describeTolerance(tolerance).join("; ")}.</p>
         </div>
         <a class="button" href={linkTo("cluster")}>
           View cluster

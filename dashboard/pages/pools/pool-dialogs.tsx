@@ -41,7 +41,14 @@ function useReplicationFields(rules: readonly string[], pool?: Pool) {
   const fields = (
     <>
       <div class="fields">
-        <Field label="Replicas (size)" hint="Copies of each object.">
+        <Field
+          label="Replicas (size)"
+          hint={
+            pool?.isAutomatic
+              ? "Follows the hardware until you change it."
+              : "Copies of each object."
+          }
+        >
           <input
             type="number"
             min={1}
@@ -69,6 +76,9 @@ function useReplicationFields(rules: readonly string[], pool?: Pool) {
       <Field label="CRUSH rule" hint="Decides which OSDs may hold the copies.">
         <select {...ruleInput}>
           {pool?.rule === undefined && <option value="">Default</option>}
+          {pool?.isAutomatic === false && (
+            <option value="auto">Automatic, including the size</option>
+          )}
           {rules.map((name) => (
             <option key={name} value={name}>
               {name}

@@ -7,12 +7,10 @@
 
 import { hasSameContent } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import type { PgId } from "../../../cluster/map/pg-id.ts";
-import { withoutPgEntries } from "../../../cluster/map/pg-table.ts";
 import { validateMap } from "../../../cluster/map/validate.ts";
 import type { Command, CommandName, CommandOf } from "../../../cluster/message/command.ts";
 import { rejected } from "../edit/edit.ts";
-import { pinChosenRules } from "../edit/ssd-rules.ts";
+import { recordOverrides } from "../edit/pool-overrides.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import {
   crushCreateRule,
@@ -36,6 +34,7 @@ import {
 import { featureEnable } from "./features.ts";
 import { blocklistAdd, blocklistRemove, flagSet, flagUnset, ratiosSet } from "./flags.ts";
 import { formatList } from "./format.ts";
+import { dropOversizedMappings } from "./layout-rules.ts";
 import { maintenanceEnter, maintenanceExit } from "./maintenance.ts";
 import { osdDestroy, osdLost, osdNew, osdPurge } from "./osd-lifecycle.ts";
 import { osdDown, osdIn, osdOut, osdPrimaryAffinity, osdReweight } from "./osd-marks.ts";
@@ -55,19 +54,6 @@ import { poolCreate, poolDelete, poolRename, poolSet } from "./pool.ts";
 import { findPoolHazards } from "./pool-hazards.ts";
 import { poolScale } from "./pool-scale.ts";
 import { undoEpoch } from "./undo-epoch.ts";
-
-/**
- * Drops the upmaps and pg_temp entries that list more OSDs than their pool's size, as happens after
- * the size is lowered.
- */
-export function dropOversizedMappings(map: OsdMap): OsdMap {
-  const isOversized = (osds: readonly number[], { pool }: PgId): boolean =>
-    osds.length > (map.poolSettings.get(pool)?.size ?? 0);
-  const pgUpmap = withoutPgEntries(map.pgUpmap, isOversized);
-  const pgTemp = withoutPgEntries(map.pgTemp, isOversized);
-  if (pgUpmap === map.pgUpmap && pgTemp === map.pgTemp) return map;
-  return { ...map, pgUpmap, pgTemp };
-}
 
 type Handler<Name extends CommandName> = (
   pending: OsdMap,
@@ -137,14 +123,17 @@ export function applyCommand(
   const handler = HANDLERS[command.type] as Handler<CommandName>;
   const result = handler(pending, command, context);
   if (result.type === "rejected") return result;
-  const edited = pinChosenRules(pending, result.map, command);
+  const edited = recordOverrides(pending, result.map, command);
   if (edited === pending) return result;
   const map = dropOversizedMappings(edited);
   const problems = findNewProblems(pending, map);
   if (problems.length > 0)
     return rejected("INVALID", `the resulting map would be invalid: ${formatList(problems)}`);
   // A purge removes an OSD that is already down, and has its own confirmation.
-  const hazards = context.force || command.type === "osdPurge" ? [] : findPoolHazards(pending, map);
+  const hazards =
+    context.force || command.type === "osdPurge"
+      ? []
+      : findPoolHazards(pending, map, context.stats);
   if (hazards.length > 0) {
     return rejected(
       "UNSAFE",

@@ -17,6 +17,7 @@ export interface PgReport {
   readonly acting: readonly OsdId[];
   /** The primary's map epoch at the time of the report. */
   readonly epoch: Epoch;
+  readonly objects?: number;
   readonly lastClean?: Epoch;
   /** How long the PG has been stale or inactive. */
   readonly unsettledMs?: number | undefined;
@@ -35,7 +36,7 @@ export interface PgReports {
 
 /** Values from the central configuration. */
 export interface CommandSettings {
-  readonly poolDefaultSize: number;
+  readonly poolDefaultSize?: number | undefined;
   readonly poolDefaultRule?: string | undefined;
   readonly gatewayDataErasure?: ErasureProfile | undefined;
   readonly poolDeleteAllowed: boolean;

@@ -5,9 +5,10 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
-import type { CommandResult } from "./command-context.ts";
+import type { CommandContext, CommandResult } from "./command-context.ts";
 import { isOrAre, isRejection, osdNames } from "./format.ts";
 import { findOsds, type OsdState, withOsdStates } from "./lookup.ts";
+import { shrinkPools } from "./replication.ts";
 
 interface OsdUpdate {
   /** Returns the new state, or the same object if nothing needs to change. */
@@ -54,11 +55,16 @@ export function osdIn(pending: OsdMap, { osds }: CommandOf<"osdIn">): CommandRes
 }
 
 /** Unlike an automatic mark-out, this is not reverted when the OSD boots. */
-export function osdOut(pending: OsdMap, { osds }: CommandOf<"osdOut">): CommandResult {
-  return updateOsds(pending, osds, {
+export function osdOut(
+  pending: OsdMap,
+  { osds, reduceRedundancy }: CommandOf<"osdOut">,
+  { settings }: CommandContext,
+): CommandResult {
+  const result = updateOsds(pending, osds, {
     ...describeMarking("out"),
     apply: (state) => withWeight(state, 0),
   });
+  return reduceRedundancy && !isRejection(result) ? shrinkPools(result, settings) : result;
 }
 
 export function osdDown(pending: OsdMap, { osds }: CommandOf<"osdDown">): CommandResult {

@@ -16,6 +16,7 @@ import {
   FS_POOL_NAME,
   GATEWAY_APPLICATION,
 } from "../../../cluster/map/pool-info.ts";
+import type { PgReports } from "./command-context.ts";
 
 /** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
 export const MAX_SAMPLED_PGS = 256;
@@ -26,12 +27,13 @@ export const CATALOG_SERVICES = new Map([
 ]);
 
 /** Returns one description per affected pool. */
-export function findPoolHazards(before: OsdMap, after: OsdMap): string[] {
+export function findPoolHazards(before: OsdMap, after: OsdMap, stats: PgReports): string[] {
   return [...before.poolSettings.keys()].flatMap(
     (pool) =>
       checkGatewayPool(before, after, pool) ??
       checkCatalogPool(before, after, pool) ??
       checkPlacement(before, after, pool) ??
+      checkReplicas(before, after, pool, stats) ??
       [],
   );
 }
@@ -71,12 +73,36 @@ function checkPlacement(before: OsdMap, after: OsdMap, pool: PoolId): string | u
   if (settings === undefined) return undefined;
   if (after.crush === before.crush && settings === before.poolSettings.get(pool)) return undefined;
   const { name, minSize } = settings;
+  const oldMinSize = before.poolSettings.get(pool)?.minSize ?? 0;
   const sampled = Math.min(after.pools.get(pool)?.pgNum ?? 0, MAX_SAMPLED_PGS);
   for (let seed = 0; seed < sampled; seed++) {
     const count = countOsds(after, { pool, seed });
-    if (count >= minSize || count >= countOsds(before, { pool, seed })) continue;
+    if (count >= minSize) continue;
+    const oldCount = countOsds(before, { pool, seed });
+    if (oldCount < oldMinSize && count >= oldCount) continue;
     const osds = formatQuantity(count, "OSD");
     return `pool "${name}" would have PGs mapped to ${osds} (min_size is ${minSize})`;
+  }
+  return undefined;
+}
+
+/** A higher min_size blocks a PG until that many replicas have been backfilled (invariant C22). */
+function checkReplicas(
+  before: OsdMap,
+  after: OsdMap,
+  pool: PoolId,
+  stats: PgReports,
+): string | undefined {
+  const [old, settings] = [before.poolSettings.get(pool), after.poolSettings.get(pool)];
+  if (old === undefined || settings === undefined || settings.minSize <= old.minSize)
+    return undefined;
+  for (const { pg, acting, objects } of stats.reports()) {
+    if (pg.pool !== pool) continue;
+    // A PG that is known to be empty gets its new replicas at once.
+    const addedCount = objects === 0 ? Math.max(0, settings.size - old.size) : 0;
+    if (acting.length < old.minSize || acting.length + addedCount >= settings.minSize) continue;
+    const replicas = formatQuantity(acting.length, "replica");
+    return `pool "${old.name}" has PGs with ${replicas}, which min_size ${settings.minSize} would block; add replicas one at a time, and wait for recovery`;
   }
   return undefined;
 }

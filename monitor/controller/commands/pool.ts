@@ -31,18 +31,33 @@ import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { type CrushMap, RULE_TYPE } from "../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
-import { AUTOMATIC_RULE, pinChosenRules, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
+import {
+  AUTOMATIC_RULE,
+  isRelease,
+  recordOverrides,
+  SSD_RULE_SUFFIX,
+  withAutomatic,
+} from "../edit/pool-overrides.ts";
 import type { CommandContext, CommandResult, CommandSettings } from "./command-context.ts";
+import { formatChoices, isRejection } from "./format.ts";
 import {
   checkFilled,
   chooseLayout,
+  findTemplateId,
   type LayoutRequest,
-  withErasureRule,
   withLayout,
-} from "./erasure-rules.ts";
-import { formatChoices, isRejection } from "./format.ts";
+  withRule,
+} from "./layout-rules.ts";
 import { rejectUnknownRule } from "./lookup.ts";
 import { CATALOG_SERVICES } from "./pool-hazards.ts";
+import {
+  DEFAULT_SIZE,
+  fitPool,
+  minSizeOf,
+  planReplication,
+  releasePool,
+  surveyHardware,
+} from "./replication.ts";
 
 const MAX_POOL_NAME_LENGTH = 128;
 
@@ -135,14 +150,14 @@ export function poolCreate(
   { settings: config, force }: CommandContext,
 ): CommandResult {
   const { name, application, confirm, pgNum = DEFAULT_PG_NUM } = command;
-  const { erasure, size, minSize } = chooseRedundancy(command, config);
+  const { erasure, size, minSize, hardware } = chooseRedundancy(pending, command, config);
   const placedSize = erasure ? Math.min(size, countInOsds(pending)) : size;
   const error =
     checkPoolName(pending, name) ??
     checkApplication(application) ??
     checkCatalogTag(name, application) ??
     checkProfile(erasure, command) ??
-    checkSize(size, confirm) ??
+    checkSize(size, confirm || hardware !== undefined) ??
     checkPgNum(pending, { pgNum, addedCount: pgNum, size: placedSize }, config.pgsPerOsdMax);
   if (error !== undefined) return error;
   const id = poolId(pending.poolIdMax + 1);
@@ -177,7 +192,9 @@ export function poolCreate(
   const placement = { ...command, rule: command.rule ?? AUTOMATIC_RULE };
   // A new cluster creates the configured pool before its hosts have joined.
   const context = { settings: config, force: force || command.erasure === undefined };
-  const map = placePool(unplaced, { id, info, settings }, placement, context);
+  const fitted = hardware && fitPool(withAutomatic(unplaced, id, true), id, settings, hardware);
+  if (fitted?.type === "rejected") return fitted;
+  const map = fitted?.map ?? placePool(unplaced, { id, info, settings }, placement, context);
   if (isRejection(map)) return map;
   const hint = formatPgNumHint(pgNum);
   const redundancy = erasure ? `erasure coding ${formatProfile(erasure)}` : `size ${size}`;
@@ -188,10 +205,23 @@ export function poolCreate(
   };
 }
 
-function chooseRedundancy(command: CommandOf<"poolCreate">, config: CommandSettings) {
+/** `hardware` is set if the pool is automatic. */
+function chooseRedundancy(map: OsdMap, command: CommandOf<"poolCreate">, config: CommandSettings) {
   const isConfigured = command.name === GATEWAY_POOL_NAMES.data && command.size === undefined;
   const erasure = command.erasure ?? (isConfigured ? config.gatewayDataErasure : undefined);
-  const size = command.size ?? (erasure ? erasure.k + erasure.m : config.poolDefaultSize);
+  const rule = command.rule === AUTOMATIC_RULE ? undefined : command.rule;
+  const choice =
+    erasure ??
+    command.size ??
+    command.minSize ??
+    rule ??
+    config.poolDefaultSize ??
+    config.poolDefaultRule;
+  const hardware = choice === undefined ? surveyHardware(map, config) : undefined;
+  const plan = hardware && planReplication(hardware, command.name);
+  if (plan) return { size: plan.size, minSize: minSizeOf(plan), hardware };
+  const size =
+    command.size ?? (erasure ? erasure.k + erasure.m : (config.poolDefaultSize ?? DEFAULT_SIZE));
   const minSize = command.minSize ?? (erasure ? erasure.k + 1 : defaultMinSize(size));
   return { erasure, size, minSize };
 }
@@ -235,25 +265,13 @@ function placePool(
   if (profile === undefined || !(isAutomatic || hasLayout(request))) {
     const rule = chooseRuleset(map, name, placementPool(id, info, settings));
     if (typeof rule !== "number") return rule;
-    return finish((profile ? withErasureRule : withSettings)(map, id, { ...settings, rule }));
+    return finish((profile ? withRule : withSettings)(map, id, { ...settings, rule }));
   }
   const ruleId =
     request.rule === undefined ? poolRuleIdOf(map, id) : findTemplateId(map.crush, name);
   if (ruleId === undefined && name !== undefined) return rejectUnknownRule(map.crush, name);
   const layout = chooseLayout(map, profile, map.crush.rules[ruleId ?? -1], request);
   return isRejection(layout) ? layout : finish(withLayout(map, id, settings, layout));
-}
-
-/** The rule from which an erasure-coded pool's rule is derived: by default, the first replicated one. */
-function findTemplateId(
-  { rules, ruleNames }: CrushMap,
-  name: string | undefined,
-): number | undefined {
-  if (name !== undefined) return findIdByName(ruleNames, name);
-  return rules.findIndex(
-    (rule, id) =>
-      rule?.type === RULE_TYPE.replicated && !ruleNames.get(id)?.endsWith(SSD_RULE_SUFFIX),
-  );
 }
 
 /** Size 1 requires confirmation. */
@@ -356,7 +374,11 @@ export function poolSet(pending: OsdMap, command: PoolSet, context: PoolContext)
   }
   const settings = settingsAfter(pending, pool, command);
   if (isRejection(settings)) return settings;
-  const map = placePool(pending, { ...pool, settings }, command, context);
+  const isReleased = isRelease(command) && pool.info.type === "replicated";
+  const hardware = isReleased ? surveyHardware(pending, config) : undefined;
+  const map = hardware
+    ? releasePool(pending, pool.id, settings, { hardware, confirm: command.confirm })
+    : placePool(pending, { ...pool, settings }, command, context);
   if (isRejection(map)) return map;
   if (settings.size > pool.settings.size && pgsPerOsd(map) > config.pgsPerOsdMax) {
     const problem = `size ${settings.size} would mean ${Math.ceil(pgsPerOsd(map))} PGs per OSD`;
@@ -365,10 +387,11 @@ export function poolSet(pending: OsdMap, command: PoolSet, context: PoolContext)
   const values = fields
     .map((field) => `${settingName(field)} ${String(command[field])}`)
     .join(", ");
-  const changesPin = pinChosenRules(pending, pending, command) !== pending;
+  const suffix = hardware ? "; its size, min_size and rule follow the hardware" : "";
+  const changesPin = recordOverrides(pending, pending, command) !== pending;
   return isSameSettings(map.poolSettings.get(pool.id) ?? settings, pool.settings) && !changesPin
     ? edit(pending, `pool "${command.name}" already has ${values}`)
-    : edit(map, `set ${values} on pool "${command.name}"`);
+    : edit(map, `set ${values} on pool "${command.name}"${suffix}`);
 }
 
 const SETTABLE = [
@@ -467,6 +490,7 @@ function withoutPool(map: OsdMap, id: PoolId): OsdMap {
     poolSettings: withoutKey(map.poolSettings, id),
     poolScaling: withoutKey(map.poolScaling, id),
     erasureProfiles: withoutKey(map.erasureProfiles, id),
+    automaticPools: withoutKey(map.automaticPools, id),
     pgUpmap: withoutKey(map.pgUpmap, id),
     pgUpmapItems: withoutKey(map.pgUpmapItems, id),
     pgTemp: withoutKey(map.pgTemp, id),

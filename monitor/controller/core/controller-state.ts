@@ -204,8 +204,10 @@ export interface LeaderState {
   ssdCheckReweights: OsdMap["reweights"] | undefined;
   /** The earliest time at which each metadata pool may move to SSDs. */
   readonly ssdMoveAtMs: Map<PoolId, number>;
-  /** When the rules of erasure-coded pools are checked next, and when placement last changed. */
-  readonly erasureCheck: { crush?: OsdMap["crush"]; changedAtMs: number; nextAtMs: number };
+  /** When the layouts of pools are checked next, and when placement last changed. */
+  readonly layoutCheck: { crush?: OsdMap["crush"]; changedAtMs: number; nextAtMs: number };
+  /** For each pool that lacked the space for more redundancy at the last check, the OSD in the way. */
+  readonly blockedPools: Map<PoolId, OsdId>;
   /** When the once-a-second tasks (health, quotas, balancing, trimming) run next. */
   nextPeriodicAtMs: number;
   nextTrimAtMs: number;

@@ -16,10 +16,10 @@ import {
 import { findQuotaFlagChanges } from "../stats/pool-df.ts";
 import { tickProgress } from "../stats/progress.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
-import { placeErasurePools } from "./erasure-placement.ts";
 import { updateHealth } from "./health-updates.ts";
 import { hasCapacity, propose } from "./pending-map.ts";
 import { isScaling, scalePools } from "./pg-scaling.ts";
+import { updateLayouts } from "./pool-layouts.ts";
 import { pendingViewOf, proposeEdit } from "./propose-edit.ts";
 import { placeMetadataPools } from "./ssd-placement.ts";
 
@@ -76,7 +76,7 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
   updateHealth(state, leader, summary, nowMs);
   scalePools(state, leader, summary, nowMs);
   placeMetadataPools(state, leader, summary, nowMs);
-  placeErasurePools(state, leader, summary, nowMs);
+  updateLayouts(state, leader, summary, nowMs);
   maybeBalance(state, leader, summary, nowMs);
   maybeTrim(state, leader, nowMs);
 }

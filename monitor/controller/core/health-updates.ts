@@ -102,7 +102,8 @@ function buildHealthInput(
     mixedVersions: findOverdueVersions(leader.upgrade, settings.mixedVersionsDelay, nowMs),
     epochsKept: map.epoch - leader.oldestEpoch,
     minRequiredEpoch: findMinRequiredEpoch(leader.pgs, map),
-    poolSizeDefault: settings.poolDefaultSize,
+    poolSizeDefault: settings.poolDefaultSize ?? 1,
+    blockedPools: leader.blockedPools,
     pgsPerOsdMax: settings.pgsPerOsdMax,
   };
 }

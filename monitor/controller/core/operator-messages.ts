@@ -27,6 +27,7 @@ import { buildPgMap } from "../stats/pg-map.ts";
 import { recommendPgNum } from "../stats/pg-num-recommendation.ts";
 import { listPgPage } from "../stats/pg-query.ts";
 import { summarizePgs } from "../stats/pg-stats.ts";
+import { assessCluster } from "../stats/pg-tolerance.ts";
 import { computePoolDf, computeUsableSpace } from "../stats/pool-df.ts";
 import { listProgressEvents } from "../stats/progress.ts";
 import type { ControllerRequest, ControllerState, LeaderState } from "./controller-state.ts";
@@ -151,14 +152,16 @@ function* listPgReports({ pgs, pipeline }: LeaderState, nowMs: number): Generato
   do {
     const request = { filter, after, limit: MAX_PG_PAGE_SIZE };
     const page = listPgPage(pgs, pipeline.published, request, nowMs);
-    for (const { pg, state, up, acting, reportEpoch: epoch, lastClean, troubleMs } of page.rows) {
+    for (const row of page.rows) {
+      const { pg, state, up, acting, reportEpoch: epoch, lastClean, troubleMs } = row;
+      const objects = epoch === 0 ? undefined : row.objects;
       const pool = pgs.pools.get(pg.pool);
       const osds = {
         holders: pool?.holders.get(pg.seed),
         unverified: pool?.unverified.get(pg.seed),
       };
       const unsettledMs = troubleMs.stale ?? troubleMs.inactive;
-      yield { pg, state, up, acting, epoch, lastClean, unsettledMs, ...osds } as PgReport;
+      yield { pg, state, up, acting, epoch, objects, lastClean, unsettledMs, ...osds } as PgReport;
     }
     after = page.next;
   } while (after !== undefined);
@@ -216,6 +219,7 @@ function handleQuery(
         map,
         nowMs,
         pgs: summarizePgs(pgs, map),
+        pgStats: pgs,
         osdStats: osds,
         monitors: state.monitors,
         clusterId: state.clusterId,
@@ -250,7 +254,7 @@ function handleQuery(
 }
 
 export interface StatusInput
-  extends Pick<HealthInput, "map" | "nowMs" | "pgs" | "osdStats" | "monitors"> {
+  extends Pick<HealthInput, "map" | "nowMs" | "pgs" | "pgStats" | "osdStats" | "monitors"> {
   readonly clusterId: string;
   readonly controller: { readonly name: string; readonly electedAtMs: number };
   readonly health: HealthReport;
@@ -281,6 +285,7 @@ export function buildStatus(input: StatusInput): ClusterStatus {
       upChangedAgoMs: agoIfKnown(osdStats.upChangedAtMs),
       inChangedAgoMs: agoIfKnown(osdStats.inChangedAtMs),
     },
+    tolerance: assessCluster(map, [...input.pgStats.pools.values()], osdStats, input.monitors),
     poolCount: map.pools.size,
     erasurePools: [...map.erasureProfiles].slice(0, MAX_LISTED_POOLS).map(([pool, profile]) => ({
       pool,

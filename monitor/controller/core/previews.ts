@@ -7,11 +7,11 @@
  * advances the oldest one by one slice.
  */
 import { epoch, type OsdId, osdId } from "../../../cluster/base/ids.ts";
-import { assessTolerance, layoutSettingsOf } from "../../../cluster/map/erasure-layout.ts";
 import { nextEpoch } from "../../../cluster/map/incremental.ts";
 import { emptiestHost, listEmptyHosts } from "../../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { scalingOf } from "../../../cluster/map/pool-info.ts";
+import { assessTolerance, layoutSettingsOf } from "../../../cluster/map/pool-layout.ts";
 import type { Impact } from "../../../cluster/message/command.ts";
 import type { ControllerMessageOf } from "../../../cluster/message/controller.ts";
 import { applyCommand } from "../commands/apply-command.ts";

@@ -2,7 +2,7 @@
  * Moves index and metadata pools to the SSDs of a cluster that also has hard disks, and back if the
  * SSDs can no longer hold them (invariant C16).
  *
- * A pool switches between the default rule and a copy of it that takes only SSDs. The conditions for
+ * A pool switches between its automatic rule and a copy of it that takes only SSDs. The conditions for
  * moving there are much stricter than those for staying, so a pool does not flap.
  */
 import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
@@ -10,11 +10,14 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf, poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
 import { withoutPgEntries } from "../../../cluster/map/pg-table.ts";
 import { isOsd } from "../../../cluster/map/placement.ts";
+import { hasSameSteps } from "../../../cluster/map/pool-layout.ts";
 import { peakUtilization } from "../../../cluster/message/osd-report.ts";
-import { crushCreateRule } from "../commands/crush-map.ts";
+import { findIdByName } from "../../../crush/map/map-draft.ts";
+import { OPCODE } from "../../../crush/map/types.ts";
+import { addRuleWithSteps } from "../commands/layout-rules.ts";
 import { poolSet } from "../commands/pool.ts";
 import { type Edit, edit } from "../edit/edit.ts";
-import { AUTOMATIC_RULE, isMetadataPool, SSD_RULE_SUFFIX } from "../edit/ssd-rules.ts";
+import { AUTOMATIC_RULE, isMetadataPool, SSD_RULE_SUFFIX } from "../edit/pool-overrides.ts";
 import { deviceClassOf } from "../stats/osd-df.ts";
 import { groupByDisk } from "../stats/osd-stats.ts";
 import type { PgSummary } from "../stats/pg-stats.ts";
@@ -78,7 +81,7 @@ function planMove(context: PoolContext, leader: LeaderState, summary: PgSummary)
     deviceClassOf(map.crush, osd),
   );
   if (!classes.includes("hdd") || !classes.includes("ssd")) return undefined;
-  const withDefault = withRule(context, AUTOMATIC_RULE);
+  const withDefault = map.automaticPools.get(pool) ? map : withRule(context, AUTOMATIC_RULE);
   if (withDefault === undefined || ruleNameOf(withDefault, pool) !== ruleNameOf(map, pool))
     return undefined;
   const moved = withSsdRule(context);
@@ -130,31 +133,27 @@ function planRetreat(context: PoolContext): Edit | undefined {
   );
 }
 
-/** Returns undefined unless the pool's rule is a plain one, and matches any existing copy. */
+/** Returns undefined unless the pool's rule has one take step, and matches any existing copy. */
 function withSsdRule(context: PoolContext): OsdMap | undefined {
   const { map, pool } = context;
-  const { rules, itemNames, typeNames } = map.crush;
-  const name = ruleNameOf(map, pool);
-  const [take, choose] = rules[poolRuleIdOf(map, pool) ?? -1]?.steps ?? [];
-  const plain = {
-    type: "crushCreateRule",
-    name,
-    ruleType: "replicated",
-    root: itemNames.get(take?.arg1 ?? 0) ?? "",
-    failureDomain: typeNames.get(choose?.arg2 ?? -1) ?? "",
-  } as const;
-  // Creating a rule that exists is rejected unless the steps are the same.
-  if (crushCreateRule(map, plain).type === "rejected") return undefined;
-  const ssdRule = { ...plain, name: name + SSD_RULE_SUFFIX, deviceClass: "ssd" };
-  const created = crushCreateRule(map, ssdRule);
-  return created.type === "edit"
-    ? withRule({ ...context, map: created.map }, ssdRule.name)
-    : undefined;
+  const { rules, ruleNames, classNames, classBuckets } = map.crush;
+  const rule = rules[poolRuleIdOf(map, pool) ?? -1];
+  const [take, ...others] = rule?.steps.filter(({ op }) => op === OPCODE.take) ?? [];
+  const root = take && classBuckets.get(take.arg1)?.get(findIdByName(classNames, "ssd") ?? -1);
+  if (rule === undefined || root === undefined || others.length > 0) return undefined;
+  const steps = rule.steps.map((step) => (step === take ? { ...step, arg1: root } : step));
+  const name = ruleNameOf(map, pool) + SSD_RULE_SUFFIX;
+  const copy = rules[findIdByName(ruleNames, name) ?? -1];
+  if (copy) return hasSameSteps(copy.steps, steps) ? withRule(context, name) : undefined;
+  const created = addRuleWithSteps(map, name, { ...rule, steps });
+  return created.type === "edit" ? withRule({ ...context, map: created.map }, name) : undefined;
 }
 
 /** Drops the pool's upmap items, which could put two replicas on one host under another rule. */
 function withRule({ map, pool, name, settings }: PoolContext, rule: string): OsdMap | undefined {
-  const result = poolSet(map, { type: "poolSet", name, rule, confirm: false }, { settings });
+  // With a size, AUTOMATIC_RULE selects the default rule and leaves the redundancy alone.
+  const size = map.poolSettings.get(pool)?.size;
+  const result = poolSet(map, { type: "poolSet", name, rule, size, confirm: false }, { settings });
   if (result.type === "rejected") return undefined;
   const pgUpmapItems = withoutPgEntries(map.pgUpmapItems, (_, pg) => pg.pool === pool);
   return { ...result.map, pgUpmapItems };

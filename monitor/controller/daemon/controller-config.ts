@@ -115,14 +115,15 @@ export const controllerConfig = defineConfig({
     runtime: true,
   }),
   poolDefaultSize: integer({
-    about: "The default number of replicas for a new pool.",
-    default: 3,
+    about:
+      "A fixed number of replicas for new pools. If unset, their redundancy follows the hardware.",
     min: 1,
     max: 64,
     runtime: true,
   }),
   poolDefaultRule: identifier({
-    about: "The CRUSH rule of a new pool. If unset, the first matching rule is used.",
+    about:
+      "A fixed CRUSH rule for new pools. If unset, it is derived from the first matching rule.",
     runtime: true,
   }),
   gatewayDataErasure: setting(

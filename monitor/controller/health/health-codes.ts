@@ -209,8 +209,21 @@ export const HEALTH_CODES = {
   },
   POOL_NO_REDUNDANCY: {
     severity: WARN,
-    explanation: "These pools have size 1, so any disk failure loses data.",
-    command: "kelp pool set POOL size 3",
+    explanation:
+      "These pools have size 1, so any disk failure loses data. Unless their size is fixed, they gain replicas as disks are added.",
+    command: "kelp osd add --host HOST --disk DIR",
+  },
+  POOL_SINGLE_COPY_WRITES: {
+    severity: WARN,
+    explanation:
+      "During a failure, these pools acknowledge writes that are on one disk only. This ends once they have spread over three disks of a single host, two disks in each of two hosts, or three hosts.",
+    command: "kelp osd add --host HOST --disk DIR",
+  },
+  POOL_GROWTH_BLOCKED: {
+    severity: WARN,
+    explanation:
+      "These pools could survive more failures on the present hosts, but the copies would not fit. Add a disk or delete data.",
+    command: "kelp osd add --host HOST --disk DIR",
   },
   POOL_TOO_FEW_HOSTS: {
     severity: WARN,
@@ -350,7 +363,7 @@ export const HEALTH_CODES = {
   TOO_FEW_HOSTS: {
     severity: WARN,
     explanation:
-      "The cluster cannot survive the loss of a host yet. Replicas and monitors are added as hosts join, up to three of each.",
+      "With fewer than three monitors, the loss of one host can stop the cluster. Join another host. With --witness, it needs no disks.",
     command: "kelp token create --roles monitor,osd,gateway,nbd",
   },
   KEY_ROTATION_UNFINISHED: {

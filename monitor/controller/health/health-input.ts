@@ -1,6 +1,6 @@
 /** A snapshot of everything that the health checks read. */
 
-import type { Epoch, PoolId } from "../../../cluster/base/ids.ts";
+import type { Epoch, OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { JobAlert } from "../../../cluster/message/job-report.ts";
 import type { MonitorStatus } from "../../../cluster/message/query.ts";
@@ -36,6 +36,8 @@ export interface HealthInput {
   readonly epochsKept: number;
   /** The oldest epoch that any PG needs, or undefined if unknown (invariant C7). */
   readonly minRequiredEpoch: Epoch | undefined;
+  /** The pools that lack the space for more redundancy, each with an OSD that would fill up. */
+  readonly blockedPools?: ReadonlyMap<PoolId, OsdId>;
   readonly poolSizeDefault: number;
   /** The `pgs-per-osd-max` setting. */
   readonly pgsPerOsdMax: number;

@@ -3,9 +3,9 @@
 import { findKeys } from "../../../cluster/base/find-keys.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
-import { layoutSettingsOf } from "../../../cluster/map/erasure-layout.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { erasureProfileOf, type PoolSettings } from "../../../cluster/map/pool-info.ts";
+import { layoutSettingsOf } from "../../../cluster/map/pool-layout.ts";
 import type { HealthCheck } from "../../../cluster/message/query.ts";
 import { ratio } from "../stats/osd-df.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
@@ -22,12 +22,7 @@ export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
   yield* perPoolCheck(input, "POOL_TOO_FEW_HOSTS", "with too few hosts or OSDs", (id, settings) =>
     describeCrowding(map, id, settings),
   );
-  yield* perPoolCheck(
-    input,
-    "POOL_NO_REDUNDANCY",
-    "with no replicas configured",
-    (_, { name, size }) => (size <= 1 ? `pool '${name}' has no replicas configured` : undefined),
-  );
+  yield* redundancyChecks(input);
   yield* perPoolCheck(
     input,
     "POOL_APP_NOT_ENABLED",
@@ -55,6 +50,41 @@ export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
   );
 }
 
+function* redundancyChecks(input: HealthInput): Generator<HealthCheck> {
+  const { map, blockedPools } = input;
+  const isAutomatic = (id: PoolId) => map.automaticPools.get(id) === true;
+  const [, fixed] =
+    [...map.poolSettings].find(([id, { size }]) => size <= 1 && !isAutomatic(id)) ?? [];
+  yield* perPoolCheck(
+    input,
+    "POOL_NO_REDUNDANCY",
+    "with no replicas configured",
+    (_, { name, size }) => (size <= 1 ? `pool '${name}' has no replicas configured` : undefined),
+    () => fixed && `kelp pool set ${fixed.name} size auto`,
+  );
+  yield* perPoolCheck(
+    input,
+    "POOL_SINGLE_COPY_WRITES",
+    "may write a single copy",
+    (id, { name, size, minSize }) =>
+      isAutomatic(id) && size > 1 && minSize === 1
+        ? `pool '${name}' has size ${size} and min_size 1`
+        : undefined,
+  );
+  const [fullOsd] = blockedPools?.values() ?? [];
+  const host = fullOsd === undefined ? undefined : map.osds.get(fullOsd)?.host;
+  yield* perPoolCheck(
+    input,
+    "POOL_GROWTH_BLOCKED",
+    "without space for more redundancy",
+    (id, { name }) =>
+      blockedPools?.has(id)
+        ? `pool '${name}' would make osd.${blockedPools.get(id)} nearly full`
+        : undefined,
+    () => host && `kelp osd add --host ${host} --disk DIR`,
+  );
+}
+
 /** A placement that the operator has chosen raises no warning, as long as it has enough OSDs. */
 function describeCrowding(
   map: OsdMap,
@@ -68,6 +98,9 @@ function describeCrowding(
   if (osdCount < size)
     return `pool '${name}' has ${osdCount} of ${size} OSDs, and needs ${minSize} to accept writes`;
   if (fragmentsPerDomain <= profile.m || map.pinnedPools.has(id)) return undefined;
+  // A single server is not expected to survive its own loss.
+  const hosts = Array.from(osdFractions(map, id).keys(), (osd) => map.osds.get(osd)?.host);
+  if (new Set(hosts).size === 1) return undefined;
   return `pool '${name}' has up to ${fragmentsPerDomain} fragments per ${failureDomain}, but survives the loss of only ${profile.m}`;
 }
 

@@ -135,7 +135,7 @@ const JOB_SUMMARIES: Readonly<Record<Exclude<JobHealthCode, DiskCode>, string>> 
   SERVER_DOWN: "S3, NBD or NFS servers are down",
   FS_OFFLINE: "file systems have no NFS server",
   KEY_ROTATION_UNFINISHED: "a rotation of the cluster key is unfinished",
-  TOO_FEW_HOSTS: "too few hosts for three replicas and three monitors",
+  TOO_FEW_HOSTS: "too few hosts for three monitors",
 };
 
 function* jobChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {

@@ -149,10 +149,10 @@ export interface CoverOptions {
   readonly hostOf: (osd: OsdId) => string;
   /** Hosts on which an OSD is already marked down as unreachable. */
   readonly affectedHosts: ReadonlySet<string>;
-  /** Breaks ties: an OSD that cannot reach the controller either is marked down first. */
+  /** OSDs that cannot reach the controller either are marked down first: they could not peer. */
   readonly isResponsive: (osd: OsdId) => boolean;
   /**
-   * Breaks remaining ties: an OSD on the host of a gateway, NBD server or active NFS server stays up.
+   * Breaks ties: an OSD on the host of a gateway, NBD server or active NFS server stays up.
    * The broken link affects that server too, so it could not use the OSD at the other end.
    */
   readonly isOnServerHost: (osd: OsdId) => boolean;
@@ -177,8 +177,8 @@ export function coverLinks(links: readonly Link[], options: CoverOptions): OsdId
     .sort(
       (left, right) =>
         Number(affectedHosts.has(right.host)) - Number(affectedHosts.has(left.host)) ||
-        left.osds.length - right.osds.length ||
         Number(left.osds.some(isResponsive)) - Number(right.osds.some(isResponsive)) ||
+        left.osds.length - right.osds.length ||
         Number(left.osds.some(isOnServerHost)) - Number(right.osds.some(isOnServerHost)),
     );
   return best?.osds ?? greedyCover(links, () => true);

@@ -5,6 +5,8 @@
  * rule survives restarts of the OSD and of the controller. An intermittent fault can pass the
  * check, so readmission also backs off exponentially.
  */
+
+import { findKeys } from "../../../cluster/base/find-keys.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { BootMessage } from "../../../cluster/message/osd-report.ts";
@@ -126,6 +128,9 @@ function markBlockingPeersDown(
     .map(([osd]) => osd);
   const otherHosts = countHosts(pending, [...waiting, ...blockers]) - 1;
   if (waiting.length <= blockers.length && otherHosts < 2) return undefined;
+  // Of two hosts, the one that is up may have accepted writes alone, so the other cannot take over.
+  const upOsds = findKeys(pending.osds, ({ up }) => up);
+  if (otherHosts < 2 && countHosts(pending, upOsds) === 1) return undefined;
   const reason = `no connectivity with ${listOsds(waiting)}`;
   for (const osd of blockers) recordUnreachable(state, osd, reason, stallAdjustedMs);
   const map = withOsds(

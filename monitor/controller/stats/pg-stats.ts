@@ -28,6 +28,7 @@ import {
   markPgsStale,
   type PgSums,
   type PoolPgStats,
+  recordTolerance,
   SUMMED_FIELDS,
   setCreating,
   setStaleByReporter,
@@ -124,6 +125,7 @@ export function recordPgStats(
     if (!isNewer(pool, pg.seed, report.epoch, stat.sequence)) continue;
     if (primaryOf(stats.cache, pg) !== osd) continue;
     updatePg(pool, { reporter: osd, epoch: report.epoch, stat }, nowMs);
+    recordTolerance(pool, map, stat);
     work.push({ pg, epoch: report.epoch, replicaCount: stat.degraded + stat.misplaced });
   }
   return { type: "recorded", work };

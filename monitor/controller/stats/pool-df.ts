@@ -162,23 +162,23 @@ export function osdFractions(map: OsdMap, pool: PoolId): ReadonlyMap<OsdId, numb
   const cached =
     known?.reweights === map.reweights ? known : { reweights: map.reweights, byRule: new Map() };
   fractionCache.set(map.crush, cached);
-  const isErasureCoded = map.erasureProfiles.has(pool);
-  const key = isErasureCoded ? `${ruleId}/${settings.size}` : `${ruleId}`;
+  const isCapped = map.erasureProfiles.has(pool) || map.automaticPools.get(pool) === true;
+  const key = isCapped ? `${ruleId}/${settings.size}` : `${ruleId}`;
   const fractions =
-    cached.byRule.get(key) ?? computeFractions(map, ruleId, settings.size, isErasureCoded);
+    cached.byRule.get(key) ?? computeFractions(map, ruleId, settings.size, isCapped);
   cached.byRule.set(key, fractions);
   return fractions;
 }
 
 /**
- * For a rule with several take steps, sums the weights of all of them, as Ceph does. An erasure-coded
- * PG often spans every host, so a large host's share is limited by the rule rather than its weight.
+ * For a rule with several take steps, sums the weights of all of them, as Ceph does. The PGs of
+ * erasure-coded and automatic pools often span every host, so the rule caps a large host's share.
  */
 function computeFractions(
   map: OsdMap,
   ruleId: number,
   size: number,
-  isErasureCoded: boolean,
+  isCapped: boolean,
 ): ReadonlyMap<OsdId, number> {
   const count = map.crush.maxDevices;
   const reweights = new Float64Array(count);
@@ -186,9 +186,8 @@ function computeFractions(
   const weights = new Map<OsdId, number>();
   let total = 0;
   for (const block of analyzeRule(map.crush, ruleId, { size, reweights })?.blocks ?? []) {
-    const shares = isErasureCoded ? new Float64Array(count) : block.weights;
-    if (isErasureCoded)
-      addTargets(shares, block, { pgCount: 1, positions: block.end - block.start });
+    const shares = isCapped ? new Float64Array(count) : block.weights;
+    if (isCapped) addTargets(shares, block, { pgCount: 1, positions: block.end - block.start });
     for (const osd of map.osds.keys()) {
       const weight = shares[osd] ?? 0;
       if (weight === 0) continue;

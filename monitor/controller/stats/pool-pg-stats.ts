@@ -4,12 +4,14 @@
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import {
   isInState,
   type PgState,
   type PgStateName,
   pgState,
 } from "../../../cluster/map/pg-state.ts";
+import { countSpareHosts } from "../../../cluster/map/tolerance.ts";
 import type { PgStat, Transfer } from "../../../cluster/message/osd-report.ts";
 import { STUCK_STATES, type StuckState } from "../../../cluster/message/query.ts";
 
@@ -36,7 +38,11 @@ export const SUMMED_FIELDS = [
 export type SummedField = (typeof SUMMED_FIELDS)[number];
 export type PgSums = Record<SummedField, number>;
 
-export interface PoolPgStats {
+/** The hosts or OSDs that each PG can lose and still accept writes, or still have its data. */
+const TOLERANCE_FIELDS = ["serviceHosts", "serviceOsds", "dataHosts", "dataOsds"] as const;
+export type ToleranceField = (typeof TOLERANCE_FIELDS)[number];
+
+export interface PoolPgStats extends Readonly<Record<ToleranceField, Uint8Array>> {
   readonly pool: PoolId;
   readonly pgNum: number;
   /**
@@ -76,6 +82,7 @@ const PER_PG_FIELDS = [
   "epochs",
   "sequences",
   "lastCleans",
+  ...TOLERANCE_FIELDS,
 ] as const satisfies readonly (keyof PoolPgStats)[];
 
 export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): PoolPgStats {
@@ -101,6 +108,7 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
     counts: new Map(pgNum === 0 ? [] : [[UNKNOWN, pgNum]]),
     sums: recordOf(SUMMED_FIELDS, () => 0),
     reportedCount: 0,
+    ...recordOf(TOLERANCE_FIELDS, () => new Uint8Array(pgNum)),
   };
 }
 
@@ -178,6 +186,22 @@ export function updatePg(
   else stats.unverified.delete(seed);
   stats.reportedStates[seed] = stat.state;
   setState(stats, seed, stat.state, nowMs);
+}
+
+/** Runs for each report, so that a status query only has to find the minimum of each column. */
+export function recordTolerance(stats: PoolPgStats, map: OsdMap, stat: PgStat): void {
+  const { pg, acting, transfers, unverified, unfound } = stat;
+  const hosts = acting
+    .filter((osd) => !transfers.some(({ to }) => to === osd) && !unverified?.includes(osd))
+    .map((osd) => map.osds.get(osd)?.host);
+  const loads = Array.from(new Set(hosts), (host) => hosts.filter((each) => each === host).length);
+  const countSpare = (required = 1) => (unfound > 0 ? 0 : Math.max(0, hosts.length - required));
+  const forService = countSpare(map.poolSettings.get(pg.pool)?.minSize);
+  const forData = countSpare(map.erasureProfiles.get(pg.pool)?.k);
+  stats.serviceOsds[pg.seed] = forService;
+  stats.serviceHosts[pg.seed] = countSpareHosts(loads, forService);
+  stats.dataOsds[pg.seed] = forData;
+  stats.dataHosts[pg.seed] = countSpareHosts(loads, forData);
 }
 
 export function setCreating(

@@ -1,29 +1,58 @@
 import { beforeEach, expect, test } from "vitest";
-import { growPools } from "../../../agent/host/growth.ts";
-import { assertDefined } from "../../../cluster/base/assert.ts";
+import { removeLegacyPoolSize } from "../../../agent/host/growth.ts";
+import { osdId } from "../../../cluster/base/ids.ts";
+import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
 import { readHostTotals, writeHostTotals } from "../../../cluster/coordination/host-store.ts";
-import { GATEWAY_POOLS_PATH, HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
+import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
-import { poolsRecord } from "../../../gateway/store/pools.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
+import { followAdvice } from "../../support/health-advice.ts";
+import { uuidOf } from "../../support/uuid-of.ts";
 
-const kelp = KelpCluster.use(beforeEach, { osds: 3 });
+const kelp = KelpCluster.use(beforeEach);
+const run = (...args: string[]) => kelp.out(...args);
 
-test("a pool that was shrunk to remove the second host grows to three replicas", async () => {
-  const { client } = kelp;
-  await kelp.out("pool", "create", "objects", "8", "--size", "1", "--yes");
-  const pool = assertDefined([...kelp.map.pools.keys()][0], "the pool");
-  for (const path of [GATEWAY_POOLS_PATH, HOSTS_PATH]) await ensurePath(client, path);
-  await client.setData(GATEWAY_POOLS_PATH, encode(poolsRecord, { index: pool, data: pool }));
-  await writeHostTotals(client, { ...(await readHostTotals(client)), replicas: 2 });
-  await kelp.out("pool", "create", "volumes", "8", "--size", "2", "--yes");
-  const sizes = [];
-  for (let round = 0; round < 2; round++) {
-    await kelp.reportStats();
-    await growPools(kelp);
-    sizes.push(kelp.map.poolSettings.get(pool)?.size);
+async function addHosts(): Promise<void> {
+  for (const id of [0, 1, 2]) {
+    await run("osd", "new", uuidOf(id), "--id", `${id}`);
+    await kelp.bootOsd(osdId(id));
   }
-  expect(sizes).toEqual([2, 3]);
-  expect(await kelp.json("pool", "get", "volumes", "size")).toEqual({ size: 3 });
+}
+
+test("removes the pool-default-size of an earlier build, but not the operator's", async () => {
+  const { client } = kelp;
+  await ensurePath(client, HOSTS_PATH);
+  await writeHostTotals(client, { ...(await readHostTotals(client)), replicas: 2 });
+  for (const remaining of [0, 1]) {
+    await kelp.out("config", "set", "controller", "pool-default-size", "2");
+    await removeLegacyPoolSize(client);
+    expect(await listCentralConfig(client)).toHaveLength(remaining);
+  }
+});
+
+test.each(["host drain h2", "osd rm 2 --drain"])(
+  "%s needs --reduce-redundancy on three hosts",
+  async (line) => {
+    const args = [...line.split(" "), "--dry-run"];
+    await addHosts();
+    await kelp.out("pool", "create", "images", "8");
+    await kelp.reportStats();
+    expect((await kelp.run(...args)).exitCode).not.toBe(0);
+    await kelp.out(...args, "--reduce-redundancy");
+    await kelp.out("pool", "set", "images", "size", "3");
+    expect((await kelp.run(...args, "--reduce-redundancy")).exitCode).not.toBe(0);
+  },
+);
+
+test("the advice for too few OSDs, hosts and replicas works", async () => {
+  await followAdvice(run, "TOO_FEW_OSDS", { shows: "default", fix: addHosts });
+  await run("pool", "create", "images", "8", "--size", "1", "--yes");
+  await kelp.reportStats();
+  await followAdvice(run, "POOL_NO_REDUNDANCY");
+  await run("pool", "create", "coded", "8", "--erasure", "2+1");
+  await run("osd", "out", "2");
+  await followAdvice(run, "POOL_TOO_FEW_HOSTS", {
+    shows: "osd.2",
+    fix: () => run("osd", "in", "2"),
+  });
 });

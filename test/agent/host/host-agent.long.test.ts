@@ -246,6 +246,29 @@ test("host set changes nothing if a port or a credential's name is taken", async
   expect(readLayout(root)?.ports).toEqual({ "nfs.h3": 2050 });
 });
 
+test("a disk on the host that health names lets a pool grow", async () => {
+  const run = (...args: string[]) => kelp.out(...args);
+  const small = { totalBytes: 8 << 20, usedBytes: 0 };
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  await run("osd", "out", "2", "3");
+  await run("pool", "create", "images", "8");
+  await run("osd", "in", "3");
+  await kelp.reportStats({ 3: small });
+  await mkdir(diskOf(4));
+  await followAdvice(run, "POOL_GROWTH_BLOCKED", {
+    values: { DIR: diskOf(4) },
+    shows: /osd.4.*h3/,
+    fix: async () => {
+      await kelp.bootOsd(osdId(4), undefined, "h3");
+      await kelp.reportStats({ 3: small, 4: small });
+    },
+  });
+  await expect
+    .poll(() => kelp.json("pool", "get", "images", "size"), { timeout: 15_000 })
+    .toEqual({ size: 3 });
+});
+
 describe("osd replace", () => {
   /** Temporary directories are not mount points. */
   const forcing = (...args: string[]) =>

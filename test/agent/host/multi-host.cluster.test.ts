@@ -108,11 +108,9 @@ async function formCluster(guide: Guide): Promise<S3Load> {
   let banner = "";
   await timed("three hosts to HEALTH_OK", async () => {
     banner = await guide.follow("Create the cluster");
-    // The host agent publishes this warning in the background, possibly after bootstrap returns.
+    // The controller raises this warning in the background, possibly after bootstrap returns.
     const readHealth = async () => (await guide.host(1).try("kelp health --detail")).out;
-    await expect
-      .poll(readHealth, { timeout: DEFAULT_TIMEOUT_MS })
-      .toContain("replicated data has 1 replica; join 2 more hosts with disks");
+    await expect.poll(readHealth, { timeout: DEFAULT_TIMEOUT_MS }).toContain("POOL_NO_REDUNDANCY");
     await guide.follow("Join two more hosts");
     await guide.waitForHealth();
   });

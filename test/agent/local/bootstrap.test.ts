@@ -27,10 +27,10 @@ const INTERVAL = { who: "controller", name: "down-out-interval", text: "20s" };
 const BANDWIDTH = { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" };
 
 test("creates settings and a user once, and does not change them on restart", async () => {
-  const first = await bootstrapCluster(client, { id: "one", keyring, hostCount: 4 });
+  const first = await bootstrapCluster(client, { id: "one", keyring, isLocal: true });
   expect(await listCentralConfig(client)).toEqual([INTERVAL, BANDWIDTH]);
   await removeCentral(client, INTERVAL);
-  const again = await bootstrapCluster(client, { id: "two", keyring, hostCount: 4 });
+  const again = await bootstrapCluster(client, { id: "two", keyring, isLocal: true });
   expect([again.accessKey, again.secretKey.reveal()]).toEqual([
     first.accessKey,
     first.secretKey.reveal(),
@@ -41,30 +41,24 @@ test("creates settings and a user once, and does not change them on restart", as
 
 test("applies additional settings to a new cluster", async () => {
   const settings = [{ who: "controller", name: "markdown-count-max", text: "9" }] as const;
-  await bootstrapCluster(client, { id: "one", keyring, hostCount: 4, settings });
+  await bootstrapCluster(client, { id: "one", keyring, isLocal: true, settings });
   expect(await listCentralConfig(client)).toEqual([INTERVAL, ...settings, BANDWIDTH]);
 });
 
 test("stores the settings before the daemons can see the cluster", async () => {
-  await bootstrapCluster(client, { id: "one", keyring, hostCount: 1 });
-  const poolSize = await client.getData(`${configPath("controller")}/pool-default-size`);
+  await bootstrapCluster(client, { id: "one", keyring, isLocal: true });
+  const setting = await client.getData(`${configPath("controller")}/${INTERVAL.name}`);
   const cluster = await client.getData(PATHS.cluster);
-  expect(poolSize.stat.czxid).toBeLessThan(cluster.stat.czxid);
+  expect(setting.stat.czxid).toBeLessThan(cluster.stat.czxid);
 });
 
 test("completes an interrupted initialization without overwriting settings", async () => {
   await initCluster(client, { id: "one", wallMs: 1 });
   const tables = { controller: controllerConfig };
-  const poolSize = { who: "controller", name: "pool-default-size", text: "1" };
-  await setCentralConfig(client, tables, poolSize);
-  await bootstrapCluster(client, { id: "one", keyring, hostCount: 2 });
-  expect(await listCentralConfig(client)).toEqual([INTERVAL, poolSize, BANDWIDTH]);
-});
-
-test("reduces the pool size if there are fewer than three hosts", async () => {
-  await bootstrapCluster(client, { id: "one", keyring, hostCount: 2 });
-  const settings = (await listCentralConfig(client)).map(({ name, text }) => `${name}=${text}`);
-  expect(settings).toContain("pool-default-size=2");
+  const interval = { ...INTERVAL, text: "1m" };
+  await setCentralConfig(client, tables, interval);
+  await bootstrapCluster(client, { id: "one", keyring, isLocal: true });
+  expect(await listCentralConfig(client)).toEqual([interval, BANDWIDTH]);
 });
 
 test("a preset key replaces the default user's key, and stays once it is unset", async () => {

@@ -240,6 +240,7 @@ describe("the sections of the OSD map", () => {
       creating: pgTable([[pg, epoch(1)]]),
       erasureProfiles: new Map([[pg.pool, { k: 2, m: 1 }]]),
       pinnedPools: new Set([pg.pool]),
+      automaticPools: new Map([[pg.pool, true]]),
       checkedLostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 4 }]]),
       lostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 4 }]]),
       poolScaling: new Map([[pg.pool, { pgNumTarget: 64, autoscale: false }]]),

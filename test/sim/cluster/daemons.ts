@@ -74,7 +74,7 @@ export interface OsdNodeOptions {
   readonly onCorruptStore: (osdNode: OsdNode, error: Error) => void;
 }
 
-async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promise<void> {
+export async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promise<void> {
   const { osdNode, settings } = options;
   osdNode.running = undefined;
   const client = connectZooKeeper(env, options.coordinator);

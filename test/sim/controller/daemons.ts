@@ -144,8 +144,8 @@ export function startMonitors(
   streams: SimStreamNetwork,
   members: readonly NodeId[],
   appliedLog = new AppliedLog(simulation.reportViolation, { hasTokens: false }),
+  network = simulation.network(monitorRegistry),
 ): SimNode[] {
-  const network = simulation.network(monitorRegistry);
   return members.map((self) => {
     const boot = async (env: SimEnv<MonitorMessage>): Promise<void> => {
       try {

@@ -46,6 +46,8 @@ export interface Scenario extends SwarmScale {
   readonly description: string;
   /** The faults that the system must tolerate. No others are injected. */
   readonly tolerates: readonly Fault[];
+  /** Replaces CONVERGE_MS, for a scenario that injects its own faults after healing. */
+  readonly convergeMs?: number;
   build(simulation: Simulation): Workload;
 }
 
@@ -256,9 +258,10 @@ export class Simulation {
     workload.finish?.();
     const isConverged = (): boolean =>
       workload.isConverged() && this.#processes.every(({ isRunning }) => isRunning);
-    const stopReason = await this.#runUntil(isConverged, faultPhaseMs + CONVERGE_MS);
+    const { convergeMs = CONVERGE_MS } = this.#scenario;
+    const stopReason = await this.#runUntil(isConverged, faultPhaseMs + convergeMs);
     if (stopReason === "done") workload.check?.();
-    else this.#fail("liveness", `not converged within ${CONVERGE_MS} ms of healing`);
+    else this.#fail("liveness", `not converged within ${convergeMs} ms of healing`);
   }
 
   async #runUntil(isDone: () => boolean, limitMs: number): Promise<"done" | "limit" | "idle"> {

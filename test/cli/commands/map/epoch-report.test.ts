@@ -113,6 +113,7 @@ const FULL: OsdMap = {
   creating: pgTable([[PG, epoch(7)]]),
   erasureProfiles: new Map([[PG.pool, { k: 2, m: 1 }]]),
   pinnedPools: new Set([PG.pool]),
+  automaticPools: new Map([[PG.pool, true]]),
   checkedLostPgs: pgTable([[PG, { epoch: epoch(1), pgNum: 4 }]]),
   lostPgs: pgTable([[PG, { epoch: epoch(7), pgNum: 4 }]]),
   poolScaling: new Map([[PG.pool, { pgNumTarget: 8, autoscale: true }]]),

@@ -12,10 +12,7 @@ import type { PoolSettings } from "../../../../cluster/map/pool-info.ts";
 import { selectUndoEntries, type UndoEntries } from "../../../../cluster/map/undo.ts";
 import type { Command } from "../../../../cluster/message/command.ts";
 import { setDeviceClass } from "../../../../crush/map/builder.ts";
-import {
-  applyCommand,
-  dropOversizedMappings,
-} from "../../../../monitor/controller/commands/apply-command.ts";
+import { applyCommand } from "../../../../monitor/controller/commands/apply-command.ts";
 import { applyBalancerPlan } from "../../../../monitor/controller/commands/balancer-plan.ts";
 import { MAX_BLOCKLIST_LENGTH } from "../../../../monitor/controller/commands/flags.ts";
 import {
@@ -25,6 +22,7 @@ import {
   isRejection,
   osdNames,
 } from "../../../../monitor/controller/commands/format.ts";
+import { dropOversizedMappings } from "../../../../monitor/controller/commands/layout-rules.ts";
 import { findBucket, findItem, parentsOf } from "../../../../monitor/controller/commands/lookup.ts";
 import { itemNameOf } from "../../../../monitor/controller/edit/crush-ancestry.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";

@@ -7,7 +7,7 @@ import type { Command } from "../../../../cluster/message/command.ts";
 import type { OsdStat } from "../../../../cluster/message/osd-report.ts";
 import { printText } from "../../../../crush/format/text-printer.ts";
 import { RETURN_DELAY_MS, SETTLE_MS } from "../../../../monitor/controller/core/ssd-placement.ts";
-import { pinChosenRules } from "../../../../monitor/controller/edit/ssd-rules.ts";
+import { recordOverrides } from "../../../../monitor/controller/edit/pool-overrides.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
 import { fullReports, osdStat, report } from "../stats/stats-fixture.ts";
 import { ControllerHarness } from "./controller-harness.ts";
@@ -135,7 +135,7 @@ test("keeps a rule that the operator has set or restored, even the default one",
   expect(cluster.after(SETTLE_MS)).toBe(false);
   cluster.apply({ type: "poolSet", name, rule: "auto", confirm: false });
   expect(cluster.after(SETTLE_MS)).toBe(true);
-  const undone = pinChosenRules(cluster.map, MAP, { type: "undo", epoch: cluster.map.epoch });
+  const undone = recordOverrides(cluster.map, MAP, { type: "undo", epoch: cluster.map.epoch });
   expect([...undone.pinnedPools]).toEqual([pool]);
 });
 

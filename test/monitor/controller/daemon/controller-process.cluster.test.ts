@@ -51,7 +51,7 @@ describe("a controller process", () => {
       if (settings.some(({ size }) => size === 2)) break;
     }
     const sizes = [...cluster().map.poolSettings.values()].map(({ size }) => size);
-    expect(sizes[0]).toBe(3);
+    expect(sizes[0]).toBe(1);
   });
 
   test("rejects an invalid command without changing the map", async () => {

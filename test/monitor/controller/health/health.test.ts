@@ -94,6 +94,10 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   POOL_FULL: { map: withPool(MAP, 1, { isQuotaFull: true }) },
   POOL_NEARFULL: { map: withPool(MAP, 1, { quotaObjects: 10 }), pgStat: () => ({ objects: 1 }) },
   POOL_NO_REDUNDANCY: { map: withPool(MAP, 1, { size: 1 }) },
+  POOL_SINGLE_COPY_WRITES: {
+    map: { ...withPool(MAP, 1, { minSize: 1 }), automaticPools: new Map([[poolId(1), true]]) },
+  },
+  POOL_GROWTH_BLOCKED: { blockedPools: new Map([[poolId(1), osdId(0)]]) },
   POOL_APP_NOT_ENABLED: {
     map: withPool(MAP, 1, { application: "" }),
     pgStat: () => ({ objects: 1 }),

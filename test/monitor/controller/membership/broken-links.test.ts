@@ -106,6 +106,7 @@ test.each([
 
 test("prefers to mark down an OSD that sends no statistics, or one on an already affected host", () => {
   expect(cover("10>20", { isResponsive: (osd) => osd !== 10 })).toEqual([10]);
+  expect(cover("10>20 10>21", { isResponsive: (osd) => osd === 10 })).toEqual([20, 21]);
   expect(cover("10>20", { affectedHosts: new Set(["h1"]) })).toEqual([10]);
 });
 

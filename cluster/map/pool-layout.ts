@@ -1,4 +1,4 @@
-/** How an erasure-coded pool spreads its fragments, and which failures it therefore survives. */
+/** How a pool spreads its fragments or replicas, and which failures it therefore survives. */
 import { ERASURE_TRIES } from "../../crush/map/builder.ts";
 import { isChooseStep, OPCODE, type RuleStep } from "../../crush/map/types.ts";
 import type { OsdId, PoolId } from "../base/ids.ts";
@@ -6,23 +6,21 @@ import { type ErasureProfile, isValidProfile } from "../erasure/profile.ts";
 import type { OsdMap } from "./osd-map.ts";
 import { placementOf, poolRuleIdOf } from "./osd-map-placement.ts";
 import { groupByItem, type RuleBlock, type RuleConstraints } from "./rule-constraints.ts";
+import { countSpareHosts } from "./tolerance.ts";
 
-export interface ErasureLayout {
+export interface PoolLayout {
   /** The CRUSH bucket that the rule takes. */
   readonly root: number;
   /** The CRUSH type of the failure domains. Type 0 is the OSD. */
   readonly domainType: number;
-  /** Maximum fragments of an object in one failure domain. */
+  /** Maximum fragments or replicas of an object in one failure domain. */
   readonly perDomain: number;
 }
 
 /** A suggested profile has at most this many fragments, unless the requested one has more. */
 const SUGGESTED_SIZE = 6;
 
-export function buildSteps(
-  { root, domainType, perDomain }: ErasureLayout,
-  size: number,
-): RuleStep[] {
+export function buildSteps({ root, domainType, perDomain }: PoolLayout, size: number): RuleStep[] {
   const { take, chooseIndep, chooseleafIndep, emit } = OPCODE;
   const step = (op: RuleStep["op"], arg1 = 0, arg2 = 0): RuleStep => ({ op, arg1, arg2 });
   const choices =
@@ -33,7 +31,7 @@ export function buildSteps(
 }
 
 /** Reads the first take step of any rule, and its first two choose steps. */
-export function readLayout(steps: readonly RuleStep[]): ErasureLayout | undefined {
+export function readLayout(steps: readonly RuleStep[]): PoolLayout | undefined {
   const take = steps.find(({ op }) => op === OPCODE.take);
   const [outer, inner] = steps.filter(({ op }) => isChooseStep(op));
   return take && outer && { root: take.arg1, domainType: outer.arg2, perDomain: inner?.arg1 ?? 1 };
@@ -45,7 +43,8 @@ export function hasSameSteps(left: readonly RuleStep[], right: readonly RuleStep
 }
 
 /** Returns undefined if the pool is replicated or has a custom rule. */
-export function layoutOf(map: OsdMap, pool: PoolId): ErasureLayout | undefined {
+export function layoutOf(map: OsdMap, pool: PoolId): PoolLayout | undefined {
+  if (!map.erasureProfiles.has(pool)) return undefined;
   const steps = map.crush.rules[poolRuleIdOf(map, pool) ?? -1]?.steps ?? [];
   const layout = readLayout(steps);
   const size = map.poolSettings.get(pool)?.size ?? 0;
@@ -61,13 +60,12 @@ export function layoutSettingsOf(map: OsdMap, pool: PoolId) {
   };
 }
 
-/** The number of usable OSDs in each of the outermost failure domains of a rule. */
-export function countOsdsPerDomain(constraints: RuleConstraints | undefined): number[] {
+/** The weights of the usable OSDs in each of the outermost failure domains of a rule. */
+export function listDomainWeights(constraints: RuleConstraints | undefined): number[][] {
   const [block] = constraints?.blocks ?? [];
   const osds = [...(block?.weights.keys() ?? [])].filter((osd) => block?.weights[osd] !== 0);
-  return Array.from(
-    groupByItem(block?.levels[0]?.itemOf ?? [], osds).values(),
-    ({ length }) => length,
+  return Array.from(groupByItem(block?.levels[0]?.itemOf ?? [], osds).values(), (members) =>
+    members.map((osd) => block?.weights[osd] ?? 0),
   );
 }
 
@@ -97,20 +95,15 @@ export function assessTolerance(map: OsdMap, pool: PoolId, { k, m }: ErasureProf
     if (blocks.some(({ weights }) => weights[osd]))
       hosts.set(host, [...(hosts.get(host) ?? []), osd]);
   }
-  const loads = [...hosts.values()]
-    .map((osds) => blocks.reduce((sum, block) => sum + countMaxFragments(block, osds), 0))
-    .sort((left, right) => right - left);
+  const loads = [...hosts.values()].map((osds) =>
+    blocks.reduce((sum, block) => sum + countMaxFragments(block, osds), 0),
+  );
   const placedCount = Math.min(k + m, countPlaces(loads));
-  const countSpareHosts = (required: number): number =>
-    loads
-      .slice(0, m)
-      .filter((_, index) => placedCount - countPlaces(loads.slice(0, index + 1)) >= required)
-      .length;
   const osdCounts = Array.from(hosts.values(), ({ length }) => length);
-  const writeHosts = countSpareHosts(k + 1);
+  const writeHosts = countSpareHosts(loads, placedCount - k - 1);
   return {
     placedCount,
-    readHosts: countSpareHosts(k),
+    readHosts: countSpareHosts(loads, placedCount - k),
     writeHosts,
     alternative: writeHosts > 0 ? undefined : suggestProfile(osdCounts, k + m),
     hasSpareOsd: hasSpareOsd(constraints, k + m),
@@ -127,7 +120,7 @@ function countMaxFragments({ levels, weights }: RuleBlock, osds: readonly OsdId[
 
 /** Whether every fragment still has a place after any one OSD is marked out. */
 function hasSpareOsd(constraints: RuleConstraints, size: number): boolean {
-  const osdCounts = countOsdsPerDomain(constraints);
+  const osdCounts = listDomainWeights(constraints).map(({ length }) => length);
   const perDomain = constraints.blocks[0]?.levels[0]?.maxPositions ?? 1;
   const lostPlaces = Number(osdCounts.some((count) => count <= perDomain));
   return countPlaces(osdCounts, perDomain) - lostPlaces >= size;

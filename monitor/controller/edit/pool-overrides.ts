@@ -1,7 +1,8 @@
-/** Which pools the controller may move to SSDs, and the rules that it uses (invariant C16). */
+/** Which pools the controller may move or resize, and which the operator has set (invariants C16, C21). */
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import {
+  BUILT_IN_POOL_NAMES,
   FS_APPLICATION,
   FS_POOL_NAME,
   GATEWAY_POOL_NAMES,
@@ -10,8 +11,10 @@ import type { Command, CommandOf } from "../../../cluster/message/command.ts";
 
 /** Appended to a rule's name to name the controller's copy of it, which takes only SSDs. */
 export const SSD_RULE_SUFFIX = "_auto_ssd";
-/** In place of a rule's name, returns a pool to the default rule and to automatic placement. */
+/** In place of a rule's name, returns a pool to automatic placement and redundancy. */
 export const AUTOMATIC_RULE = "auto";
+
+const REDUNDANCY_FIELDS = ["size", "minSize", "rule"] as const;
 
 /** The pool of the file systems also holds their data, unless they have a data pool. */
 export function isMetadataPool({ poolSettings }: OsdMap, name: string): boolean {
@@ -21,8 +24,38 @@ export function isMetadataPool({ poolSettings }: OsdMap, name: string): boolean 
   );
 }
 
+export function withAutomatic(map: OsdMap, pool: PoolId, isAutomatic: boolean): OsdMap {
+  if (map.automaticPools.get(pool) === isAutomatic) return map;
+  return { ...map, automaticPools: new Map(map.automaticPools).set(pool, isAutomatic) };
+}
+
+/** Whether the command hands a pool's redundancy back to the controller. */
+export function isRelease({ rule, size, minSize }: CommandOf<"poolSet">): boolean {
+  return rule === AUTOMATIC_RULE && (size ?? minSize) === undefined;
+}
+
+/** Records the operator's choices. Setting the current value counts, and so does undoing a change. */
+export function recordOverrides(before: OsdMap, after: OsdMap, command: Command): OsdMap {
+  // The layouts of `reduceRedundancy` are the controller's choice.
+  if (command.type === "osdOut") return after;
+  let map = pinChosenRules(before, after, command);
+  for (const [id, settings] of after.poolSettings) {
+    if (after.erasureProfiles.has(id)) continue;
+    const old = before.poolSettings.get(id);
+    const choice =
+      command.type === "poolSet" && command.name === settings.name ? command : undefined;
+    const isChosen = old
+      ? REDUNDANCY_FIELDS.some((key) => choice?.[key] !== undefined || old[key] !== settings[key])
+      : !after.automaticPools.has(id);
+    const needsEntry = after.automaticPools.has(id) || BUILT_IN_POOL_NAMES.includes(settings.name);
+    if (choice && isRelease(choice)) map = withAutomatic(map, id, true);
+    else if (isChosen && needsEntry) map = withAutomatic(map, id, false);
+  }
+  return map;
+}
+
 /** Records that a command has chosen a pool's rule, even its current one, or has undone a move. */
-export function pinChosenRules(before: OsdMap, after: OsdMap, command: Command): OsdMap {
+function pinChosenRules(before: OsdMap, after: OsdMap, command: Command): OsdMap {
   const choice = command.type === "poolCreate" || command.type === "poolSet" ? command : undefined;
   const pinnedPools = new Set<PoolId>();
   for (const [id, { name, rule }] of after.poolSettings) {
