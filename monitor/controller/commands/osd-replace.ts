@@ -48,6 +48,7 @@ export function osdReplace(
 export function osdHandOver(
   pending: OsdMap,
   { osd, successor, bytes }: CommandOf<"osdHandOver">,
+  context: CommandContext,
 ): CommandResult {
   if (
     successor === osd ||
@@ -55,7 +56,7 @@ export function osdHandOver(
     !pending.reweights.get(successor)?.weight
   )
     return rejected("UNSAFE", `osd.${successor} must be up and in to take over from osd.${osd}`);
-  const out = osdOut(pending, { type: "osdOut", osds: [osd] });
+  const out = osdOut(pending, { type: "osdOut", osds: [osd] }, context);
   if (isRejection(out)) return out;
   const change = (crush: CrushMap) => {
     const emptied = reweightItem(crush, { item: `osd.${osd}`, weight: 0 });

@@ -387,7 +387,9 @@ export function poolSet(pending: OsdMap, command: PoolSet, context: PoolContext)
   const values = fields
     .map((field) => `${settingName(field)} ${String(command[field])}`)
     .join(", ");
-  const suffix = hardware ? "; its size, min_size and rule follow the hardware" : "";
+  const suffix = hardware
+    ? `; its size, now ${map.poolSettings.get(pool.id)?.size}, follows the hardware`
+    : "";
   const changesPin = recordOverrides(pending, pending, command) !== pending;
   return isSameSettings(map.poolSettings.get(pool.id) ?? settings, pool.settings) && !changesPin
     ? edit(pending, `pool "${command.name}" already has ${values}`)

@@ -44,7 +44,6 @@ test("two hosts and a witness survive the loss of the first host", OPTIONS, asyn
   await expect
     .poll(() => second.json("kelp status"), { timeout: 60_000, interval: 500 })
     .toMatchObject({ tolerance: { service: { hosts: 1 } } });
-  console.log(await second.run("kelp status; kelp pool ls --detail; kelp host ls")); // TEMP
   first.kill();
   await second.run("kelp host rm a --reduce-redundancy");
   expect(await second.json("kelp pool info gateway.data")).toMatchObject({

@@ -223,7 +223,7 @@ describe("the sections of the OSD map", () => {
       2, 4, 6, 7, 8, 9, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41,
     ]);
     expect(SECTIONS.filter(({ isUndoable }) => !isUndoable).map(({ id }) => id)).toEqual([
-      14, 15, 1, 3, 20, 23, 24, 5, 10, 11, 12, 21, 22, 13,
+      14, 15, 1, 3, 20, 23, 24, 25, 5, 10, 11, 12, 21, 22, 13,
     ]);
   });
 

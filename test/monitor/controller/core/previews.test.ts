@@ -123,7 +123,7 @@ test("down OSDs move nothing and count as unavailable, but only new problems are
 
 test("new replicas do not count toward min_size until they are backfilled", () => {
   const grow = { type: "poolSet", name: "pool1", size: 5, minSize: 4, confirm: false } as const;
-  expect(impactOf({ commands: [grow] })).toMatchObject({
+  expect(impactOf({ commands: [grow], force: true })).toMatchObject({
     bytes: 2 * PG_NUM * PG_BYTES,
     belowMinSizeCount: PG_NUM,
   });

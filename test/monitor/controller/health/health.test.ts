@@ -304,6 +304,7 @@ describe("the cluster status", () => {
       degraded: 4,
       misplaced: 4,
       unfound: 0,
+      tolerance: { service: { hosts: 0, disks: 0 }, data: { hosts: 0, disks: 0 } },
       storedBytes: 400,
       usedBytes: 12,
       totalBytes: 7_000,
