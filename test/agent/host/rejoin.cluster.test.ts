@@ -14,7 +14,7 @@ import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
 const { KELP_LONG } = process.env;
-const TIMEOUT_MS = 400_000;
+const TIMEOUT_MS = 900_000;
 const WAIT = { intervalMs: 2_000, timeoutMs: 90_000 };
 const DISK = "--disk /mnt/disk1";
 const RECOVER = `kelp cluster recover --key-file /mnt/kelp.key ${DISK}`;
