@@ -98,6 +98,8 @@ const FILE_WRITERS = [
   /^osd\/(?:store\/(?:disk-space|offline-store)|blob\/segment-files)\.ts$/,
   // The conversion to partitions, which hard-links tables.
   /^osd\/blob\/partition-recovery\.ts$/,
+  // keepalived's disposable configuration, and a sysctl.
+  /^agent\/address\/keeper\.ts$/,
   // Logs.
   /^(?:agent\/supervisor\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.

@@ -21,6 +21,7 @@ import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log, LogLevel } from "../../cluster/base/log.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
+import { type FloatingIp, listenOnFloatingIp } from "../../cluster/net/floating-ip.ts";
 import { formatAddress, isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -53,6 +54,7 @@ export interface AdminSettings {
 export interface AdminPortOptions extends Omit<AdminSettings, "clusterKeys" | "tls" | "https"> {
   /** The port's certificate. If undefined, `chooseCertificate` selects one or plain HTTP. */
   readonly https?: CertificateChoice | undefined;
+  readonly floatingIp?: FloatingIp | undefined;
   /** Must have the cluster key. */
   readonly keyring: Keyring;
   /** The daemon's metrics, for `GET /v1/metrics`. */
@@ -86,34 +88,41 @@ export function chooseCertificate(
 
 /** Resolves with the URL of the bound address. Rejects with CANNOT_LISTEN or CONFIG_INVALID. */
 export async function openAdminPort(options: AdminPortOptions): Promise<string> {
-  const { listen, shutdown } = options;
+  const { listen, floatingIp, log, shutdown } = options;
+  const { host } = parseAddress(listen);
   let https = chooseCertificate(options);
   // The child starts later, so check the files now. They may be unusable by the time it does.
   if (typeof https === "object") {
     https = { ...https, fallback: await (await CertificateFiles.open(https)).current() };
   }
   let child: AdminChild | undefined;
-  const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
+  // Under --systemd, the supervisor passes on a socket that outlives this process (invariant S8).
+  // It reserves the port on all addresses, of which only the host's and the floating one are served.
+  const { KELP_DASHBOARD_FD } = process.env;
+  const socketOptions = { pauseOnConnect: true, noDelay: true };
+  const server = createServer(socketOptions, (socket) => {
     socket.on("error", () => {});
+    if (KELP_DASHBOARD_FD && ![host, floatingIp?.current].includes(socket.localAddress ?? ""))
+      return void socket.destroy();
     if (child === undefined || child.hasExited) child = new AdminChild({ ...options, https });
     child.pass(socket);
   });
   // Errors after binding come from accept(), such as EMFILE. Ignore them; the client retries.
   server.on("error", () => {});
-  // Under --systemd, the supervisor passes on a socket that outlives this process (invariant S8).
-  const { KELP_DASHBOARD_FD } = process.env;
   const endpoint = KELP_DASHBOARD_FD ? { fd: Number(KELP_DASHBOARD_FD) } : parseAddress(listen);
   await once(server.listen(endpoint), "listening").catch((cause: Error) => {
     const message = `cannot listen on ${listen} for the admin API: ${cause.message}`;
     throw new ClusterError("CANNOT_LISTEN", message, { cause });
   });
+  const closeFloating = listenOnFloatingIp(server, floatingIp, { log, ...socketOptions });
   const close = async (): Promise<void> => {
     server.close();
+    void closeFloating?.();
     await child?.drain();
   };
   shutdown.register({ name: "admin port", phase: "stop accepting", close });
   const { address, port } = server.address() as AddressInfo;
-  return `${https === undefined ? "http" : "https"}://${formatAddress(address, port)}`;
+  return `${https === undefined ? "http" : "https"}://${formatAddress(KELP_DASHBOARD_FD ? host : address, port)}`;
 }
 
 /** Lists the port in the coordinator, where gateways and `kelp dashboard` look for it. */

@@ -1,5 +1,6 @@
 /**
- * Raises SERVER_DOWN and FS_OFFLINE by comparing the registered servers with those that should run.
+ * Raises SERVER_DOWN and FS_OFFLINE by comparing the registered servers with those that should run,
+ * and the checks of the floating address.
  * The inputs are watched znodes and the backup of the file system catalog, so no OSD is involved.
  */
 
@@ -7,9 +8,12 @@ import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import { findPool } from "../../client/service-pools.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
-import { hostRecord } from "../../cluster/coordination/host-store.ts";
+import { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
+import { describeCandidates } from "../../cluster/coordination/floating-address.ts";
+import { type Hosts, hostRecord } from "../../cluster/coordination/host-store.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import {
+  ADDRESS_PATH,
   CREDENTIALS_PATH,
   HOSTS_PATH,
   SERVICE_ROLES,
@@ -40,6 +44,10 @@ export class ServerChecks {
   readonly #servers: Readonly<Record<ServiceRole, RegistrationWatch>>;
   readonly #down: DelayedAlert;
   readonly #offline: DelayedAlert;
+  readonly #endpoint: EndpointWatch;
+  readonly #addressReports: MemberList;
+  readonly #addressUnavailable: DelayedAlert;
+  readonly #addressDegraded: DelayedAlert;
   #backup: StoredBackup | undefined;
   #fileSystems: readonly FileSystemRecord[] = [];
 
@@ -54,12 +62,17 @@ export class ServerChecks {
     this.#servers = { gateway: watch("gateway"), nbd: watch("nbd"), nfs: watch("nfs") };
     this.#down = new DelayedAlert(context, "SERVER_DOWN");
     this.#offline = new DelayedAlert(context, "FS_OFFLINE");
+    this.#endpoint = new EndpointWatch(options);
+    this.#addressReports = new MemberList({ ...options, path: ADDRESS_PATH });
+    this.#addressUnavailable = new DelayedAlert(context, "ADDRESS_UNAVAILABLE");
+    this.#addressDegraded = new DelayedAlert(context, "ADDRESS_DEGRADED");
   }
 
   /** Without a readable `backup`, the last known file systems are checked. */
   update(backup: StoredBackup | undefined): void {
     if (backup !== undefined && backup !== this.#backup) this.#readFileSystems(backup);
     this.#down.update([...this.#findDownServers()]);
+    this.#checkAddress(this.#endpoint.current?.address);
     const groups = [...this.#servers.nfs.daemons.values()].map(({ group }) => group);
     const served = new Set(groups.flatMap((group) => (group?.isActive ? group.name : [])));
     const hasPool = findPool(FS_SERVICE, this.#context.map()) !== undefined;
@@ -71,9 +84,39 @@ export class ServerChecks {
   }
 
   stop(): void {
+    this.#checkAddress(undefined);
+    this.#endpoint.stop();
     for (const alert of [this.#down, this.#offline]) alert.update([]);
-    for (const watch of [this.#hosts, this.#credentials, ...Object.values(this.#servers)])
+    for (const watch of [
+      this.#hosts,
+      this.#credentials,
+      this.#addressReports,
+      ...Object.values(this.#servers),
+    ])
       watch.stop().catch(() => {});
+  }
+
+  #checkAddress(address: string | undefined): void {
+    const reports = this.#addressReports.members;
+    const candidates = address ? describeCandidates(address, this.#decodeHosts(), reports) : [];
+    const holders = candidates.flatMap(({ host, isHolder }) => (isHolder ? host : []));
+    const problems = candidates
+      .filter(({ host, problem }) => problem && !this.#context.map()?.maintenance.has(host))
+      .map(({ host, problem }) => `${host} cannot hold ${address}: ${problem}`);
+    if (holders.length > 1) problems.push(`${address} is held by ${holders.join(" and ")}`);
+    this.#addressDegraded.update(problems);
+    this.#addressUnavailable.update(
+      address && holders.length === 0 ? [`no host holds ${address}`] : [],
+    );
+  }
+
+  /** Skips damaged records. */
+  #decodeHosts(): Hosts {
+    const entries = [...this.#hosts.members].flatMap(([name, data]) => {
+      const host = tryDecode(hostRecord, data);
+      return host === undefined ? [] : [[name, host] as const];
+    });
+    return new Map(entries);
   }
 
   #readFileSystems(backup: StoredBackup): void {
@@ -93,9 +136,8 @@ export class ServerChecks {
     const running = SERVICE_ROLES.map(
       (role) => [role, listServerHosts(this.#servers[role].daemons)] as const,
     );
-    for (const [name, data] of this.#hosts.members) {
-      const host = tryDecode(hostRecord, data);
-      if (host === undefined || host.isLeaving || map?.maintenance.has(name)) continue;
+    for (const [name, host] of this.#decodeHosts()) {
+      if (host.isLeaving || map?.maintenance.has(name)) continue;
       for (const [role, addresses] of running) {
         if (host.roles.includes(role) && !addresses.has(host.address))
           yield `${role}.${name} is down`;

@@ -28,6 +28,7 @@ import { formatPublicUrl, parsePublicUrl } from "../../gateway/s3/protocol/reque
 import { type EndpointView, endpointStatus } from "../view/endpoint-schemas.ts";
 import { json, type Shape } from "../view/json-schema.ts";
 import type { Session } from "./context.ts";
+import { checkFloatingAddress, readCandidates } from "./floating-address.ts";
 import { defineOperation } from "./operation.ts";
 
 const removable = (description: string, maxLength = 300) =>
@@ -59,7 +60,8 @@ export const getEndpoint = defineOperation({
   output: endpointStatus,
   async run({ session }) {
     const endpoint = await readEndpoint(session.client);
-    return { endpoint: endpoint && describeEndpoint(session, endpoint) };
+    const candidates = await readCandidates(session, endpoint?.address);
+    return { endpoint: endpoint && { ...describeEndpoint(session, endpoint), candidates } };
   },
   audit: "read-only",
 });
@@ -76,6 +78,7 @@ export const setEndpoint = defineOperation({
       const address = parseFloatingAddress(input.address ?? old?.address);
       const certificate = planCertificate(session, { ...input, name }, old, origin);
       const urls = await planUrls(session, { ...input, name }, old);
+      if (address && address !== old?.address) await checkFloatingAddress(session, address);
       const clusterCertificate = await issueClusterCertificate(session.keyring, { name, address });
       return { name, address, clusterCertificate, ...certificate, ...urls };
     });

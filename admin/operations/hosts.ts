@@ -15,6 +15,7 @@ import {
   runAgentCommand,
 } from "../../cluster/coordination/agent-requests.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { addressReport } from "../../cluster/coordination/floating-address.ts";
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import {
   AGENT_PORT,
@@ -27,7 +28,8 @@ import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
 import { type MonitorAddress, readMonitors } from "../../cluster/coordination/monitor-list.ts";
 import { joinNames, probeMember } from "../../cluster/coordination/monitor-probe.ts";
-import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
+import { ADDRESS_PATH, SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
+import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
@@ -38,6 +40,7 @@ import { peakUtilization } from "../../cluster/message/osd-report.ts";
 import type { OsdDfRow } from "../../cluster/message/query.ts";
 import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatList } from "../../monitor/controller/commands/format.ts";
 import { count, json, optionalFlag, type Shape, text } from "../view/json-schema.ts";
@@ -333,6 +336,8 @@ function hostPartOf(address: string): string {
 export interface HostReport extends Host {
   readonly state: "maintenance" | "down" | "degraded" | "draining" | "drained" | "up";
   readonly upOsdCount: number;
+  /** IP/PREFIX, if the host holds the floating address. */
+  readonly floatingAddress: string | undefined;
   readonly dataBytes: number;
   /** The utilization of the host's fullest disk. Undefined if no OSD has reported one. */
   readonly utilization: number | undefined;
@@ -354,6 +359,7 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
   const rowsByOsd = new Map(df.rows.map((row) => [row.osd, row]));
   const { client, keyring } = context.session;
   const [joined, agents] = [await readJoinedHosts(client), await readAgents(client)];
+  const addressReports = await readChildNodes(client, ADDRESS_PATH);
   const reports = (await readHosts(context.session, map)).map(async (host) => {
     const roles = joined.get(host.name)?.roles;
     const agent = roles && agents.get(host.name);
@@ -361,9 +367,11 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
     const isAgentDown = failedDaemons.includes("agent");
     const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
     const reported = rows.filter(({ isHeard }) => isHeard).map(peakUtilization);
+    const floating = tryDecode(addressReport, addressReports.get(host.name) ?? new Uint8Array());
     return {
       ...host,
       roles,
+      floatingAddress: floating?.isHolder && !isAgentDown ? floating.address : undefined,
       failedDaemons,
       hasAgent: host.hasAgent && !isAgentDown,
       state: map.maintenance.has(host.name)

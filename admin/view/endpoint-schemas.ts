@@ -7,9 +7,17 @@ const certificate = json.object(
   { description: "The operator's certificate. Absent if clients must trust the cluster's CA." },
 );
 
+const candidate = json.object(
+  { host: text, isHolder: json.boolean(), problem: optionalText },
+  {
+    description: "A host that may hold the floating address, and what prevents that, if anything.",
+  },
+);
+
 const endpoint = json.object({
   name: text,
   address: optionalText,
+  candidates: json.optional(json.array(candidate)),
   port: json.integer(),
   s3Url: text,
   dashboardUrl: optionalText,

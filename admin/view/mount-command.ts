@@ -3,8 +3,11 @@
 export const PLATFORMS = ["linux", "macos"] as const;
 export type Platform = (typeof PLATFORMS)[number];
 
-/** The server has no lock manager, so locks must stay on the client. Linux defaults to resvport. */
-const PLATFORM_OPTIONS = { linux: "proto=tcp,nolock", macos: "tcp,resvport,locallocks" };
+/**
+ * The server has no lock manager, so locks must stay on the client. Linux defaults to resvport, and
+ * would wait 60 s instead of 5 s for a reply from a host that has lost power.
+ */
+const PLATFORM_OPTIONS = { linux: "proto=tcp,timeo=50,nolock", macos: "tcp,resvport,locallocks" };
 
 /** Splits `host:port`. Returns undefined unless the host is safe to paste into a shell. */
 export function splitServerAddress(address: string): { host: string; port: number } | undefined {

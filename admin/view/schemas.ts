@@ -337,6 +337,7 @@ export const hostView = json.object(
   {
     name: text,
     state: text,
+    floatingAddress: json.optional(text),
     addresses: json.array(text),
     osds: json.array(count),
     monitors: json.array(json.object({})),

@@ -31,6 +31,8 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
 import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
+import { AddressCandidate } from "../address/candidate.ts";
+import { requestKeeper } from "../address/keeper-client.ts";
 import { DiskMonitor } from "../disks/disk-monitor.ts";
 import { PeerCache } from "../doctor/peer-cache.ts";
 import {
@@ -50,6 +52,7 @@ import {
   idOf,
   type JoinedLayout,
   keyPath,
+  kindOf,
   layoutPath,
   osdPorts,
   osdsOf,
@@ -96,6 +99,8 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   readonly #renewal: Shutdown;
   readonly #alert: AlertReporter;
   readonly #disks: DiskMonitor;
+  /** Undefined on a host without the cluster key. */
+  #candidate: AddressCandidate | undefined;
   #joinServer: JoinServer | undefined;
   /** Both are undefined until they are first read, and on a host without the cluster key. */
   #hosts: Hosts | undefined;
@@ -140,6 +145,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     this.#isClosing = true;
     this.#joinServer?.close();
     this.#disks.close();
+    await this.#candidate?.close({ isRestarting: this.isRestarting });
     await this.#renewal.close();
     await Promise.race([this.#client.close(), delay(SESSION_CLOSE_TIMEOUT_MS)]);
     await super.close();
@@ -174,8 +180,20 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
         return await this.enqueue(async () => done((await this.#planServer(message)).name));
       case "addServer":
         return await this.enqueue(() => this.#addServer(message));
-      case "removeServer":
-        return await this.enqueue(() => this.#removeServer(`${message.role}.${idOf(self)}`));
+      case "removeServer": {
+        if (message.role === "nfs" && this.#candidate?.needsNfs)
+          return refuse(`${idOf(self)} needs its NFS server while there is a floating address`);
+        const name = `${message.role}.${idOf(self)}`;
+        return await this.#moveAddressFrom(name, () =>
+          this.enqueue(() => this.#removeServer(name)),
+        );
+      }
+      case "checkAddress": {
+        const source = this.layout.address;
+        const settings = { address: message.address, source, candidates: [source] };
+        const problem = await requestKeeper(this.options.directory, { type: "check", ...settings });
+        return problem === undefined ? done(message.address) : refuse(problem);
+      }
       case "leaveCluster":
         return await this.enqueue(() => this.#leave());
       case "queryDaemons": {
@@ -184,9 +202,10 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
         return { ...response, daemons: [...response.daemons, { name: self, isRunning: true }] };
       }
       case "restartDaemon":
-        if (message.name !== self) return await super.handle(message);
+        if (message.name !== self)
+          return await this.#moveAddressFrom(message.name, () => super.handle(message));
         return await this.enqueue(async () => {
-          this.#options.restart();
+          this.restart();
           return done(`${self} is restarting`);
         });
       default:
@@ -252,6 +271,24 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     return this.launch(name, `${name} started`);
   }
 
+  /** Moves the floating address away before `stop`, if the daemon serves clients on it. */
+  #moveAddressFrom<Result>(daemon: string, stop: () => Promise<Result>): Promise<Result> {
+    const isServing = kindOf(daemon) === "gateway" || kindOf(daemon) === "nfs";
+    return isServing && this.#candidate ? this.#candidate.withdrawDuring(stop) : stop();
+  }
+
+  /** On a host without a monitor, a standby controller serves the dashboard. */
+  async #setDashboard(isWanted: boolean): Promise<void> {
+    const { member } = this.layout;
+    const name = `controller.${member.name}`;
+    if (member.serverLines || member.externalTls || this.#isClosing) return;
+    if (isWanted === (findEntry(this.layout, name) !== undefined)) return;
+    if (isWanted) {
+      await this.saveLayout(withDaemon(this.layout, { name }));
+      this.launch(name, `${name} started`);
+    } else await this.#removeServer(name);
+  }
+
   async #removeServer(name: string): Promise<AgentResponse> {
     if (findEntry(this.layout, name) !== undefined) await this.options.supervisor.stop(name);
     await this.saveLayout(withoutDaemon(this.layout, name));
@@ -315,6 +352,20 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       onFailure: fail,
     });
     new MemberList({ client, path: HOSTS_PATH, onChange: onHosts, onFailure: fail });
+    this.#candidate = new AddressCandidate({
+      client,
+      keyring,
+      log,
+      fail,
+      layout: () => this.layout,
+      hosts: () => this.#hosts,
+      requestKeeper: (request) => requestKeeper(this.options.directory, request),
+      setDashboard: (isWanted) => this.enqueue(() => this.#setDashboard(isWanted)),
+      runCommand: async (message) => {
+        const response = await this.handle(message);
+        if (response.type === "agentError") throw usageError(response.message);
+      },
+    });
   }
 
   /**
@@ -419,6 +470,8 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       ensemble.serverLines?.join() === before.serverLines?.join();
     if (isSame || ensemble.coordinator === "" || this.#isClosing) return;
     const monitor = `mon.${before.id}`;
+    // A new monitor needs the ports of the controller.
+    if (ensemble.serverLines !== undefined) await this.#setDashboard(false);
     if (before.serverLines === undefined) await this.deleteFiles(monitor);
     else if (ensemble.serverLines === undefined) await supervisor.stop(monitor);
     const layout = withoutDaemon({ ...this.layout, member: { ...before, ...ensemble } }, monitor);

@@ -115,6 +115,7 @@ export const DAEMON_KINDS: Readonly<Record<KindName, KindDefinition>> = {
       ...commonOptions(name, layout, directory),
       tls: layout.tls,
       admin: !layout.tls && addressOf(layout, `${name} admin`),
+      "floating-address": layout.member?.hasClusterKey,
       "keystone-config": [keystonePath(directory)].find(existsSync),
       "access-log-file": join(directory, "log", `${layout.member ? "gateway" : name}.access.log`),
     }),
@@ -134,13 +135,14 @@ export const DAEMON_KINDS: Readonly<Record<KindName, KindDefinition>> = {
   nfs: {
     command: ["nfs", "run"],
     layer: LAYER.server,
-    // The HTTP port is fixed, so that a virtual IP can follow /readyz.
+    // The HTTP port is fixed, so that a load balancer can follow /readyz.
     ports: { main: DEFAULT_NFS_PORT, http: 6786 },
     role: "nfs",
     memoryBytes: 64 * MIB,
     isOptional: true,
     options: ({ name }, layout, directory) => ({
       ...commonOptions(name, layout, directory),
+      "floating-address": layout.member?.hasClusterKey,
       "public-host": layout.member && layout.address,
     }),
   },

@@ -91,6 +91,7 @@ export interface PendingStart {
 export abstract class DaemonAgent<L extends Layout> {
   protected readonly options: DaemonAgentOptions<L>;
   protected layout: L;
+  protected isRestarting = false;
   readonly #messenger: DeferredMessenger<AgentMessage>;
   readonly #queue = new SerialQueue();
   /** Decrypts new key files. It is never stored, so a copy of the host's disk does not reveal it. */
@@ -173,6 +174,11 @@ export abstract class DaemonAgent<L extends Layout> {
     return { type: "starting", name, osd, text };
   }
 
+  protected restart(): void {
+    this.isRestarting = true;
+    this.options.restart();
+  }
+
   protected findOsd(osd: OsdId): DaemonEntry | undefined {
     return findEntry(this.layout, `osd.${osd}`);
   }
@@ -229,7 +235,7 @@ export abstract class DaemonAgent<L extends Layout> {
   }
 
   async #changeKeys(message: Extract<AgentMessage, { type: "installKeys" | "advanceKeys" }>) {
-    const { directory, keyring, restart } = this.options;
+    const { directory, keyring } = this.options;
     if (this.#hasChangedKeys) return done("the agent is restarting");
     // Otherwise the old key could add a key of its own just before it is retired (invariant S9).
     if (message.type === "installKeys" && keyring.isRotating) {
@@ -243,7 +249,7 @@ export abstract class DaemonAgent<L extends Layout> {
     await this.saveLayout({ ...this.layout, outdated: this.listDaemons().map(({ name }) => name) });
     await write();
     this.#hasChangedKeys = true;
-    restart();
+    this.restart();
     return done("the agent is restarting");
   }
 

@@ -100,6 +100,8 @@ export const agentRegistry = createRegistry(
       body: messageBody({ role: serverRole, listen: optional(str), credential: str }),
     },
     removeServer: { id: 0x060f, body: messageBody({ role: serverRole }) },
+    /** Checks that the floating address IP/PREFIX is unused, and that the host could hold it. */
+    checkAddress: { id: 0x0650, body: messageBody({ address: str }) },
     queryKeys: { id: 0x0620, body: messageBody({}) },
     /** Starts a key rotation with encrypted `hostKeyFiles`. The agent then restarts itself. */
     installKeys: { id: 0x0621, body: messageBody({ stageId: str, sealed: bytes }) },

@@ -23,6 +23,8 @@ export const JOB_HEALTH_CODES = [
   "DISK_FAILED",
   "DISK_UNMOUNTED",
   "DISK_FAILING",
+  "ADDRESS_UNAVAILABLE",
+  "ADDRESS_DEGRADED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

@@ -4,12 +4,14 @@ import { createServer } from "node:net";
 import { hostname, networkInterfaces } from "node:os";
 import { createDamageReporter } from "../../client/damage-reports.ts";
 import { processIo } from "../../client/service-connection.ts";
+import { FloatingIpWatch } from "../../cluster/coordination/floating-address.ts";
 import {
   announceService,
   formatServiceUrl,
   joinCluster,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
+import { FLOATING_IP_POLL_MS, type FloatingIp, holdsIp } from "../../cluster/net/floating-ip.ts";
 import { limitConnections } from "../../cluster/net/limited-network.ts";
 import { listenOn, parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
 import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
@@ -29,6 +31,8 @@ export const NFS_SESSION_TIMEOUT_MS = 5_000;
 
 export interface RunNfsOptions extends ServiceOptions {
   readonly listen: string;
+  /** Also listens on the endpoint's floating address, and takes over when this host gets it. */
+  readonly floatingAddress?: boolean | undefined;
   readonly group?: string | undefined;
   /** The host in the registered URL. Defaults to the listen address, or else to `host`. */
   readonly publicHost?: string | undefined;
@@ -83,6 +87,9 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   let registration: ReturnType<typeof announceService> | undefined;
   let failedIds: readonly string[] = [];
   const describeGroup = () => ({ name: group, isActive: state.isActive, failedIds });
+  const floatingIp = options.floatingAddress
+    ? new FloatingIpWatch().follow(zookeeper, options)
+    : undefined;
   member = new GroupMember({
     zookeeper,
     environment: connection.environment,
@@ -94,7 +101,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     onTenureFailure,
     listen: async (exports) => {
       const server = new NfsServer({ exports, clock, log, observe, observeAdmission });
-      const port = await openPort(server, address, options.rpcbind === true);
+      const port = await openPort(server, address, floatingIp, options.rpcbind === true);
       state.serving = { server, exports };
       return {
         close: () => {
@@ -114,6 +121,11 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     },
   });
   shutdown.register({ name: "NFS port", phase: "stop accepting", close: () => member.stop() });
+  if (floatingIp !== undefined) {
+    const check = () => member.setHoldsAddress(holdsIp(floatingIp.current));
+    const timer = setInterval(check, FLOATING_IP_POLL_MS);
+    shutdown.register({ name: "address check", phase: "drain", close: () => clearInterval(timer) });
+  }
   await member.started();
   registration = announceService("nfs", options, zookeeper, {
     name,
@@ -136,9 +148,10 @@ function whyNotReady(group: string, member: GroupMember | undefined): string | u
 async function openPort(
   server: NfsServer,
   address: string,
+  floatingIp: FloatingIp | undefined,
   usesRpcbind: boolean,
 ): Promise<OpenPort> {
-  const boundAddress = await server.listen(address);
+  const boundAddress = await server.listen(address, floatingIp);
   if (!usesRpcbind) return server;
   try {
     const unregister = await registerWithRpcbind(boundAddress);

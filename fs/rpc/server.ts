@@ -10,6 +10,7 @@ import { Waiters } from "../../cluster/base/waiters.ts";
 import { Budget, REQUEST_MEMORY } from "../../cluster/net/budget.ts";
 import { Channel } from "../../cluster/net/channel.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
+import { type FloatingIp, listenOnFloatingIp } from "../../cluster/net/floating-ip.ts";
 import type { AdmissionObserver } from "../../cluster/net/ledger.ts";
 import { listenOn } from "../../cluster/net/tcp.ts";
 import { type ConnectionOptions, RpcConnection } from "./connection.ts";
@@ -21,6 +22,7 @@ export const UNAUTHORIZED_RESERVE = 64;
 /** Time that running calls have to finish when the server shuts down. */
 const DRAIN_TIMEOUT_MS = 5_000;
 const ERROR_LOG_INTERVAL_MS = 10_000;
+const SOCKET_OPTIONS = { noDelay: true, pauseOnConnect: true };
 const UNAUTHORIZED = "unauthorized";
 
 export interface RpcServerOptions extends Omit<ConnectionOptions, "budget" | "onFailure"> {
@@ -37,6 +39,7 @@ export class RpcServer {
   readonly #connections = new Set<RpcConnection>();
   readonly #table: ConnectionTable<RpcConnection>;
   readonly #connectionClosed = new Waiters();
+  #closeFloating: (() => Promise<void>) | undefined;
   #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RpcServerOptions) {
@@ -49,9 +52,7 @@ export class RpcServer {
       idleSinceMs: (each) => (this.budget.heldBy(each) > 0 ? Infinity : each.activeAtMs),
     });
     this.#options = { budget: this.budget, onFailure: this.#logFailure, ...options };
-    this.#server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) =>
-      this.#accept(socket),
-    );
+    this.#server = createServer(SOCKET_OPTIONS, (socket) => this.#accept(socket));
   }
 
   get connectionCount(): number {
@@ -59,14 +60,18 @@ export class RpcServer {
   }
 
   /** Resolves with the bound address. */
-  async listen(address: string): Promise<string> {
-    return (await listenOn(this.#server, address)).address;
+  async listen(address: string, floatingIp?: FloatingIp): Promise<string> {
+    const listener = await listenOn(this.#server, address);
+    const options = { log: this.#options.log, ...SOCKET_OPTIONS };
+    this.#closeFloating = listenOnFloatingIp(this.#server, floatingIp, options);
+    return listener.address;
   }
 
   /** Stops listening, answers the running calls and closes all connections. */
   async close(): Promise<void> {
     const reason = "the server is shutting down";
     this.#server.close();
+    void this.#closeFloating?.();
     for (const connection of this.#connections) connection.finish(reason);
     const deadline = this.#options.clock.after(DRAIN_TIMEOUT_MS, () => {
       for (const connection of this.#connections) connection.close(reason);

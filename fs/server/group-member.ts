@@ -7,6 +7,8 @@
  * - The active server stays active until it knows of a successor, so it outlasts a loss of quorum.
  * - Only one process can hold a port. A server that holds the leader's own port therefore deletes
  *   the leader's znode, instead of waiting for that session to expire.
+ * - The leadership follows the floating address (invariant F9). A leader without the address hands
+ *   over to the holder, which deletes the znodes before its own if that takes too long.
  */
 import { isClusterError } from "../../cluster/base/error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
@@ -19,7 +21,7 @@ import { LeaderElection } from "../../cluster/zookeeper/recipe/leader-election.t
 import { sortBySequence } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { CatalogExports } from "./export-table.ts";
-import { LinkCheck, nfsCandidate } from "./link-check.ts";
+import { type Candidate, LinkCheck, nfsCandidate } from "./link-check.ts";
 import type { ExportContext } from "./served-export.ts";
 
 const POLL_MS = 1_000;
@@ -27,6 +29,8 @@ const POLL_MS = 1_000;
 const RESIGN_MS = 2_000;
 /** A leader also yields if it cannot read the catalog for this many polls. */
 const MAX_UNHEALTHY_POLLS = 20;
+/** The holder of the address gives the leader this long to release, which avoids fencing. */
+const HANDOVER_MS = 2_000;
 
 export interface OpenPort {
   /** Stops listening and closes all connections. */
@@ -62,6 +66,8 @@ export class GroupMember {
   #unhealthyPollCount = 0;
   #failedIds: readonly string[] = [];
   #isActive = false;
+  /** Set while this host holds the floating address. `hasLed` refers to that period. */
+  #holding: { readonly sinceMs: number; hasLed: boolean } | undefined;
 
   /** Joins the election immediately. */
   constructor(options: GroupMemberOptions) {
@@ -80,6 +86,7 @@ export class GroupMember {
     this.#linkCheck = new LinkCheck({
       ...options,
       listCandidates: () => this.#listCandidates(),
+      holdsAddress: () => this.#holding !== undefined,
       listDisconnected: () => this.#listDisconnectedOsds(),
       resign: (problem, skipped) => this.#resign(problem, skipped),
     });
@@ -122,6 +129,14 @@ export class GroupMember {
     );
   }
 
+  setHoldsAddress(holdsAddress: boolean): void {
+    if (holdsAddress === (this.#holding !== undefined)) return;
+    const sinceMs = this.#options.environment.clock.nowMs();
+    this.#holding = holdsAddress ? { sinceMs, hasLed: false } : undefined;
+    this.#poller.wake();
+    this.#linkCheck.poller.wake();
+  }
+
   /** Resolves once the server is active or a standby. Rejects if it is alone and cannot listen. */
   async started(): Promise<void> {
     await this.#decided.released;
@@ -145,12 +160,15 @@ export class GroupMember {
     const [leader] = candidates;
     const isLeading = this.#election.role === "leading";
     const hasRival = !isLeading && leader !== undefined && leader.name !== name;
-    if (isLeading) await this.#lead();
+    const holder = candidates.find((each) => each.holdsAddress && each.endpoint !== endpoint);
+    if (isLeading && holder && !this.#holding) await this.#handOver(candidates, holder);
+    else if (isLeading) await this.#lead();
+    else if (hasRival && this.#mayDepose(leader)) await this.#depose(candidates);
     else if (zookeeper.status !== "connected") {
       if (this.exports?.list().some(({ isTakenOver }) => isTakenOver)) await this.#endTerm();
     } else if (hasRival) {
       if (leader.endpoint !== endpoint) await this.#endTerm();
-      else if ((await this.#beginTerm()) === undefined) this.#deleteCandidate(leader.path);
+      else if ((await this.#beginTerm()) === undefined) void this.#deleteCandidate(leader.path);
     }
     if (!isLeading) {
       this.#listenFailure = undefined;
@@ -162,8 +180,36 @@ export class GroupMember {
     if (hasJoined && (isLeading || (hasRival && this.#term === undefined))) this.#decided.release();
   }
 
+  /** A leader that claims the address may be dead, or a second holder, so it is deposed only once. */
+  #mayDepose(leader: Candidate): boolean {
+    return this.#holding !== undefined && !(this.#holding.hasLed && leader.holdsAddress);
+  }
+
+  async #depose(candidates: readonly Candidate[]): Promise<void> {
+    const { zookeeper, environment, name } = this.#options;
+    if ((await this.#beginTerm()) !== undefined || zookeeper.status !== "connected") return;
+    const nowMs = environment.clock.nowMs();
+    const own = candidates.find((each) => each.name === name);
+    // The claim must be visible first, or a second holder would depose this server in turn.
+    if (own?.holdsAddress && nowMs - (this.#holding?.sinceMs ?? nowMs) >= HANDOVER_MS)
+      await this.#promote(candidates, own);
+  }
+
+  async #handOver(candidates: readonly Candidate[], holder: Candidate): Promise<void> {
+    await this.#term?.exports.release();
+    await this.#endTerm();
+    await this.#promote(candidates, holder);
+  }
+
+  /** The leader's znode is deleted last, so that no other standby leads in between. */
+  async #promote(candidates: readonly Candidate[], successor: Candidate): Promise<void> {
+    const ahead = candidates.slice(0, candidates.indexOf(successor)).reverse();
+    await Promise.all(ahead.map(({ path }) => this.#deleteCandidate(path)));
+  }
+
   async #lead(): Promise<void> {
     const { environment } = this.#options;
+    if (this.#holding !== undefined) this.#holding.hasLed = true;
     const error = await this.#beginTerm();
     const nowMs = environment.clock.nowMs();
     if (error !== undefined && this.#listenFailure === undefined)
@@ -194,10 +240,12 @@ export class GroupMember {
     const { environment, endpoint } = this.#options;
     const { ownPath } = this.#election;
     this.#unhealthyPollCount = 0;
+    // Clients reach only the holder. Its agent gives the address up if the host is cut off.
+    if (this.#holding !== undefined) return;
     if (ownPath === undefined || this.#listCandidates().every((each) => each.endpoint === endpoint))
       return;
     environment.log.warn(`handing over to a standby: ${problem}`);
-    for (const path of [...skipped, ownPath]) this.#deleteCandidate(path);
+    for (const path of [...skipped, ownPath]) void this.#deleteCandidate(path);
   }
 
   #reportFailed(): void {
@@ -249,7 +297,7 @@ export class GroupMember {
   }
 
   /** Returns the last known candidates, the leader first. */
-  #listCandidates() {
+  #listCandidates(): Candidate[] {
     const { members } = this.#candidates;
     return sortBySequence([...members.keys()]).map((node) => ({
       path: childPath(this.#path, node),
@@ -258,9 +306,9 @@ export class GroupMember {
   }
 
   /** A live candidate rejoins at the end of the queue. The next poll repeats a failed attempt. */
-  #deleteCandidate(path: string): void {
+  async #deleteCandidate(path: string): Promise<void> {
     const { zookeeper, environment } = this.#options;
-    zookeeper
+    await zookeeper
       .delete(path)
       .catch((error: unknown) =>
         environment.log.debug("cannot delete an election znode", { path, error }),

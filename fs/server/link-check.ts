@@ -11,7 +11,7 @@
  * to fence the leader. Otherwise it may be at the other end of the same broken link.
  */
 import { Poller } from "../../cluster/base/poller.ts";
-import { encode, list, optional, str, type TypeOf } from "../../cluster/wire/codec.ts";
+import { bool, encode, list, optional, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
@@ -29,9 +29,10 @@ const osdNames = optional(list(str, { max: MAX_LISTED_OSDS }));
 export const nfsCandidate = extendedRecord(
   { name: str, endpoint: str },
   { disconnected: osdNames, reachable: osdNames },
+  { holdsAddress: optional(bool) },
 );
 
-type Candidate = Partial<TypeOf<typeof nfsCandidate>> & { readonly path: string };
+export type Candidate = Partial<TypeOf<typeof nfsCandidate>> & { readonly path: string };
 
 export interface LinkCheckOptions {
   readonly zookeeper: ZooKeeperClient;
@@ -40,6 +41,7 @@ export interface LinkCheckOptions {
   readonly endpoint: string;
   /** Returns the group's servers, the leader first. */
   readonly listCandidates: () => readonly Candidate[];
+  readonly holdsAddress: () => boolean;
   readonly listDisconnected: () => readonly string[];
   /** `skipped` has the znodes of the standbys that precede the intended successor. */
   readonly resign: (problem: string, skipped: readonly string[]) => void;
@@ -65,6 +67,7 @@ export class LinkCheck {
     const candidates = listCandidates();
     const own = candidates.find((each) => each.name === name);
     if (own === undefined || candidates.every((each) => each.endpoint === endpoint)) return;
+    if (Boolean(own.holdsAddress) !== this.#options.holdsAddress()) return await this.#write(own);
     if (own !== candidates[0]) {
       const osds = await this.#findReachable(candidates[0]?.disconnected ?? []);
       const canTakeOver =
@@ -99,12 +102,16 @@ export class LinkCheck {
     return osds.filter((_, index) => results[index]);
   }
 
-  /** The next poll repeats a failed attempt. */
   async #publish(own: Candidate, field: "disconnected" | "reachable", osds: readonly string[]) {
+    if (osds.join() !== (own[field] ?? []).join()) await this.#write(own, { [field]: osds });
+  }
+
+  /** The next poll repeats a failed attempt. */
+  async #write(own: Candidate, osds: Pick<Candidate, "disconnected" | "reachable"> = {}) {
     const { zookeeper, environment, name, endpoint } = this.#options;
-    if (osds.join() === (own[field] ?? []).join()) return;
+    const holdsAddress = this.#options.holdsAddress() || undefined;
     await zookeeper
-      .setData(own.path, encode(nfsCandidate, { name, endpoint, [field]: osds }))
+      .setData(own.path, encode(nfsCandidate, { name, endpoint, holdsAddress, ...osds }))
       .catch((error: unknown) =>
         environment.log.debug("cannot update an election znode", { error }),
       );

@@ -14,6 +14,7 @@ import { configError } from "../../cluster/base/error.ts";
 import { type PoolId, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
+import { FloatingIpWatch } from "../../cluster/coordination/floating-address.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
@@ -83,6 +84,8 @@ const MIN_LIFECYCLE_RUNS_PER_DAY = 10;
 
 export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions, ServiceOptions {
   readonly listen: string;
+  /** Also listens on the endpoint's floating address. */
+  readonly floatingAddress?: boolean | undefined;
   readonly ratePeers?: RatePeers | undefined;
   /** The certificate of the S3 port. Undefined means plain HTTP. */
   readonly https?: CertificateChoice | undefined;
@@ -151,6 +154,9 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     admission,
     gateway,
     listen: options.listen,
+    floatingIp: options.floatingAddress
+      ? new FloatingIpWatch().follow(zookeeper, options)
+      : undefined,
     certificate,
     accessLog,
     endpoint: served,

@@ -15,6 +15,7 @@ import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { writeXml } from "../../client/s3/protocol/xml-writer.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { type FloatingIp, listenOnFloatingIp } from "../../cluster/net/floating-ip.ts";
 import type { IpRange } from "../../cluster/net/ip-range.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
@@ -74,6 +75,7 @@ export interface S3ServerOptions {
   readonly admission: Admission;
   /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
+  readonly floatingIp?: FloatingIp | undefined;
   /** Serves HTTPS instead of HTTP. */
   readonly certificate?: CertificateSource | undefined;
   readonly endpoint?: ServedEndpoint | undefined;
@@ -99,6 +101,7 @@ export class S3Server {
   /** The latest streamed response of each connection. */
   readonly #streamedResponses = new WeakMap<Socket, ServerResponse>();
   readonly #abortHandshakes: () => void;
+  #closeFloating: (() => Promise<void>) | undefined;
 
   constructor(options: S3ServerOptions) {
     this.#options = options;
@@ -160,17 +163,20 @@ export class S3Server {
 
   /** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
   async listen(): Promise<string> {
-    const { listen, certificate } = this.#options;
+    const { listen, certificate, floatingIp, gateway } = this.#options;
     const { host, port } = parseAddress(listen);
     // For "localhost", Fastify would add a plain HTTP server on each further loopback address.
     const needsLookup = certificate !== undefined && host === "localhost";
     const address = needsLookup ? formatAddress((await lookup(host)).address, port) : listen;
-    return await listenAt(this.#app, address);
+    const bound = await listenAt(this.#app, address);
+    const options = { log: gateway.log, allowHalfOpen: true, noDelay: true };
+    this.#closeFloating = listenOnFloatingIp(this.#app.server, floatingIp, options);
+    return bound;
   }
 
   /** Waits for requests in flight to finish. */
   async close(): Promise<void> {
-    const closing = this.#app.close();
+    const closing = Promise.all([this.#app.close(), this.#closeFloating?.()]);
     // Connections that become idle during shutdown would otherwise stay open for keep-alive.
     const timer = setInterval(() => {
       this.#app.server.closeIdleConnections();

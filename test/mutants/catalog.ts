@@ -1,4 +1,5 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
+import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
@@ -47,6 +48,7 @@ import type { Mutant } from "./mutant.ts";
 
 export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
+  ...ADDRESS_MUTANTS,
   ...ADMIN_MUTANTS,
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,

@@ -6,6 +6,7 @@ import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-po
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { FloatingIpWatch } from "../../../cluster/coordination/floating-address.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { serveMetrics } from "../../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
@@ -96,7 +97,8 @@ async function run(flags: Flags): Promise<void> {
     if (flags.dashboard !== undefined) {
       const settings = { name: daemon.name, publicUrl: flags.dashboardUrl, keyring, logLevel };
       const options = { ...foreground, ...location, ...settings, listen: flags.dashboard };
-      const url = await openAdminPort({ ...options, https });
+      const floatingIp = new FloatingIpWatch().follow(client, foreground);
+      const url = await openAdminPort({ ...options, https, floatingIp });
       registerDashboard(client, settings, { ...foreground, url });
       page = `, dashboard at ${url}`;
     }

@@ -4,6 +4,7 @@ import { resolve } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
 import { getEndpoint, removeEndpoint, setEndpoint } from "../../../admin/operations/endpoint.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
+import { describeHolders } from "../../../admin/view/address-holders.ts";
 import type { EndpointStatus, EndpointView } from "../../../admin/view/endpoint-schemas.ts";
 import {
   isInSharedDirectory,
@@ -112,6 +113,7 @@ function formatStatus({ endpoint }: EndpointStatus, options: TableOptions): stri
     Buckets: s3Url.replace("//", "//BUCKET.") + caveat,
     Dashboard: endpoint.dashboardUrl,
     Address: endpoint.address,
+    ...Object.fromEntries(describeHolders(endpoint)),
     Proxies: endpoint.proxies.join(", "),
     Certificate: `from ${certificate?.issuer ?? "the cluster's CA; see kelp auth ca"}`,
     Expires: certificate && `${formatTime(certificate.expiresMs)} UTC`,

@@ -46,6 +46,7 @@ function declareRun(gateway: Command) {
       "address to listen on; port 0 picks a free port",
       "127.0.0.1:9000",
     )
+    .option("--floating-address", "also listen on the endpoint's floating address")
     .addOption(
       new Option(
         "--admin [address]",
@@ -132,6 +133,7 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
     const { name, address, metrics, httpAddress } = await runGateway({
       ...foreground,
       coordinator: location.coordinator,
+      floatingAddress: flags.floatingAddress,
       keyring,
       listen,
       https,

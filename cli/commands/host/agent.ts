@@ -40,12 +40,17 @@ function declareAgent(program: Command) {
     .addOption(new Option("--isolate-servers", "start servers through their units").hideHelp())
     .addOption(new Option("--refresh-units", "update the units after an upgrade").hideHelp())
     .addOption(new Option("--disk-helper <user>", "serve one request as root").hideHelp())
+    .addOption(new Option("--address-keeper <dir>", "run keepalived for the agent").hideHelp())
     .addOption(new Option("--runner", "run one server for --isolate-servers").hideHelp())
     .addOption(new Option("--supervised", "run as the child of another kelp agent").hideHelp());
 }
 
 async function run(flags: Flags, version: string): Promise<void> {
   if (flags.diskHelper) return await runDiskHelper(flags.diskHelper);
+  if (flags.addressKeeper !== undefined) {
+    const { runKeeper } = await import("../../../agent/address/keeper.ts");
+    return await runKeeper(flags.addressKeeper);
+  }
   if (flags.runner) return await runIsolated(kelpProgram());
   if (flags.refreshUnits) return await refreshUnits();
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);

@@ -74,7 +74,7 @@ export function registerHost(program: Command): void {
     .option("--no-nbd", "remove the NBD server")
     .option("--nfs", "run an NFS server")
     .option("--no-nfs", "remove the NFS server")
-    .option("--nfs-listen <address>", "run it at IP:PORT; 0.0.0.0 includes a virtual IP")
+    .option("--nfs-listen <address>", "run it at IP:PORT")
     .action(async (host, { gateway, nbd, nfs, nfsListen, ...flags }) => {
       const result = await perform(flags, setHostServers, { host, gateway, nbd, nfs, nfsListen });
       await print(flags, result, ({ changes }) => [
@@ -138,7 +138,7 @@ function formatHosts(hosts: readonly HostReport[], terminal: TableOptions): stri
     ...new Set(host.servers.map((role) => (role === "gateway" ? "s3" : role))),
     ...(host.hasAgent ? ["agent"] : []),
   ];
-  return tabulate(hosts, withStandardWidth(terminal), [
+  const table = tabulate(hosts, withStandardWidth(terminal), [
     textColumn("HOST", (host) => host.name),
     textColumn("ADDRESS", (host) => host.addresses[0] ?? "-"),
     textColumn("STATE", ({ state }) => ({
@@ -152,4 +152,8 @@ function formatHosts(hosts: readonly HostReport[], terminal: TableOptions): stri
     ),
     textColumn("DAEMONS", (host) => listDaemons(host).join(", ") || "-"),
   ]);
+  const holders = hosts.flatMap(({ name, floatingAddress }) =>
+    floatingAddress ? `${name} holds the floating address ${floatingAddress}\n` : [],
+  );
+  return [...table, ...holders];
 }

@@ -5,6 +5,7 @@ import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-po
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import type { LogLevel } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import { FloatingIpWatch } from "../../../cluster/coordination/floating-address.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -97,7 +98,8 @@ async function run(version: string, options: Options, runDaemon: DaemonRunner): 
   await runDaemon({ name, label: "the monitor", level: logLevel }, async (foreground, announce) => {
     const running = await runMonitor({ ...foreground, config, absent, forceStandalone, version });
     const http = running.httpAddress === undefined ? "" : `, http://${running.httpAddress}`;
-    const dashboard = await openDashboard(config, { ...foreground, name, logLevel });
+    const floatingIp = new FloatingIpWatch();
+    const dashboard = await openDashboard(config, { ...foreground, name, logLevel, floatingIp });
     const page = dashboard === undefined ? "" : `, dashboard at ${dashboard}`;
     const { clientAddress, secureAddress } = running;
     const secure = secureAddress === undefined ? [] : [`${secureAddress} (TLS)`];
@@ -106,7 +108,7 @@ async function run(version: string, options: Options, runDaemon: DaemonRunner): 
     runController(
       config,
       { ...foreground, name, sessionTimeoutMs: sessionTimeout },
-      dashboard,
+      { dashboardUrl: dashboard, floatingIp },
       running,
     );
   });
@@ -115,7 +117,7 @@ async function run(version: string, options: Options, runDaemon: DaemonRunner): 
 /** Resolves with the port's URL, or with undefined if zoo.cfg configures no dashboard. */
 async function openDashboard(
   { cfg, member }: MonitorConfig,
-  options: Foreground & { readonly name: string; readonly logLevel: LogLevel },
+  options: Foreground & { name: string; logLevel: LogLevel; floatingIp: FloatingIpWatch },
 ): Promise<string | undefined> {
   const { dashboard, clusterKeyFile } = cfg;
   if (dashboard === undefined || clusterKeyFile === undefined) return undefined;
@@ -136,7 +138,7 @@ async function openDashboard(
 function runController(
   { cfg, member }: MonitorConfig,
   options: Pick<RunControllerOptions, "name" | "sessionTimeoutMs" | "log" | "shutdown" | "fail">,
-  dashboardUrl: string | undefined,
+  { dashboardUrl, floatingIp }: { dashboardUrl: string | undefined; floatingIp: FloatingIpWatch },
   { metrics, httpAddress }: RunningMonitor,
 ): void {
   const { controller, clusterKeyFile } = cfg;
@@ -163,6 +165,7 @@ function runController(
     if (dashboardUrl === undefined) return;
     const settings = { name: options.name, publicUrl: cfg.dashboard?.url };
     registerDashboard(client, settings, { ...attempt, url: dashboardUrl });
+    floatingIp.follow(client, { ...options, ...attempt });
   };
   superviseController({ ...options, run, clock: realClock });
 }

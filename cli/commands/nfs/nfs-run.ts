@@ -37,6 +37,7 @@ export function registerRun(nfs: Command, version: string): void {
     .option("--group <name>", "server group to join", DEFAULT_GROUP)
     .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
     .option("--public-host <name>", "host name or address that clients mount", parseHost)
+    .option("--floating-address", "also listen on the endpoint's floating address, and follow it")
     .option("--rpcbind", "register with this host's rpcbind while active")
     .option(
       "--endpoint-slice <name>",
@@ -59,6 +60,7 @@ export function registerRun(nfs: Command, version: string): void {
           coordinator,
           keyring,
           listen,
+          floatingAddress: flags.floatingAddress,
           group,
           publicHost,
           rpcbind,

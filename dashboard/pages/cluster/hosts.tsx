@@ -45,7 +45,12 @@ const HOST_COLUMNS: Column<HostView>[] = [
       </div>
     ),
   },
-  { title: "Address", kind: "secondary", cell: ({ addresses }) => addresses.join(", ") },
+  {
+    title: "Address",
+    kind: "secondary",
+    cell: ({ addresses, floatingAddress }) =>
+      [...addresses, ...(floatingAddress ? [`${floatingAddress} (floating)`] : [])].join(", "),
+  },
   {
     title: "Services",
     kind: "secondary",

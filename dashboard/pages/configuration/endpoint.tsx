@@ -1,6 +1,7 @@
 /** The name, floating address and certificate that clients use. */
 import { Pencil, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
+import { describeHolders } from "../../../admin/view/address-holders.ts";
 import type { EndpointStatus, EndpointView } from "../../../admin/view/endpoint-schemas.ts";
 import { request } from "../../client/api.ts";
 import { useListing } from "../../client/use-listing.ts";
@@ -43,6 +44,7 @@ function EndpointFacts(endpoint: EndpointView) {
         ["S3", endpoint.s3Url],
         ["Dashboard", endpoint.dashboardUrl ?? "Each monitor's own URL"],
         ["Floating address", endpoint.address ?? "None"],
+        ...describeHolders(endpoint),
         ["Proxies", endpoint.proxies.join(", ") || "None"],
         ["Certificate", validity ?? "From the cluster's CA"],
         ["Renewal", certificate ? renewal : "Automatic"],

@@ -354,6 +354,18 @@ export const HEALTH_CODES = {
       "A gateway, NBD or NFS server that should be running is not. Clients that use its address wait or get errors.",
     command: "kelp host ls",
   },
+  ADDRESS_UNAVAILABLE: {
+    severity: ERR,
+    explanation:
+      "No host holds the floating address, so its clients cannot connect. The hosts' own addresses are not affected.",
+    command: "kelp endpoint info",
+  },
+  ADDRESS_DEGRADED: {
+    severity: WARN,
+    explanation:
+      "A host cannot take the floating address over, or several hosts hold it because VRRP is blocked between them.",
+    command: "kelp endpoint info",
+  },
   FS_OFFLINE: {
     severity: WARN,
     explanation:

@@ -133,6 +133,8 @@ const JOB_SUMMARIES: Readonly<Record<Exclude<JobHealthCode, DiskCode>, string>> 
   ENDPOINT_CERTIFICATE: "the endpoint's certificate is not being renewed",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
   SERVER_DOWN: "S3, NBD or NFS servers are down",
+  ADDRESS_UNAVAILABLE: "no host holds the floating address",
+  ADDRESS_DEGRADED: "the floating address may not fail over",
   FS_OFFLINE: "file systems have no NFS server",
   KEY_ROTATION_UNFINISHED: "a rotation of the cluster key is unfinished",
   TOO_FEW_HOSTS: "too few hosts for three monitors",

@@ -6,8 +6,11 @@ import type { Service } from "../../../client/service.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, peerName, poolId } from "../../../cluster/base/ids.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
+import { updateEndpoint } from "../../../cluster/coordination/endpoint.ts";
+import { addressReport } from "../../../cluster/coordination/floating-address.ts";
 import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
 import {
+  ADDRESS_PATH,
   HOSTS_PATH,
   JOB_REPORTS_PATH,
   type ServiceRole,
@@ -95,6 +98,35 @@ test("reports a host's missing server after a grace period, except during mainte
   expect(await listAlerts()).toEqual([]);
   map.maintenance.clear();
   register("nbd", "[fd00::1]");
+  expect(await listAlerts()).toEqual([]);
+});
+
+test("expects exactly one holder of the floating address, and a standby on every candidate", async () => {
+  const { fixture, client, map, listAlerts, register } = await setUp(FS_SERVICE);
+  const address = "10.0.0.100/24";
+  for (const [name, ip] of Object.entries({ a: "10.0.0.1", b: "10.0.0.2" })) {
+    for (const path of [HOSTS_PATH, `${ADDRESS_PATH}/${name}`])
+      await fixture.until(ensurePath(client, path));
+    const roles = ["monitor", "gateway"] as const;
+    const host = { address: ip, roles, secretHash: "", stores: [], isLeaving: false };
+    await fixture.until(
+      createHost(client, name, host, await fixture.until(readHostTotals(client))),
+    );
+    register("gateway", ip);
+  }
+  const clusterCertificate = { chain: "", sealedKey: utf8("") };
+  const endpoint = { name: "s3.test", address, port: 1, proxies: [], clusterCertificate };
+  await fixture.until(updateEndpoint(client, () => endpoint));
+  const report = async (host: string, isHolder: boolean, problem?: string) => {
+    const data = encode(addressReport, { address, isHolder, problem });
+    await fixture.until(client.setData(`${ADDRESS_PATH}/${host}`, data));
+    return await listAlerts();
+  };
+  expect(await report("a", false)).toEqual(["ADDRESS_DEGRADED", "ADDRESS_UNAVAILABLE"]);
+  expect(await report("b", true)).toEqual([]);
+  expect(await report("a", true)).toEqual(["ADDRESS_DEGRADED"]);
+  expect(await report("a", false, "a problem")).toEqual(["ADDRESS_DEGRADED"]);
+  map.maintenance.add("a");
   expect(await listAlerts()).toEqual([]);
 });
 

@@ -5,6 +5,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { SERVICE_ROLES } from "../../../cluster/coordination/paths.ts";
 import { checkNamespaceSupport } from "../../support/cluster/net-hosts.ts";
+import { followAdvice } from "../../support/health-advice.ts";
 import { interopTool } from "../../support/interop.ts";
 import { temporaryDirectory, useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { createThirdPartyCa } from "../../support/third-party-ca.ts";
@@ -13,6 +14,7 @@ const { KELP_LONG } = process.env;
 const WAIT = { timeout: 120_000, interval: 250 };
 const TIMEOUT_MS = 300_000;
 const ADDRESS = "198.18.0.1";
+const FLOATING_IP = "198.19.0.100";
 const CREDENTIAL = "/var/lib/kelp/tls/gateway.host1.pem";
 const CREATE_ROOT = `
   chmod 755 .; mkdir -p usr etc/systemd/system opt/bin mnt/disk1 mnt/ssd var/lib var/log
@@ -32,9 +34,9 @@ async function run(script: string): Promise<string> {
 
 const pidOf = (role: string) => run(`pgrep -u kelp-${role} -f 'main.js ${role} run'`);
 
-const bindDashboardPort = () =>
+const bindDashboardPort = (address = ADDRESS) =>
   run(`setpriv --reuid kelp-gateway python3 -c 'import socket
-socket.create_server(("${ADDRESS}", 9080), reuse_port=True)'`);
+socket.create_server(("${address}", 9080), reuse_port=True)'`);
 
 async function waitForService(): Promise<void> {
   const getDashboard = `curl -fsS --cacert /var/lib/kelp/tls/ca.pem https://${ADDRESS}:9080/`;
@@ -49,14 +51,16 @@ function useContainer(): void {
     const binds = ["/usr", `${process.cwd()}:/opt/kelp`, `${process.execPath}:/opt/bin/node`];
     const options = `--machine=kelp${process.pid} --private-network --register=no --keep-unit --console=pipe --boot systemd.unit=basic.target`;
     const args = ["-D", root, ...binds.map((each) => `--bind-ro=${each}`), ...options.split(" ")];
-    const nspawn = spawn("systemd-nspawn", args, { stdio: ["ignore", "ignore", "inherit"] });
+    const env = { ...process.env, SYSTEMD_NSPAWN_API_VFS_WRITABLE: "network" };
+    const nspawn = spawn("systemd-nspawn", args, { env, stdio: ["ignore", "ignore", "inherit"] });
     exited = once(nspawn, "exit");
     const probe = () => {
       initPid = `${execFileSync("pgrep", ["-xP", `${nspawn.pid}`, "systemd"])}`.trim();
       return run("systemctl is-active basic.target");
     };
     await vi.waitFor(probe, WAIT);
-    await run(`ip address add ${ADDRESS}/32 dev lo`);
+    await run(`ip link add storage type veth peer lan; ip link set storage up; ip link set lan up
+      ip address add ${ADDRESS}/24 dev storage; ip address add 198.19.0.1/24 dev lan`);
   }, TIMEOUT_MS);
   afterAll(async () => {
     if (initPid !== "") process.kill(Number(initPid), "SIGKILL");
@@ -80,9 +84,10 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
       expect(JSON.parse(await run("kelp token ls --json"))).toMatchObject([{ usesLeft: 2 }]);
       const units = "/etc/systemd/system/kelp*";
       expect(await run(`systemd-analyze verify --recursive-errors=no ${units} 2>&1`)).toBe("");
-      await run(
-        "systemd-analyze security --offline=true --threshold=20 /etc/systemd/system/kelp*.service",
-      );
+      const analyze = "cd /etc/systemd/system; systemd-analyze security --offline=true";
+      await run(`${analyze} --threshold=20 $(ls ./kelp*.service | grep -v address)`);
+      // The network capabilities and packet sockets account for the difference.
+      await run(`${analyze} --threshold=24 ./kelp-address.service`);
     });
 
     test.each(SERVICE_ROLES)("S8: the %s user reaches only its own credential", async (role) => {
@@ -146,6 +151,43 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
         expect(await run("find /run /etc/systemd -name 'kelp-certificate*.sock*'")).toBe("");
       },
     );
+
+    test("S13: serves a floating address, whose keeper has only network privileges", async () => {
+      const kelp = (...args: string[]) => run(`kelp ${args.join(" ")}`);
+      const get = (url: string) => run(`curl -fsS -m 20 --cacert /var/lib/kelp/tls/ca.pem ${url}`);
+      const waitForAddress = () =>
+        vi.waitFor(() => get(`https://${FLOATING_IP}/healthcheck`), WAIT);
+      await kelp(`endpoint set --name s3.example.test --address ${FLOATING_IP}/24`);
+      await waitForAddress();
+      await get(`https://${FLOATING_IP}:9080/`);
+      for (const port of [443, 9080])
+        await expect(get(`-k https://198.19.0.1:${port}/healthcheck`)).rejects.toThrow(
+          /curl: \((?:7|35)\)/,
+        );
+      await expect(bindDashboardPort(FLOATING_IP)).rejects.toThrow(/already in use/);
+      expect(await run("cat /proc/sys/net/ipv4/ip_nonlocal_bind")).toBe("1");
+      const status = await run("cat /proc/$(pgrep -nu kelp-address keepalived)/status");
+      expect(status).toContain("CapBnd:\t0000000000003000");
+      for (const attempt of [
+        "kelp touch /run/kelp-address/keepalived.conf",
+        "kelp-address cat /var/lib/kelp/key",
+        `kelp-gateway python3 -c 'import socket; socket.socket(socket.AF_UNIX).connect("/run/kelp-address.sock")'`,
+      ])
+        await expect(run(`setpriv --reuid ${attempt}`), attempt).rejects.toThrow(/denied/);
+
+      // The agent is stopped, so only systemd can remove the address.
+      const agent = await run("pgrep -u kelp -f -- --supervised");
+      await run(`keeper=$(pgrep -u kelp-address); kill -STOP ${agent} $keeper; kill -9 $keeper`);
+      await expect.poll(() => run("ip address"), WAIT).not.toContain(FLOATING_IP);
+      await run(`ip address flush dev lan; kill -CONT ${agent}`);
+      const shows = /host1.*no interface/;
+      const fix = () => run("ip address add 198.19.0.1/24 dev lan");
+      await followAdvice(kelp, "ADDRESS_UNAVAILABLE", {
+        shows,
+        fix: () => followAdvice(kelp, "ADDRESS_DEGRADED", { shows, fix }),
+      });
+      await waitForAddress();
+    });
 
     test.runIf(KELP_LONG)("the servers follow a rotation of the cluster key", async () => {
       const rotate = "kelp auth rotate-cluster-key /mnt/new.key --force";

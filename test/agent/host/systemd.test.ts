@@ -36,7 +36,7 @@ test("S8: a host that may get a monitor later holds the dashboard's port for it"
     const layout = { ...layoutOf(), address: "fd00::4", member };
     return [formatDashboardUnits(layout), formatServerUnits("gateway", "/kelp", layout)].join();
   };
-  expect(unitsOf(true)).toContain("ListenStream=[fd00::4]:9080\n");
+  expect(unitsOf(true)).toContain("ListenStream=[::]:9080\n");
   expect(unitsOf(true)).toContain("BindsTo=kelp.socket\nAfter=kelp.socket\n");
   expect(unitsOf(false)).not.toContain("kelp.socket");
 });

@@ -21,6 +21,53 @@ async function measureTakeoverMs(fixture: ServerFixture, server: Server, ino: nu
   return fixture.clock.nowMs() - startMs;
 }
 
+describe("F9: the floating address", () => {
+  test("a live leader hands over to the holder without a lease wait", async () => {
+    const { fixture, first, ino } = await startServing();
+    const [second, third] = [await fixture.addServer("b"), await fixture.addServer("c")];
+    third.member.setHoldsAddress(true);
+    expect(await measureTakeoverMs(fixture, third, ino)).toBeLessThan(1_000);
+    expect([first.member.isActive, second.member.isActive]).toEqual([false, false]);
+  });
+
+  test("the holder listens at once, and fences a dead leader whose session remains", async () => {
+    const { fixture, cluster, first, ino } = await startServing();
+    await fixture.addServer("b");
+    const third = await fixture.addServer("c");
+    first.member.setHoldsAddress(true);
+    await fixture.advanceClock(1_000);
+    await first.disconnect();
+    void first.objects.pauseAfter(0);
+    third.member.setHoldsAddress(true);
+    await fixture.advanceClock(10);
+    expect(fixture.ports.has("c")).toBe(true);
+    const takeoverMs = await measureTakeoverMs(fixture, third, ino);
+    expect(takeoverMs).toBeGreaterThan(LEASE_MS);
+    expect(takeoverMs).toBeLessThan(7_000);
+    expect(cluster.blocklist.size).toBe(1);
+  });
+
+  test("two holders do not evict each other in turn, and the remaining one leads", async () => {
+    const { fixture, cluster, first, ino } = await startServing();
+    const second = await fixture.addServer("b");
+    for (const { member } of [first, second]) member.setHoldsAddress(true);
+    await fixture.advanceClock(20_000);
+    expect([cluster.blocklist.size, ...fixture.ports.values()]).toEqual([1, "b"]);
+    second.member.setHoldsAddress(false);
+    expect(await measureTakeoverMs(fixture, first, ino)).toBeLessThan(5_000);
+  });
+
+  test("the holder does not yield to a standby that clients cannot reach", async () => {
+    const { fixture, first } = await startServing();
+    const fileSystem = await fixture.open(first);
+    await fixture.addServer("b");
+    first.member.setHoldsAddress(true);
+    fixture.disconnectedOsds.set("a", [peerName("osd.1")]);
+    await fixture.advanceClock(10_000);
+    expect(await fixture.open(first)).toBe(fileSystem);
+  });
+});
+
 describe("failover", () => {
   test.each(["a", "b"])(
     "a shutdown hands over to endpoint %s without fencing",

@@ -143,6 +143,8 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
     jobAlerts: [{ code: "DISK_FAILING", count: 1, details: ["osd.1 on h1: /mnt/a"] }],
   },
   SERVER_DOWN: { jobAlerts: [{ code: "SERVER_DOWN", count: 1, details: ["a"] }] },
+  ADDRESS_UNAVAILABLE: { jobAlerts: [{ code: "ADDRESS_UNAVAILABLE", count: 1, details: ["a"] }] },
+  ADDRESS_DEGRADED: { jobAlerts: [{ code: "ADDRESS_DEGRADED", count: 1, details: ["a"] }] },
   FS_OFFLINE: { jobAlerts: [{ code: "FS_OFFLINE", count: 1, details: ["a"] }] },
   ENDPOINT_CERTIFICATE: {
     jobAlerts: [{ code: "ENDPOINT_CERTIFICATE", count: 1, details: ["a"] }],

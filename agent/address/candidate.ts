@@ -1,0 +1,243 @@
+/**
+ * A host's part in the floating address. While the host is eligible, this renews the keeper's
+ * lease, and keepalived decides which of the eligible hosts holds the address. It also starts the
+ * daemons that a holder needs, and reports to /kelp/address.
+ */
+import { isExpected } from "../../admin/operations/context.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { sleep } from "../../cluster/base/clock.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { Poller } from "../../cluster/base/poller.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
+import { EndpointWatch, floatingIpOf } from "../../cluster/coordination/endpoint.ts";
+import {
+  type AddressReport,
+  addressReport,
+  describeCandidates,
+  selectCandidates,
+} from "../../cluster/coordination/floating-address.ts";
+import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import { HOST_ROLES, type Hosts, updateHost } from "../../cluster/coordination/host-store.ts";
+import { MapSubscription } from "../../cluster/coordination/map-subscription.ts";
+import { ADDRESS_PATH } from "../../cluster/coordination/paths.ts";
+import { RegistrationWatch, readRegistrations } from "../../cluster/coordination/registration.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
+import { holdsIp } from "../../cluster/net/floating-ip.ts";
+import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { MemberList, Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import { DEFAULT_GROUP } from "../../fs/catalog/record.ts";
+import { addressOf, portOf } from "../layout/daemons.ts";
+import { findEntry, type JoinedLayout } from "../layout/layout.ts";
+import { Eligibility, type Fault } from "./eligibility.ts";
+import { type KeeperRequest, LEASE_MS } from "./keeper-client.ts";
+
+const POLL_MS = 1_000;
+const DAEMON_POLL_MS = 5_000;
+/** A holder waits this long for a successor, which may have just restarted its own servers. */
+const SUCCESSOR_TIMEOUT_MS = 10_000;
+
+export interface CandidateOptions {
+  readonly client: ZooKeeperClient;
+  readonly keyring: Keyring;
+  readonly log: Log;
+  readonly layout: () => JoinedLayout;
+  /** Returns undefined until the hosts have been read. */
+  readonly hosts: () => Hosts | undefined;
+  readonly requestKeeper: (request: KeeperRequest) => Promise<string | undefined>;
+  /** Runs a command on this host's agent. Throws if it is refused. */
+  readonly runCommand: (message: AgentMessage) => Promise<unknown>;
+  /** Starts or stops the controller that serves the dashboard on a host without a monitor. */
+  readonly setDashboard: (isWanted: boolean) => Promise<unknown>;
+  readonly fail: (error: unknown) => void;
+}
+
+export class AddressCandidate {
+  readonly #options: CandidateOptions;
+  readonly #name: string;
+  readonly #endpoint: EndpointWatch;
+  readonly #eligibility: Eligibility;
+  readonly #pollers: readonly Poller[];
+  /** Keeps a renewal from overtaking a release. */
+  readonly #queue = new SerialQueue();
+  /** Created when an address is first set. The watches end with the session. */
+  #watches: ReturnType<typeof watchCluster> | undefined;
+  #registration: Registration | undefined;
+  #reported: string | undefined;
+  #hasReadEndpoint = false;
+  /** Undefined at first, because the previous agent may have left a lease. */
+  #hasLease: boolean | undefined;
+  #withdrawalCount = 0;
+
+  constructor(options: CandidateOptions) {
+    const { client, log, fail: onFailure } = options;
+    const { clock } = client;
+    this.#options = options;
+    this.#name = options.layout().member.name;
+    this.#eligibility = new Eligibility(() => clock.nowMs());
+    const repeat = (intervalMs: number, poll: () => Promise<void>) =>
+      new Poller(clock, { intervalMs, poll, onFailure });
+    this.#pollers = [
+      repeat(POLL_MS, () => this.#queue.run(() => this.#renew())),
+      repeat(DAEMON_POLL_MS, () => this.#startDaemons()),
+    ];
+    const onChange = (): void => {
+      this.#hasReadEndpoint = true;
+      for (const poller of this.#pollers) poller.wake();
+    };
+    this.#endpoint = new EndpointWatch({ client, log, onChange, onFailure });
+  }
+
+  /** Whether this host must run an NFS server, because another does and clients may be sent here. */
+  get needsNfs(): boolean {
+    const others = [...(this.#options.hosts() ?? [])].filter(([name]) => name !== this.#name);
+    return this.#address !== undefined && others.some(([, { roles }]) => roles.includes("nfs"));
+  }
+
+  /** Keeps the address on another host during `work`, if there is one that can take it. */
+  async withdrawDuring<Result>(work: () => Promise<Result>): Promise<Result> {
+    for (let waitedMs = 0; waitedMs < SUCCESSOR_TIMEOUT_MS; waitedMs += POLL_MS) {
+      if (!this.#isHolder || this.#hasSuccessor || this.#candidates.size < 2) break;
+      await sleep(this.#options.client.clock, POLL_MS);
+    }
+    if (!this.#hasSuccessor) return await work();
+    this.#withdrawalCount += 1;
+    try {
+      await this.#queue.run(() => this.#renew());
+      return await work();
+    } finally {
+      this.#withdrawalCount -= 1;
+    }
+  }
+
+  /** An agent that restarts leaves the lease to its successor. */
+  async close({ isRestarting = false } = {}): Promise<void> {
+    for (const poller of this.#pollers) poller.stop();
+    if (!isRestarting) await this.#queue.run(() => this.#release());
+  }
+
+  get #candidates(): Hosts {
+    return selectCandidates(this.#options.hosts() ?? new Map());
+  }
+
+  /** Undefined unless there is a floating address, and this host is a candidate. */
+  get #address(): string | undefined {
+    const isCandidate = this.#candidates.get(this.#name)?.id === this.#options.layout().member.id;
+    return isCandidate ? this.#endpoint.current?.address : undefined;
+  }
+
+  get #isLoaded(): boolean {
+    return this.#hasReadEndpoint && this.#options.hosts() !== undefined;
+  }
+
+  get #isHolder(): boolean {
+    return holdsIp(floatingIpOf(this.#endpoint.current));
+  }
+
+  get #hasSuccessor(): boolean {
+    if (this.#address === undefined || this.#watches === undefined) return false;
+    const { reports, maps } = this.#watches;
+    return describeCandidates(this.#address, this.#candidates, reports.members).some(
+      ({ host, problem }) => host !== this.#name && !problem && !maps.map?.maintenance.has(host),
+    );
+  }
+
+  async #renew(): Promise<void> {
+    if (!this.#isLoaded) return;
+    const { layout, requestKeeper } = this.#options;
+    const address = this.#address;
+    if (address === undefined) {
+      await this.#release();
+      return this.#report(undefined);
+    }
+    const fault = await this.#findFault();
+    let problem = fault?.text;
+    if (fault === undefined || (!fault.isLasting && (this.#hasLease ?? this.#isHolder))) {
+      const candidates = Array.from(this.#candidates.values(), (host) => host.address);
+      const settings = { address, source: layout().address, candidates };
+      this.#hasLease = true;
+      problem = (await requestKeeper({ type: "renew", leaseMs: LEASE_MS, ...settings })) ?? problem;
+    } else await this.#release();
+    this.#report({ address, isHolder: this.#isHolder, problem });
+  }
+
+  async #findFault(): Promise<Fault | undefined> {
+    const { client } = this.#options;
+    const [host, layout] = [this.#name, this.#options.layout()];
+    const lasting = (text: string) => ({ text, isLasting: true });
+    this.#watches ??= watchCluster(this.#options);
+    const { map } = this.#watches.maps;
+    if (this.#withdrawalCount > 0) return lasting("it is restarting a server");
+    if (map?.maintenance.has(host) && this.#hasSuccessor) return lasting("it is in maintenance");
+    const gateways = Array.from(this.#watches.gateways.daemons.values(), (each) => each.address);
+    const port = this.#endpoint.current?.port;
+    if (
+      port !== portOf(layout, `gateway.${host}`) &&
+      gateways.some((each) => each.endsWith(`:${port}`))
+    )
+      return lasting(`its gateway does not use port ${port}`);
+    const gateway = gateways.find((each) => each === addressOf(layout, `gateway.${host}`));
+    const hasQuorum = client.status === "connected";
+    return await this.#eligibility.findFault({ host, hasQuorum, gateway, map });
+  }
+
+  async #release(): Promise<void> {
+    if (!(this.#hasLease ?? this.#isHolder)) return;
+    const problem = await this.#options.requestKeeper({ type: "release" });
+    if (problem) this.#options.log.warn(`cannot release the floating address: ${problem}`);
+    else this.#hasLease = false;
+  }
+
+  #report(report: AddressReport | undefined): void {
+    const { client, log, fail: onFailure } = this.#options;
+    const text = report && JSON.stringify(report);
+    if (text === this.#reported) return;
+    this.#reported = text;
+    log.info("floating address", { ...report });
+    const data = report ? encode(addressReport, report) : new Uint8Array();
+    const name = this.#name;
+    this.#registration ??= new Registration({ client, path: ADDRESS_PATH, name, data, onFailure });
+    this.#registration.update(data);
+  }
+
+  async #startDaemons(): Promise<void> {
+    const { keyring, log, layout, setDashboard } = this.#options;
+    if (!this.#isLoaded || keyring.isRotating) return;
+    await setDashboard(this.#address !== undefined);
+    if (!this.needsNfs || findEntry(layout(), `nfs.${this.#name}`)) return;
+    await this.#addNfsStandby().catch((error: unknown) => {
+      if (!isExpected(error)) throw error;
+      log.warn(`cannot start a standby NFS server: ${error.message}`);
+    });
+  }
+
+  /** The role is recorded first, so that SERVER_DOWN reports a server that cannot start. */
+  async #addNfsStandby(): Promise<void> {
+    const { client, layout, runCommand } = this.#options;
+    const [role, { address }] = ["nfs" as const, layout()];
+    if (!this.#candidates.get(this.#name)?.roles.includes(role)) {
+      await updateHost(client, this.#name, (host) => ({
+        ...host,
+        roles: HOST_ROLES.filter((each) => each === role || host.roles.includes(each)),
+      }));
+    }
+    const servers = [...(await readRegistrations(client, role)).values()];
+    const peer = servers.find(({ group }) => group?.name === DEFAULT_GROUP);
+    const listen = peer && formatAddress(address, parseAddress(peer.address).port);
+    await runCommand({ type: "checkServer", role, listen });
+    const credential = await issueDaemonCredential(this.#options, role, this.#name, [address]);
+    await runCommand({ type: "addServer", role, listen, credential });
+  }
+}
+
+function watchCluster({ client, log, fail: onFailure }: CandidateOptions) {
+  const options = { client, log, onChange: () => {}, onFailure };
+  const onMapFailure = (error: unknown) => log.warn("cannot follow the cluster map", { error });
+  return {
+    reports: new MemberList({ ...options, path: ADDRESS_PATH }),
+    gateways: new RegistrationWatch({ ...options, kind: "gateway" }),
+    // The agent must keep running while a corrupt map is being repaired.
+    maps: new MapSubscription({ client, log, onMap: () => {}, onFailure: onMapFailure }),
+  };
+}

@@ -1,0 +1,231 @@
+/**
+ * The keeper runs keepalived for as long as its agent renews a lease. Under systemd, it is the only
+ * part of Kelp that may configure the network (invariant S13).
+ *
+ *   agent (kelp) --- Unix socket ---> keeper (kelp-address) ---> keepalived
+ *
+ * The lease outlasts a restart of the agent, but a hung agent loses the address. The keeper exits
+ * when the lease ends, and the next request starts another.
+ */
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { readFile, rm, writeFile } from "node:fs/promises";
+import { connect, createServer, isIP, type Socket } from "node:net";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as delay } from "node:timers/promises";
+import { promisify } from "node:util";
+import { messageOf } from "../../cluster/base/error.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
+import { holdsIp } from "../../cluster/net/floating-ip.ts";
+import { lockDirectory } from "../layout/lock.ts";
+import { planVrrp, type VrrpPlan } from "./keepalived-config.ts";
+import { CLEANUP_FILE, type KeeperRequest, LEASE_MS, OK, SOCKET_FILE } from "./keeper-client.ts";
+
+const MAX_CONNECTIONS = 16;
+const MAX_REQUEST_LENGTH = 4_096;
+const COMMAND_TIMEOUT_MS = 5_000;
+/** keepalived releases the address at once, and exits a second later. */
+const STOP_TIMEOUT_MS = 2_000;
+/** After an unexpected exit, renewals fail until keepalived has run for this long. */
+const STABLE_MS = 5_000;
+/** Long enough for two ARP requests. */
+const PROBE_MS = 1_200;
+const DISCARD_PORT = 9;
+/** CAP_NET_ADMIN and CAP_NET_RAW. */
+const NETWORK_CAPABILITIES = 0x3000n;
+const SYSTEMD_SOCKET_FD = 3;
+const CONFIG_FILE = "keepalived.conf";
+
+interface Instance {
+  plan: VrrpPlan;
+  wasHeld: boolean;
+  readonly process: ChildProcess;
+  readonly exited: Promise<unknown>;
+}
+
+export async function runKeeper(directory: string): Promise<void> {
+  const { LISTEN_PID } = process.env;
+  const isActivated = LISTEN_PID === `${process.pid}`;
+  if (!isActivated && !(await lockDirectory(directory))) return;
+  const path = join(directory, SOCKET_FILE);
+  const keeper = new Keeper(directory);
+  await keeper.removeAddress();
+  await rm(path, { force: true });
+  const server = createServer({ allowHalfOpen: true }, (socket) => keeper.serve(socket));
+  server.maxConnections = MAX_CONNECTIONS;
+  await once(server.listen(isActivated ? { fd: SYSTEMD_SOCKET_FD } : { path }), "listening");
+  server.on("error", () => {});
+  process.on("SIGTERM", keeper.exit);
+}
+
+class Keeper {
+  readonly #directory: string;
+  readonly #queue = new SerialQueue();
+  #lease = setTimeout(() => this.exit(), LEASE_MS);
+  #instance: Instance | undefined;
+  #lastLine = "";
+  #crashedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  readonly exit = (): void => {
+    void this.#queue.run(() => this.#stop().finally(() => process.exit()));
+  };
+
+  serve(socket: Socket): void {
+    let text = "";
+    socket.setEncoding("utf8").on("error", () => {});
+    socket.setTimeout(LEASE_MS, () => socket.destroy());
+    socket.on("data", (chunk) => {
+      text += chunk;
+      if (text.length > MAX_REQUEST_LENGTH) socket.destroy();
+    });
+    const respond = async () => socket.end(await this.#handle(text).then(() => OK, messageOf));
+    socket.on("end", () => void this.#queue.run(respond));
+  }
+
+  async #handle(text: string): Promise<void> {
+    const request: KeeperRequest = JSON.parse(text);
+    if (request.type === "release") return await this.#stop().then(this.exit);
+    // A request that fails must not extend the lease of a running keepalived.
+    if (this.#instance === undefined) this.#lease.refresh();
+    const plan = planVrrp(request);
+    if (request.type === "check") {
+      await requireUsable(plan);
+      return await requireUnanswered(plan);
+    }
+    await this.#apply(plan);
+    clearTimeout(this.#lease);
+    this.#lease = setTimeout(this.exit, Math.min(request.leaseMs, LEASE_MS));
+    if (performance.now() - this.#crashedAtMs < STABLE_MS)
+      throw usageError("keepalived exited unexpectedly");
+  }
+
+  async #apply(plan: VrrpPlan): Promise<void> {
+    const instance = this.#instance;
+    if (instance?.plan.address !== plan.address || instance.plan.device !== plan.device) {
+      await this.#stop();
+      return await this.#start(plan);
+    }
+    if (instance.plan.config !== plan.config) {
+      await writeFile(join(this.#directory, CONFIG_FILE), plan.config);
+      instance.plan = plan;
+      instance.process.kill("SIGHUP");
+    }
+    const isHeld = holdsIp(plan.ip);
+    if (instance.wasHeld && !isHeld) await resetConnections(plan.ip);
+    instance.wasHeld = isHeld;
+  }
+
+  async #start(plan: VrrpPlan): Promise<void> {
+    await requireUsable(plan);
+    const pathOf = (name: string) => join(this.#directory, name);
+    await writeFile(pathOf(CLEANUP_FILE), `address delete ${plan.address} dev ${plan.device}\n`);
+    await writeFile(pathOf(CONFIG_FILE), plan.config);
+    // Servers can then listen before the address arrives, so that no connection is refused.
+    await writeFile(`/proc/sys/net/ipv${isIP(plan.ip)}/ip_nonlocal_bind`, "1").catch(logError);
+    const args = ["--vrrp", "--dont-fork", "--dont-respawn", "--log-console", "--no-syslog"];
+    for (const option of ["pid", "vrrp_pid"]) {
+      await rm(pathOf(option), { force: true });
+      args.push(`--${option}=${pathOf(option)}`);
+    }
+    args.push(`--use-file=${pathOf(CONFIG_FILE)}`);
+    // If the keeper is killed, the kernel signals keepalived, which releases the address.
+    const child = spawn("setpriv", ["--pdeathsig", "TERM", "keepalived", ...args], {
+      detached: true,
+      stdio: ["ignore", "ignore", "pipe"],
+    });
+    createInterface({ input: child.stderr }).on("error", logError).on("line", this.#log);
+    // The VRRP subprocess shares the pipe, so "close" means that it has ended too.
+    const exited = once(child, "close").catch(logError);
+    this.#instance = { plan, wasHeld: false, process: child, exited };
+    const onExit = async (): Promise<void> => {
+      if (this.#instance?.process !== child) return;
+      this.#crashedAtMs = performance.now();
+      await this.#stop();
+    };
+    void exited.then(() => this.#queue.run(onExit)).catch(logError);
+  }
+
+  async #stop(): Promise<void> {
+    if (this.#instance === undefined) return;
+    const { plan, wasHeld, process: child, exited } = this.#instance;
+    this.#instance = undefined;
+    const hasClients = wasHeld || holdsIp(plan.ip);
+    child.kill("SIGTERM");
+    const timer = setTimeout(
+      () => child.pid && process.kill(-child.pid, "SIGKILL"),
+      STOP_TIMEOUT_MS,
+    );
+    await exited;
+    clearTimeout(timer);
+    await this.removeAddress();
+    if (hasClients) await resetConnections(plan.ip);
+  }
+
+  /** Removes the address that a killed keepalived has left behind. Usually there is none. */
+  async removeAddress(): Promise<void> {
+    const path = join(this.#directory, CLEANUP_FILE);
+    await run("ip", "-batch", path).catch(() => {});
+    await rm(path, { force: true });
+  }
+
+  /** Omits repetitions. A sole candidate would log each of its own advertisements. */
+  readonly #log = (line: string): void => {
+    const message = line.slice(line.indexOf(": "));
+    if (message !== this.#lastLine) process.stderr.write(`${line}\n`);
+    this.#lastLine = message;
+  };
+}
+
+async function requireUsable({ ip }: VrrpPlan): Promise<void> {
+  const [, mask = "0"] =
+    /^CapEff:\t(\w+)$/m.exec(await readFile("/proc/self/status", "utf8")) ?? [];
+  if ((BigInt(`0x${mask}`) & NETWORK_CAPABILITIES) !== NETWORK_CAPABILITIES)
+    throw usageError("Kelp may not configure the network; run it with kelp agent --systemd");
+  await run("keepalived", "--version").catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== "ENOENT") throw error;
+    throw usageError("keepalived is not installed; install the package keepalived");
+  });
+  // keepalived would take the address away from this host.
+  if (holdsIp(ip)) throw usageError(`${ip} is already in use on this host`);
+}
+
+/** Unlike a ping, address resolution also finds a machine that has a firewall. */
+async function requireUnanswered({ ip, device }: VrrpPlan): Promise<void> {
+  await run("ip", "neighbour", "flush", "to", ip, "dev", device);
+  const probe = connect(DISCARD_PORT, ip).on("error", () => {});
+  await delay(PROBE_MS);
+  probe.destroy();
+  const words = (await run("ip", "neighbour", "show", "to", ip, "dev", device)).split(" ");
+  if (words.includes("lladdr"))
+    throw usageError(`${ip} is already in use by ${words[words.indexOf("lladdr") + 1]}`);
+}
+
+/**
+ * A client that waits for a response sends nothing, so it would not notice that the address has
+ * moved. The kernel sends resets only from a local address, so loopback has it for a moment.
+ */
+async function resetConnections(ip: string): Promise<void> {
+  const target = [`${ip}/${isIP(ip) === 4 ? 32 : 128}`, "dev", "lo"];
+  try {
+    await run("ip", "address", "replace", ...target, "valid_lft", "2", "preferred_lft", "0");
+    await run("ss", "--kill", "--tcp", "--numeric", "src", `[${ip}]`);
+    await run("ip", "address", "delete", ...target);
+  } catch (error) {
+    logError(error);
+  }
+}
+
+async function run(file: string, ...args: string[]): Promise<string> {
+  const options = { timeout: COMMAND_TIMEOUT_MS, maxBuffer: Number.POSITIVE_INFINITY };
+  return (await promisify(execFile)(file, args, options)).stdout;
+}
+
+function logError(error: unknown): void {
+  process.stderr.write(`${messageOf(error)}\n`);
+}

@@ -1,0 +1,107 @@
+/** The keeper and the real keepalived, in network namespaces. The test plays the agents. */
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, readFileSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { describe, expect, test } from "vitest";
+import { LEASE_MS, OK, SOCKET_FILE } from "../../../agent/address/keeper-client.ts";
+import { useCleanup } from "../../support/cleanup.ts";
+import { checkNamespaceSupport, type NetHost, NetHosts } from "../../support/cluster/net-hosts.ts";
+import { interopTool } from "../../support/interop.ts";
+import { temporaryDirectory } from "../../support/temporary-directory.ts";
+
+const { KELP_LONG } = process.env;
+/** Shorter than the lease, whose end would also remove the address. */
+const WAIT = { timeout: 12_000, interval: 100 };
+const onCleanup = useCleanup();
+
+async function startKeepers(count: number, { version = 4, env = [] as string[] } = {}) {
+  const net = new NetHosts(count);
+  onCleanup(() => {
+    for (const { namespace } of net.hosts)
+      spawnSync("sh", ["-c", `kill -9 $(ip netns pids ${namespace})`]);
+    net.remove();
+  });
+  const ipOf = (number: number) =>
+    version === 4 ? net.host(1).address.replace(/1$/, `${number}`) : `fd00::${number}`;
+  const [ip, prefix] = [ipOf(50), version === 4 ? 24 : 64];
+  const candidates = net.hosts.map((_, index) => ipOf(index + 1));
+  const start = async ({ namespace }: NetHost, index: number) => {
+    const [directory, source] = [temporaryDirectory(), ipOf(index + 1)];
+    const runIp = (line: string) => `${execFileSync("ip", ["-n", namespace, ...line.split(" ")])}`;
+    const runNode = (...args: string[]) =>
+      spawn("ip", ["netns", "exec", namespace, "env", ...env, process.execPath, ...args]);
+    if (version === 6) runIp(`address add ${source}/64 dev eth0 nodad`);
+    const keeper = runNode("dist/cli/main.js", "agent", "--address-keeper", directory);
+    const path = join(directory, SOCKET_FILE);
+    await expect.poll(() => existsSync(path), WAIT).toBe(true);
+    const sendText = (request: string) => text(connect(path).end(request));
+    const settings = { address: `${ip}/${prefix}`, source, candidates, leaseMs: LEASE_MS };
+    return {
+      keeper,
+      runNode,
+      sendText,
+      send: (type: string, changes = {}) =>
+        sendText(JSON.stringify({ type, ...settings, ...changes })),
+      holds: () => runIp("address").includes(` ${ip}/`),
+      keepalivedPid: () => Number(readFileSync(join(directory, "pid"), "utf8")),
+    };
+  };
+  const hosts = await Promise.all(net.hosts.map(start));
+  type Host = (typeof hosts)[number];
+  return { ip, candidates, hosts: hosts as [Host, Host] };
+}
+
+describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60_000 }, () => {
+  interopTool({ command: "keepalived", debianPackage: "keepalived" })("keeper", () => {
+    test.each(KELP_LONG ? [4, 6] : [4])(
+      "a release moves an IPv%i address and resets a waiting client",
+      async (version) => {
+        const { ip, candidates, hosts } = await startKeepers(2, { version });
+        const [first, second] = hosts;
+        expect(await second.send("renew", { candidates: candidates.slice(1) })).toBe(OK);
+        await expect.poll(second.holds, WAIT).toBe(true);
+        expect(await second.send("renew")).toBe(OK);
+        expect(await first.send("check")).toContain("already in use");
+        expect(await first.send("renew")).toBe(OK);
+        await once(
+          second.runNode("-e", `net.createServer().listen(9000, "${ip}", console.log)`).stdout,
+          "data",
+        );
+        // The test process has no IPv6 address on the bridge.
+        const client = version === 4 ? connect(9_000, ip) : undefined;
+        const reset = client && once(client, "error");
+        if (client) await once(client, "connect");
+        expect([first.holds(), second.holds()]).toEqual([false, true]);
+        expect(await second.send("release")).toBe(OK);
+        expect(second.holds()).toBe(false);
+        await expect.poll(first.holds, WAIT).toBe(true);
+        if (reset) expect(await reset).toMatchObject([{ code: "ECONNRESET" }]);
+      },
+    );
+
+    const faults = ["a hung agent", "a killed keepalived", "a killed keeper", "a hung keepalived"];
+    test.each(faults.slice(0, KELP_LONG ? undefined : 2))(
+      "S13: %s does not leave the address behind",
+      async (fault) => {
+        const [host] = (await startKeepers(1)).hosts;
+        expect(await host.send("renew")).toBe(OK);
+        await expect.poll(host.holds, WAIT).toBe(true);
+        if (fault.endsWith("keepalived")) process.kill(-host.keepalivedPid(), "SIGSTOP");
+        if (fault === "a killed keepalived") process.kill(-host.keepalivedPid(), "SIGKILL");
+        else if (fault === "a killed keeper") host.keeper.kill("SIGKILL");
+        else await host.send("renew", { leaseMs: 100 });
+        await expect.poll(host.holds, WAIT).toBe(false);
+      },
+    );
+
+    test("survives malformed requests, and reports that keepalived is missing", async () => {
+      const [host] = (await startKeepers(1, { env: ["PATH=/nonexistent"] })).hosts;
+      for (const request of ["", "null", "[]", "{", '{"type":"renew"}', "x".repeat(5_000)])
+        expect(await host.sendText(request).catch(String)).not.toBe(OK);
+      expect(await host.send("check")).toContain("keepalived is not installed");
+    });
+  });
+});

@@ -1,0 +1,47 @@
+import type { Mutant } from "../mutant.ts";
+
+const ELIGIBILITY = "test/agent/address/eligibility.test.ts";
+const SERVERS = "test/fs/server/server.test.ts";
+
+export const ADDRESS_MUTANTS: readonly Mutant[] = [
+  {
+    name: "address/unchecked-peers",
+    invariant: "S13: the agent cannot write into keepalived.conf.",
+    file: "agent/address/keepalived-config.ts",
+    find: "MAX_CANDIDATES), requireIp)",
+    replace: "MAX_CANDIDATES))",
+    killedBy: { test: "test/agent/address/keepalived-config.test.ts", title: "cannot add a line" },
+  },
+  {
+    name: "address/held-without-quorum",
+    invariant: "S13: a host without the quorum gives the address up.",
+    file: "agent/address/eligibility.ts",
+    find: "if (!hasQuorum)",
+    replace: "if (!hasQuorum && !hasGateway)",
+    killedBy: { test: ELIGIBILITY, title: "without the quorum" },
+  },
+  {
+    name: "address/held-while-cut-off",
+    invariant: "S13: a host that is cut off from an OSD gives the address up.",
+    file: "agent/address/eligibility.ts",
+    find: "reached.includes(false)",
+    replace: "reached.includes(false) && !reached.includes(true)",
+    killedBy: { test: ELIGIBILITY, title: "losing side" },
+  },
+  {
+    name: "address/holders-duel",
+    invariant: "F9: a holder deposes another holder only once.",
+    file: "fs/server/group-member.ts",
+    find: "this.#holding.hasLed = true",
+    replace: "this.#holding.hasLed = false",
+    killedBy: { test: SERVERS, title: "two holders" },
+  },
+  {
+    name: "address/holder-resigns",
+    invariant: "F9: the holder keeps the leadership.",
+    file: "fs/server/group-member.ts",
+    find: "if (this.#holding !== undefined) return;",
+    replace: "",
+    killedBy: { test: SERVERS, title: "the holder does not yield" },
+  },
+];
