@@ -67,6 +67,14 @@ test("docs/invariants.md defines every invariant that the code cites", () => {
   expect(cited.map(([, id]) => id).filter((id) => !defined.has(id))).toEqual([]);
 });
 
+test("a test follows the advice of every health check", () => {
+  const calls = [...readTree()].flatMap(([path, text]) =>
+    path.endsWith(".test.ts") ? [...text.matchAll(/followAdvice\(\s*[\w.]+,\s*"(\w+)"/g)] : [],
+  );
+  const tested = new Set(calls.map(([, code]) => code));
+  expect(Object.keys(HEALTH_CODES).filter((code) => !tested.has(code))).toEqual([]);
+});
+
 describe("troubleshooting.md", () => {
   const text = readFileSync("docs/how-to/troubleshooting.md", "utf8");
 

@@ -84,7 +84,7 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "One or more OSDs are running, but connections to or from their peers fail. They stay down until this is fixed: check firewalls and routes.",
-    command: "kelp osd info ID",
+    command: "kelp osd info OSD",
   },
   OSD_DOWN: {
     severity: WARN,
@@ -141,7 +141,7 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "One or more OSDs are up but not reporting statistics, so their usage and PG states are outdated. Restart them if this persists.",
-    command: "kelp osd info ID",
+    command: "kelp osd info OSD",
   },
   OSD_SCRUB_ERRORS: {
     severity: ERR,
@@ -152,7 +152,7 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "A disk has repeatedly corrupted data and may be failing. The warning ends when the OSD is replaced, or after 30 days without a repair.",
-    command: "kelp osd tree",
+    command: "kelp osd replace OSD",
   },
   OSDMAP_FLAGS: {
     severity: WARN,
@@ -164,13 +164,13 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "Operations are taking too long. Likely causes are a slow disk, an unreachable peer or overload.",
-    command: "kelp osd info ID",
+    command: "kelp osd info OSD",
   },
   CLOCK_SKEW: {
     severity: WARN,
     explanation:
       "Wall clocks differ by more than a minute. Lifecycle rules are paused until they agree. Check NTP on the hosts of these OSDs.",
-    command: "kelp osd info ID",
+    command: "kelp osd info OSD",
   },
   TOO_FEW_OSDS: {
     severity: WARN,

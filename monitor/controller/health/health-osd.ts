@@ -173,10 +173,12 @@ const TOO_MANY_REPAIRS = 10;
 function* repairChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
   const details: string[] = [];
   let count = 0;
+  let command: string | undefined;
   for (const [osd, { stat }] of osdStats.entries) {
     const { repairs } = stat;
     if (repairs === undefined || repairs.count < TOO_MANY_REPAIRS) continue;
     count += repairs.count;
+    command ??= `kelp osd replace ${osd}`;
     const disk = repairs.disk === undefined ? "its disk" : `the disk that holds ${repairs.disk}`;
     details.push(
       `osd.${osd}${locationSuffix(map, osd)} needed ${repairs.count} repairs; check ${disk}`,
@@ -184,7 +186,7 @@ function* repairChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
   }
   if (count === 0) return;
   const summary = `Too many repairs on ${formatQuantity(details.length, "osd")}`;
-  yield healthCheck("OSD_TOO_MANY_REPAIRS", { summary, count, details });
+  yield healthCheck("OSD_TOO_MANY_REPAIRS", { summary, count, details, command });
 }
 
 function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthCheck> {

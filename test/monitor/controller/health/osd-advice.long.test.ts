@@ -3,7 +3,9 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { withControllerClient } from "../../../../cluster/coordination/client-messenger.ts";
+import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import * as health from "../../../../monitor/controller/health/health.ts";
+import { RepairHistory } from "../../../../osd/daemon/repair-history.ts";
 import { ScrubScheduler } from "../../../../osd/pg/scrub/scrub-scheduler.ts";
 import { followAdvice, waitForCheck } from "../../../support/health-advice.ts";
 import { FaultyCluster, shareFix, skipTime } from "./faulty-cluster.ts";
@@ -172,6 +174,23 @@ describe("OSDs", () => {
     const writing = cluster.operate("data", "b", [{ type: "create", isExclusive: true }]);
     await followAdvice(kelp, "SLOW_OPS", { shows: `host=h${primary}`, fix: resume });
     await writing;
+  });
+
+  test("a disk has needed many repairs", async () => {
+    const { kelp, run, osd, replica } = await startWithPool(3);
+    await (await RepairHistory.load(osd(replica).store, realClock)).add(10);
+    await osd(replica).restart();
+    // Without an agent, the operator stops the drained OSD and repeats the command.
+    await followAdvice(kelp, "OSD_TOO_MANY_REPAIRS", {
+      confirm: true,
+      shows: `kelp osd replace ${replica}`,
+      async fix() {
+        await osd(replica).kill();
+        await skipTime(20_000);
+        await followAdvice(kelp, "OSD_TOO_MANY_REPAIRS");
+      },
+    });
+    expect(await run("object ls data")).toMatch(/\ba\b/);
   });
 
   test("statfs hangs", async () => {
