@@ -17,7 +17,7 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
-    /^(?:user\.(?!reveal|sign-in)|volume\.(?!grant|import)|(?:kms|oidc|fs|config|diagnosis|health|map|account|bucket)\.|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace))/,
+    /^(?:user\.(?!reveal|sign-in)|volume\.(?!grant|import)|(?:kms|oidc|endpoint|fs|config|diagnosis|health|map|account|bucket)\.|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace))/,
   apiUser: /^(?:account\.|bucket\.(?!usage))/,
   gateway:
     /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|gateway|map)\.|data\.check|credential\.list)/,

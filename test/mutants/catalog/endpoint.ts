@@ -32,7 +32,7 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
     invariant: "S12: a renewal must cover the name.",
     file: "cluster/coordination/endpoint-certificates.ts",
     find: "if (coversHost(leaf, name)) return pem;",
-    replace: "if (leaf) return pem;",
+    replace: "if (name) return pem;",
     killedBy: { test, title: "after a bad renewal" },
   },
   {
