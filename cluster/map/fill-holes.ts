@@ -1,5 +1,6 @@
 /**
- * Completes the mapping of an erasure-coded PG, or of one with a generated replicated rule (invariant C19).
+ * Completes the mapping of an erasure-coded PG, or of one with a generated replicated rule
+ * (invariant C19).
  *
  * CRUSH does not backtrack. A rule with two fragments per host leaves holes if it draws a host that
  * has fewer than two OSDs in, although other hosts have room. It also gives up on a small host after

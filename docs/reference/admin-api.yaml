@@ -654,6 +654,22 @@ components:
               type: string
             address:
               type: string
+            candidates:
+              type: array
+              items:
+                type: object
+                required:
+                  - host
+                  - isHolder
+                description: A host that may hold the floating address, and what prevents that,
+                  if anything.
+                properties:
+                  host:
+                    type: string
+                  isHolder:
+                    type: boolean
+                  problem:
+                    type: string
             port:
               type: integer
             s3Url:
@@ -2574,6 +2590,70 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/disks:
+    get:
+      summary: List the OSDs' disks, with their state, device and serial number
+      x-operation: disk.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - osd
+                    - host
+                    - role
+                    - path
+                    - state
+                    - isSystemDisk
+                    - drives
+                  properties:
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    host:
+                      type: string
+                    role:
+                      type: string
+                      description: data or metadata.
+                    path:
+                      type: string
+                    state:
+                      type: string
+                      description: ok, failing, failed, hung, read-only, unmounted, or unknown without
+                        an agent.
+                    smart:
+                      type: string
+                      description: passed, or the problem.
+                    isSystemDisk:
+                      type: boolean
+                    drives:
+                      type: array
+                      items:
+                        type: object
+                        required:
+                          - device
+                          - model
+                          - serial
+                        properties:
+                          device:
+                            type: string
+                          model:
+                            type: string
+                          serial:
+                            type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/hosts:
     get:
       summary: List the hosts, their daemons and usage
@@ -2603,6 +2683,8 @@ paths:
                     name:
                       type: string
                     state:
+                      type: string
+                    floatingAddress:
                       type: string
                     addresses:
                       type: array
@@ -2642,6 +2724,16 @@ paths:
   /v1/hosts/{host}/drain:
     put:
       summary: Start moving all data off a host
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                reduceRedundancy:
+                  type: boolean
       parameters:
         - schema:
             type: string
@@ -3570,6 +3662,71 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/diagnosis:
+    get:
+      summary: Check clocks, ports, limits, disks, certificates and backups
+      x-operation: diagnosis.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - checks
+                properties:
+                  checks:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                        - status
+                        - summary
+                        - findings
+                      properties:
+                        name:
+                          type: string
+                        status:
+                          enum:
+                            - ok
+                            - problem
+                            - incomplete
+                        summary:
+                          type: string
+                        findings:
+                          type: array
+                          items:
+                            type: object
+                            required:
+                              - code
+                              - level
+                              - subject
+                              - text
+                              - fix
+                            properties:
+                              code:
+                                type: string
+                              level:
+                                enum:
+                                  - problem
+                                  - unchecked
+                                  - note
+                              subject:
+                                type: string
+                                description: A host, a daemon, a DNS name or "cluster".
+                              text:
+                                type: string
+                              fix:
+                                type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/buckets:
     get:
       summary: List all buckets, or those that a user owns or has a grant on
@@ -4458,6 +4615,43 @@ paths:
                       - up
                       - in
                     additionalProperties: false
+                  tolerance:
+                    type: object
+                    properties:
+                      service:
+                        type: object
+                        properties:
+                          hosts:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                          disks:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                        required:
+                          - hosts
+                          - disks
+                        additionalProperties: false
+                      data:
+                        type: object
+                        properties:
+                          hosts:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                          disks:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                        required:
+                          - hosts
+                          - disks
+                        additionalProperties: false
+                    required:
+                      - service
+                      - data
+                    additionalProperties: false
                   poolCount:
                     type: integer
                     minimum: 0
@@ -4497,6 +4691,34 @@ paths:
                         - degraded
                       additionalProperties: false
                     maxItems: 16384
+                  usable:
+                    type: object
+                    properties:
+                      bytes:
+                        type: number
+                      size:
+                        type: integer
+                        minimum: 0
+                        maximum: 4294967295
+                      erasure:
+                        type: object
+                        properties:
+                          k:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                          m:
+                            type: integer
+                            minimum: 0
+                            maximum: 4294967295
+                        required:
+                          - k
+                          - m
+                        additionalProperties: false
+                    required:
+                      - bytes
+                      - size
+                    additionalProperties: false
                   pgCount:
                     type: integer
                     minimum: 0
@@ -4889,6 +5111,8 @@ paths:
                           type: integer
                           minimum: 0
                           maximum: 9007199254740991
+                        isAutomatic:
+                          type: boolean
                         pool:
                           type: integer
                           minimum: 0
@@ -5280,6 +5504,8 @@ paths:
                         minimum: 0
                         maximum: 4294967295
                       maxItems: 1024
+                    reduceRedundancy:
+                      type: boolean
                   required:
                     - type
                     - osds
@@ -5419,6 +5645,58 @@ paths:
                   required:
                     - type
                     - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdReplace
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    store:
+                      type: object
+                      properties:
+                        uuid:
+                          type: string
+                        bytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        deviceClass:
+                          type: string
+                      required:
+                        - uuid
+                      additionalProperties: false
+                  required:
+                    - type
+                    - osd
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdHandOver
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    successor:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    bytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - osd
+                    - successor
+                    - bytes
                 - type: object
                   additionalProperties: false
                   properties:
@@ -6269,6 +6547,8 @@ paths:
                         minimum: 0
                         maximum: 4294967295
                       maxItems: 1024
+                    reduceRedundancy:
+                      type: boolean
                   required:
                     - type
                     - osds
@@ -6408,6 +6688,58 @@ paths:
                   required:
                     - type
                     - osds
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdReplace
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    store:
+                      type: object
+                      properties:
+                        uuid:
+                          type: string
+                        bytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        deviceClass:
+                          type: string
+                      required:
+                        - uuid
+                      additionalProperties: false
+                  required:
+                    - type
+                    - osd
+                - type: object
+                  additionalProperties: false
+                  properties:
+                    type:
+                      type: string
+                      enum:
+                        - osdHandOver
+                    osd:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    successor:
+                      type: integer
+                      minimum: 0
+                      maximum: 4294967295
+                    bytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                  required:
+                    - type
+                    - osd
+                    - successor
+                    - bytes
                 - type: object
                   additionalProperties: false
                   properties:
@@ -7243,6 +7575,76 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Impact"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/osds/{osd}/replace:
+    post:
+      summary: Replace an OSD's disk, or continue its replacement
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                disk:
+                  type: string
+                  maxLength: 1024
+                  description: A mount point. By default, the old one.
+                metadataDisk:
+                  type: string
+                  maxLength: 1024
+                  description: A mount point. By default, the old one.
+                force:
+                  type: boolean
+                confirm:
+                  type: boolean
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: osd
+          required: true
+          description: OSD ID.
+      x-operation: osd.replace
+      x-audience: admin
+      responses:
+        "200":
+          description: After draining or swap, repeat the request. Copying finishes by
+            itself.
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - osd
+                  - step
+                  - text
+                description: After draining or swap, repeat the request. Copying finishes by
+                  itself.
+                properties:
+                  osd:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  step:
+                    enum:
+                      - draining
+                      - swap
+                      - copying
+                      - done
+                  successor:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
         default:
           description: Default Response
           content:

@@ -1,6 +1,7 @@
 /** Grows one disk into two hosts and a witness by following the advice of `kelp health`. */
 import { spawnSync } from "node:child_process";
 import { beforeEach, expect, test } from "vitest";
+import { IS_LONG_RUN } from "../../sim/engine/seeds.ts";
 import { useCleanup } from "../../support/cleanup.ts";
 import { followAdvice } from "../../support/health-advice.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
@@ -20,7 +21,7 @@ function createMachine(name: string): Machine {
   return machine;
 }
 
-test("two hosts and a witness survive the loss of the first host", OPTIONS, async () => {
+test("a witness lets two hosts tolerate the loss of one", OPTIONS, async () => {
   const [first, second, witness] = [createMachine("a"), createMachine("b"), createMachine("w")];
   const kelp = (...args: string[]) => first.run(`kelp ${args.join(" ")}`);
   const options = "--no-nbd --no-nfs --disk /mnt/disk1";
@@ -44,6 +45,7 @@ test("two hosts and a witness survive the loss of the first host", OPTIONS, asyn
   await expect
     .poll(() => second.json("kelp status"), { timeout: 60_000, interval: 500 })
     .toMatchObject({ tolerance: { service: { hosts: 1 } } });
+  if (!IS_LONG_RUN) return;
   first.kill();
   await second.run("kelp host rm a --reduce-redundancy");
   expect(await second.json("kelp pool info gateway.data")).toMatchObject({

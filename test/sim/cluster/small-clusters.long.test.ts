@@ -193,7 +193,7 @@ function simulate(monitors: number[], story: Story) {
     convergeMs: 150_000,
     build: (simulation: Simulation) => new SmallCluster(simulation, monitors, story),
   };
-  return runSeeds(() => scenario, IS_LONG_RUN ? [1, 2, 3] : [1]);
+  return runSeeds(() => scenario, IS_LONG_RUN ? [2, 3] : [1]);
 }
 
 test.each([

@@ -88,7 +88,7 @@ describe("kelp crush, on the cluster's map", () => {
   });
 
   test("set-map needs --force for a map that leaves a pool without OSDs", async () => {
-    await cluster.out("pool", "create", "photos", "4");
+    await cluster.out("pool", "create", "photos", "4", "--size", "3");
     await crush("add-bucket", "spare", "root");
     const file = join(folder, "emptied.txt");
     const original = await crush("get-map", "--text");
