@@ -6,7 +6,7 @@
  * because a program that is filling the disk would otherwise take that space too.
  */
 import { randomBytes } from "node:crypto";
-import { appendFile, rm, stat, statfs } from "node:fs/promises";
+import { appendFile, readFile, rm, stat, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
@@ -56,6 +56,13 @@ export class DiskSpace {
     }
     const totalBytes = usedBytes + freeBytes - reserveBytes;
     return { totalBytes, usedBytes: Math.max(0, usedBytes - ballastBytes), storeBytes };
+  }
+
+  /** Throws if the file system has shut down after an error. `statfs` would still succeed. */
+  async requireOnline(file: string): Promise<void> {
+    await readFile(join(this.#directory, file)).catch((cause: NodeJS.ErrnoException) => {
+      if (cause.code === "EIO") throw new ClusterError("STORE_FAILED", cause.message, { cause });
+    });
   }
 
   /** Returns the free space, after releasing the ballast if that provides `neededBytes`. */

@@ -30,7 +30,7 @@ import { detectDeviceClass } from "./device-class.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
-import { advanceGeneration, locateMetadata } from "./metadata-device.ts";
+import { advanceGeneration, GENERATION_FILE, locateMetadata } from "./metadata-device.ts";
 
 /**
  * LevelDB maps at most 1,000 tables per process, and copies the index and filter of any further one
@@ -310,6 +310,8 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
         if (failure !== undefined) throw failure;
         const storeBytes = (await measureStores(stores)) + journal.size;
         if (metadataDisk === disk) return { diskId, ...(await disk.measure(storeBytes)) };
+        // The watchdog writes only to the journal, so it does not notice a failed data disk.
+        await disk.requireOnline(GENERATION_FILE);
         const metadataBytes =
           (await meta.tableBytes()) + (await witness.tableBytes()) + journal.size;
         const metadata = await metadataDisk.measure(metadataBytes);
