@@ -376,7 +376,7 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
       hasAgent: host.hasAgent && !isAgentDown,
       state: map.maintenance.has(host.name)
         ? ("maintenance" as const)
-        : deriveState(rows, isAgentDown),
+        : deriveState(rows, agent && !isAgentDown),
       upOsdCount: rows.filter(({ isUp }) => isUp).length,
       dataBytes: rows.reduce((bytes, row) => bytes + storeUsage(row), 0),
       utilization: reported.length === 0 ? undefined : Math.max(...reported),
@@ -385,9 +385,13 @@ async function readHostReports(context: OperationContext): Promise<HostReport[]>
   return await Promise.all(reports);
 }
 
-function deriveState(osds: readonly OsdDfRow[], isAgentDown: boolean): HostReport["state"] {
-  if (osds.length === 0) return isAgentDown ? "down" : "up";
-  if (osds.every(({ isUp }) => !isUp)) return "down";
+/** `isAgentUp` is undefined unless the host has joined. */
+function deriveState(
+  osds: readonly OsdDfRow[],
+  isAgentUp: boolean | undefined,
+): HostReport["state"] {
+  if (osds.length === 0) return isAgentUp === false ? "down" : "up";
+  if (!isAgentUp && osds.every(({ isUp }) => !isUp)) return "down";
   if (osds.some(({ isUp }) => !isUp)) return "degraded";
   if (osds.some(({ reweight }) => reweight > 0)) return "up";
   return osds.some(({ pgCount }) => pgCount > 0) ? "draining" : "drained";

@@ -82,6 +82,11 @@ export const replaceOsd = defineOperation({
       throw usageError(`osd.${osd} is not on a joined host; omit the disk`);
     return await (agent && disks[0] ? replaceLocal(target, agent) : replaceUnmanaged(target));
   },
+  async dryRun(context, input) {
+    const { osd, info } = requireOsd(await context.map(), input.osd);
+    const check = info.up ? [] : [{ type: "osdReplace", osd } as const];
+    return await context.preview({ commands: [...check, { type: "osdOut", osds: [osd] }] });
+  },
   audit: ({ osd }, { step }) => `replacement of osd.${osd}: ${step}`,
 });
 

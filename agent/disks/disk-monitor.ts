@@ -21,8 +21,9 @@ import { probeFile, SMART_PASSED, SMART_TIMEOUT_MS, supportsSmart, withDeadline 
 const PROBE_INTERVAL_MS = 4_000;
 const HUNG_AFTER_MS = 15_000;
 const SMART_INTERVAL_MS = 30 * 60_000;
-const CACHE_FILE = "drives";
 const drivesByFile = map(str, driveList, { max: 8_192 });
+
+export const drivesPath = (directory: string): string => join(directory, "drives");
 
 export interface DiskMonitorOptions {
   readonly directory: string;
@@ -64,7 +65,7 @@ export class DiskMonitor {
   }
 
   async start(): Promise<void> {
-    const data = await readFile(join(this.#options.directory, CACHE_FILE)).catch(() => undefined);
+    const data = await readFile(drivesPath(this.#options.directory)).catch(() => undefined);
     this.#cache = data && tryDecode(drivesByFile, data);
     const probeAll = () => this.#listDisks().map((disk) => this.#probe(disk));
     this.#timer = setInterval(probeAll, PROBE_INTERVAL_MS).unref();
@@ -156,7 +157,7 @@ export class DiskMonitor {
     disk.smartDueMs = 0;
     const cache = new Map(this.#disks.map(({ file, report }) => [file, report.drives]));
     this.#saves
-      .run(() => writeDurableFile(join(directory, CACHE_FILE), encode(drivesByFile, cache)))
+      .run(() => writeDurableFile(drivesPath(directory), encode(drivesByFile, cache)))
       .catch((error: unknown) => log.warn("cannot save the drives' serial numbers", { error }));
   }
 

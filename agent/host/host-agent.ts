@@ -33,7 +33,7 @@ import { MemberList, type Members } from "../../cluster/zookeeper/recipe/service
 import { attachMetadataDevice, claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { AddressCandidate } from "../address/candidate.ts";
 import { requestKeeper } from "../address/keeper-client.ts";
-import { DiskMonitor } from "../disks/disk-monitor.ts";
+import { DiskMonitor, drivesPath } from "../disks/disk-monitor.ts";
 import { PeerCache } from "../doctor/peer-cache.ts";
 import {
   addressOf,
@@ -304,7 +304,8 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     this.#isClosing = true;
     for (const daemon of this.listDaemons().toReversed()) await supervisor.stop(daemon.name);
     await this.deleteFiles(`mon.${id}`);
-    for (const path of [keyPath, tlsDirectory, layoutPath]) await rm(path(directory), DELETE);
+    for (const path of [drivesPath, keyPath, tlsDirectory, layoutPath])
+      await rm(path(directory), DELETE);
     shutdown();
     return done(`stopped the daemons of ${name} and deleted its keys`);
   }

@@ -9,8 +9,14 @@ import type { DiskView } from "../../../admin/view/schemas.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
-import { addControllerOptions, perform, withInterrupt } from "../../connect/controller.ts";
+import {
+  addChangeOptions,
+  perform,
+  performDryRun,
+  withInterrupt,
+} from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
+import { printDryRun } from "../../output/impact.ts";
 import { print } from "../../output/output.ts";
 import { numberColumn, type TableOptions, tabulate } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
@@ -19,13 +25,14 @@ const REMOVAL_TIMEOUT_MS = 120_000;
 const REPLACE_HELP = `
 Mount an empty disk in place of a failed one, then run this command. If the old
 disk still works, its data is copied first: to --disk, or else to other OSDs.
-The command never gives up the last copy of any data, and can be repeated.`;
+The command never gives up the last copy of any data, and can be repeated.
+--dry-run shows the effect of retiring the old disk, and ignores the new one.`;
 
 export function registerOsdDisks(osd: Command): void {
   addQueryOptions(
     subcommand(osd, "disks", "show each disk's state, device and serial number"),
   ).action(async (flags) => print(flags, await perform(flags, listDisks, {}), formatDisks));
-  addConfirmOption(addControllerOptions(subcommand(osd, "replace", "replace an OSD's disk")))
+  addConfirmOption(addChangeOptions(subcommand(osd, "replace", "replace an OSD's disk")))
     .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
     .option("--disk <path>", "mount point of the new disk (default: that of the old one)")
     .option("--metadata-disk <path>", "directory for its metadata (default: as before)")
@@ -33,6 +40,8 @@ export function registerOsdDisks(osd: Command): void {
     .addHelpText("after", REPLACE_HELP)
     .action(async (id, { disk, metadataDisk, force, ...flags }) => {
       const input = { osd: id, disk, metadataDisk, force, confirm: flags.yes };
+      if (flags.dryRun)
+        return await printDryRun(flags, await performDryRun(flags, replaceOsd, input));
       const result = await withInterrupt(flags, async (context) => {
         for (;;) {
           const result = await runOperation(context, replaceOsd, input);

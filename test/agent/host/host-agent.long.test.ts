@@ -269,6 +269,15 @@ test("a disk on the host that health names lets a pool grow", async () => {
     .toEqual({ size: 3 });
 });
 
+test("osd replace restores an OSD that its agent no longer knows", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([]);
+  await mkdir(diskOf(3));
+  await kelp.out("osd", "down", "3");
+  await kelp.out("osd", "replace", "3", "--disk", diskOf(3), "--force");
+  expect(readLayout(root)?.daemons).toMatchObject([{ name: "osd.3", disk: diskOf(3) }]);
+});
+
 describe("osd replace", () => {
   /** Temporary directories are not mount points. */
   const forcing = (...args: string[]) =>
@@ -324,6 +333,7 @@ describe("osd replace", () => {
     await kelp.out("osd", "down", "3");
     expect((await waitForCheck(forcing, "DISK_FAILED")).summary).toContain(`h3: ${diskOf(3)}`);
     expect(await kelp.out("health", "--json")).not.toContain("OSD_HOST_DOWN");
+    expect((await kelp.json("host", "ls")).at(-1)).toMatchObject({ name: "h3", state: "degraded" });
     const fix = () => swapDisk().then(() => replace("--force"));
     await followAdvice(forcing, "DISK_FAILED", { shows: diskOf(3), fix });
     expect((await readIdentity(diskOf(3)))?.uuid).toBe(uuidInMap());

@@ -16,7 +16,7 @@ const GROUPS = ["osd", "pool", "crush", "upmap", "flag", "blocklist", "pg", "und
 
 /** The commands in GROUPS that leave the map alone, or that run a daemon which changes it. */
 const WITHOUT_DRY_RUN = {
-  osd: "run mkfs fsck extract corrupt start tree ls info df ok-to-stop safe-to-destroy",
+  osd: "run mkfs fsck extract corrupt start tree ls info df disks ok-to-stop safe-to-destroy",
   pool: "ls df info",
   crush: "ls get-map export compile decompile test tree diff serve-vectors",
   "crush rule": "ls info",
@@ -39,6 +39,7 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "osd kill": "0 1",
   "osd stop": "0",
   "osd rm": "0 --drain",
+  "osd replace": "0",
   "osd destroy": "4",
   "osd purge": "4",
   "osd lost": "4",

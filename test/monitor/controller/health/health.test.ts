@@ -309,6 +309,7 @@ describe("the cluster status", () => {
       tolerance: { service: { hosts: 0, disks: 0 }, data: { hosts: 0, disks: 0 } },
       storedBytes: 400,
       usedBytes: 12,
+      usable: { bytes: expect.closeTo(((950 - 7) * 7) / 3), size: 3 },
       totalBytes: 7_000,
       rates: noRates(),
       progress: [],
