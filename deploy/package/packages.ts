@@ -96,7 +96,7 @@ Section: admin
 Priority: optional
 Installed-Size: ${Number.parseInt(run("du", "-sk", release), 10)}
 Depends: libc6 (>= 2.28), libstdc++6, passwd
-Recommends: keepalived, smartmontools
+Recommends: iproute2, keepalived, smartmontools
 Description: distributed object, block and file storage
  Kelp serves S3, Swift, NBD and NFS from the disks of one or more servers.
  This package includes Node.js ${process.versions.node}.
