@@ -120,7 +120,6 @@ describe.skipIf(!KELP_LONG || checkNamespaceSupport())("as root", { timeout: 600
       await expect
         .poll(() => site.host(3).run("kelp health --detail"), WAIT)
         .toContain("HEALTH_OK");
-      process.stdout.write(await site.host(3).run("kelp host ls; kelp endpoint info")); // LOOK
 
       const readPid = () => site.host(2).run("cat /var/lib/kelp/address/pid");
       const keepalivedPid = await readPid();
