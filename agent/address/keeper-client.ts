@@ -1,12 +1,12 @@
 /** The agent's side of keeper.ts. The keeper may be of another build, so requests must stay compatible. */
-import { spawn } from "node:child_process";
-import { closeSync, existsSync, mkdirSync } from "node:fs";
+import { type ChildProcess, spawn } from "node:child_process";
+import { closeSync, existsSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { messageOf } from "../../cluster/base/error.ts";
-import { kelpProgram } from "../host/service.ts";
+import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { openLog } from "../supervisor/supervisor.ts";
 import type { VrrpSettings } from "./keepalived-config.ts";
 
@@ -31,6 +31,7 @@ export type KeeperRequest =
 
 /** Starts the keeper if necessary. Returns the reason that the request failed, or undefined. */
 export async function requestKeeper(
+  program: readonly [string, string],
   hostDirectory: string,
   request: KeeperRequest,
 ): Promise<string | undefined> {
@@ -39,14 +40,14 @@ export async function requestKeeper(
   const path = hasUnit ? KEEPER_SOCKET : join(directory, SOCKET_FILE);
   const deadlineMs = performance.now() + REQUEST_TIMEOUT_MS;
   try {
-    for (let keeper: ReturnType<typeof spawnKeeper> | undefined; performance.now() < deadlineMs; ) {
+    for (let keeper: ChildProcess | undefined; performance.now() < deadlineMs; ) {
       const socket = connect(path).end(JSON.stringify(request));
       socket.setTimeout(REQUEST_TIMEOUT_MS, () => socket.destroy());
       const response = await text(socket).catch(() => "");
       if (response !== "") return response === OK ? undefined : response;
       // A keeper exits with 0 if its predecessor still has the lock.
       if (!hasUnit && (keeper === undefined || keeper.exitCode === 0))
-        keeper = spawnKeeper(directory, join(hostDirectory, "log", "address.log"));
+        keeper = await spawnKeeper(program, directory, join(hostDirectory, "log", "address.log"));
       await delay(RETRY_MS);
     }
     return `no response on ${path}`;
@@ -55,9 +56,12 @@ export async function requestKeeper(
   }
 }
 
-function spawnKeeper(directory: string, logPath: string) {
-  mkdirSync(directory, { recursive: true, mode: 0o700 });
-  const [command, script] = kelpProgram();
+async function spawnKeeper(
+  [command, script]: readonly [string, string],
+  directory: string,
+  logPath: string,
+) {
+  await createDirectory(directory);
   const log = openLog(logPath);
   const args = [script, "agent", "--address-keeper", directory];
   const child = spawn(command, args, { detached: true, stdio: ["ignore", "ignore", log] });

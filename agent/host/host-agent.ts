@@ -81,6 +81,7 @@ import {
 import { describeShortfall, planMonitors, removeLegacyPoolSize } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
+import { kelpProgram } from "./service.ts";
 
 const RECONCILE_INTERVAL_MS = 1_000;
 const RENEWAL_INTERVAL_MS = 10_000;
@@ -191,7 +192,10 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       case "checkAddress": {
         const source = this.layout.address;
         const settings = { address: message.address, source, candidates: [source] };
-        const problem = await requestKeeper(this.options.directory, { type: "check", ...settings });
+        const problem = await requestKeeper(kelpProgram(), this.options.directory, {
+          type: "check",
+          ...settings,
+        });
         return problem === undefined ? done(message.address) : refuse(problem);
       }
       case "leaveCluster":
@@ -360,7 +364,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       fail,
       layout: () => this.layout,
       hosts: () => this.#hosts,
-      requestKeeper: (request) => requestKeeper(this.options.directory, request),
+      requestKeeper: (request) => requestKeeper(kelpProgram(), this.options.directory, request),
       setDashboard: (isWanted) => this.enqueue(() => this.#setDashboard(isWanted)),
       runCommand: async (message) => {
         const response = await this.handle(message);
