@@ -11,7 +11,7 @@ export const WAIT = { timeout: 240_000, interval: 2_000 };
 
 const readGuide = (name: string): string => readFileSync(`docs/how-to/${name}.md`, "utf8");
 const DOCUMENTED = new Set(
-  ["install", "multi-host", "endpoint", "disks", "doctor", "operations", "disaster-recovery"]
+  ["first-server", "multi-host", "redundancy", "disaster-recovery"]
     .flatMap((name) => readGuide(name).split("\n"))
     .map((line) => line.replace(/ # .*/, "").trim()),
 );

@@ -55,7 +55,7 @@ async function replaceFailedDisk(site: Site): Promise<void> {
   await host1.run(`mkfs.ext4 -qF ${device}; mount /mnt/disk3`);
   await site.follow(host1, "kelp osd replace 2");
   await site.waitForHealth();
-  expect(await site.resume("the replacement")).toEqual([]);
+  expect.soft(await site.resume("the replacement")).toEqual([]);
 }
 
 /** A hard NFS mount waits through any outage. The other clients give up after their retries. */
@@ -77,9 +77,9 @@ async function upgrade(site: Site): Promise<void> {
   for (const server of site.servers) {
     const outdated = await server.run("find /proc/[0-9]*/exe -lname '*/kelp-0.1.0*' || true");
     const supervisor = await server.run("systemctl show --value --property=MainPID kelp");
-    expect(outdated).toBe(`/proc/${supervisor}/exe`);
+    expect.soft(outdated).toBe(`/proc/${supervisor}/exe`);
   }
-  expect(await site.resume("the upgrade")).toEqual([]);
+  expect.soft(await site.resume("the upgrade")).toEqual([]);
 }
 
 async function loseAllPower(site: Site): Promise<void> {
@@ -102,11 +102,11 @@ async function loseAllMonitors(site: Site): Promise<void> {
   await host1.run("cp -r extracts /root");
   await site.follow(
     host1,
-    "kelp cluster recover /root/extracts/* --key-file /root/kelp.key --disk /mnt/disk*",
+    "kelp cluster recover /root/extracts/* --key-file /root/kelp.key --disk /mnt/disk* --systemd",
   );
   for (const server of others) {
     await site.follow(host1, `kelp token create --host ${server.name}`);
-    await site.follow(server, "kelp join TOKEN --disk /mnt/disk*");
+    await site.follow(server, "kelp join TOKEN --disk /mnt/disk* --systemd");
   }
   await site.waitForHealth();
   await resumeAfterOutage(site, "the recovery");
@@ -139,7 +139,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
       for (const server of others) await site.follow(server, "kelp join TOKEN --disk /mnt/disk*");
       await waitForTolerance(site, { service: { hosts: 1 }, data: { hosts: 2 } });
       site.log(await host1.run("kelp status; kelp host ls; kelp doctor || true"));
-      expect(await site.resume("the growth")).toEqual([]);
+      expect.soft(await site.resume("the growth")).toEqual([]);
       await losePower(site, await site.waitForHolder());
       await upgrade(site);
       await loseAllPower(site);
