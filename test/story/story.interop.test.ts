@@ -19,7 +19,7 @@ async function install(site: Site, version: string): Promise<void> {
     if (name.endsWith(".deb")) rmSync(join(site.directory, name));
   const [deb = ""] = buildDebs(root, [version]);
   copyFileSync(deb, join(site.directory, basename(deb)));
-  for (const server of site.servers) await site.follow(server, "apt install ./kelp_*.deb");
+  await Promise.all(site.servers.map((server) => site.follow(server, "apt install ./kelp_*.deb")));
 }
 
 async function startWithOneServer(name: string, disks: [number, number, number]): Promise<Site> {
